@@ -23,8 +23,8 @@ from console.model.application import (
     SIMULATED_SCHEME,
     SimulatedKind,
 )
+from console.model.builtin_load import MAX_RATE, MIN_RATE
 from console.model.component import Role
-from console.model.own_load import MAX_RATE, MIN_RATE
 from console.util.structs import replace
 
 APP_NAME = "chaos-console"

@@ -6,9 +6,16 @@ from typing import Any
 
 import click
 
+from console.model.builtin_load import (
+    MAX_RATE,
+    MIN_RATE,
+    READ_SHARE_BY_WORKLOAD,
+    BuiltinLoadState,
+    LoadRequest,
+    LoadTick,
+)
 from console.model.error_codes import describe_error_codes, read_error_codes, sum_error_codes
 from console.model.exit_codes import ExitCode
-from console.model.own_load import MAX_RATE, MIN_RATE, READ_SHARE_BY_WORKLOAD, LoadRequest, LoadTick, OwnLoadState
 from console.model.session_api import RefusedError
 from console.session.options import Options
 
@@ -89,7 +96,7 @@ def load(
 
 async def _print_preview(options: Options, request: LoadRequest, *, as_json: bool) -> None:
     async with run_session(options, "workload previewed") as session:
-        preview = await session.own_load.preview(request)
+        preview = await session.builtin_load.preview(request)
     if as_json:
         emit_json({**dict(preview.rows), "refused": preview.refusal or None})
     else:
@@ -101,13 +108,13 @@ async def _print_preview(options: Options, request: LoadRequest, *, as_json: boo
 
 async def _run_load(
     options: Options, request: LoadRequest, seconds: float, *, as_json: bool
-) -> tuple[OwnLoadState, list[LoadTick]]:
+) -> tuple[BuiltinLoadState, list[LoadTick]]:
     """Run the workload, and return its final state and per-second ticks. Raises CommandError."""
     from console.session.load_controller import LoadFailedError
 
     ticks: list[LoadTick] = []
     async with run_session(options, "workload finished") as session:
-        load = session.own_load
+        load = session.builtin_load
         try:
             description = await load.start(request)
         except LoadFailedError as error:
@@ -116,7 +123,7 @@ async def _run_load(
             raise CommandError(f"refused: {error}", ExitCode.REFUSED) from error
         began = session.now()
 
-        def add_tick(state: OwnLoadState) -> None:
+        def add_tick(state: BuiltinLoadState) -> None:
             if state.tick is None:
                 return
             ticks.append(state.tick)

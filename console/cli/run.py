@@ -105,9 +105,9 @@ def run(
 
 async def _start_simulated_clients(session: Session) -> None:
     """Start the built-in workload, because a simulated cluster with TiDB has no load generator."""
-    from console.experiments.runs.run_load import start_own_load
+    from console.experiments.runs.run_load import start_builtin_load
 
-    if refusal := await start_own_load(session, lambda *_: None):
+    if refusal := await start_builtin_load(session, lambda *_: None):
         session.report_action(refusal.reason)
 
 

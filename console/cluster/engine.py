@@ -9,11 +9,11 @@ import msgspec
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
+from console.model.builtin_load import is_load_run
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import Role
 from console.model.crash import Crash, CrashLog
 from console.model.observation import Observation, read_network_event
-from console.model.own_load import is_load_run
 from console.tikv.names import extract_service_name, guess_role
 from console.util.finite_number import read_finite
 from console.util.safe_output import clean_line

@@ -23,13 +23,13 @@ from console.model.crash import CRASH_LOG_KIND
 from console.model.health.membership import is_stranger
 from console.model.load_tool import STATE_KIND
 from console.model.observation import (
+    BUILTIN_LOAD,
     CHECK,
     CONSOLE,
     FORGOTTEN_KIND,
     LAB,
     LOAD_TOOL,
     NOTES_KIND,
-    OWN_LOAD,
     PLATFORM_SOURCES,
     YCSB,
     HttpResponse,
@@ -43,7 +43,7 @@ from console.tikv.names import find_role
 from console.util.finite_number import read_finite
 from console.util.structs import replace
 
-from . import application, engine, load_tool, own_load, pd, pd_stores, reads, servers, sql_evidence, workload
+from . import application, builtin_load, engine, load_tool, pd, pd_stores, reads, servers, sql_evidence, workload
 from .fallback_throughput import add_check_interval, add_sql_intervals
 from .probes import add_probe_response
 from .servers import add_store
@@ -215,7 +215,7 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
         SQL_ROUND_KIND: application.fold_sql_round,
     },
     SQL_MONITOR: {PROBE_KIND: sql_evidence.fold_probe, INSPECTION_KIND: sql_evidence.fold_inspection},
-    OWN_LOAD: {"state": own_load.fold_state},
+    BUILTIN_LOAD: {"state": builtin_load.fold_state},
     YCSB: _FOLDERS_OF_LOAD_OUTPUT,
     LOAD_TOOL: {**_FOLDERS_OF_LOAD_OUTPUT, STATE_KIND: load_tool.fold_state},
     CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},
@@ -236,7 +236,7 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
     handlers = _FOLDERS_BY_SOURCE.get(obs.src, _FOLDERS_OF_MEMBERS)
     handler = handlers.get(prefix + slash)
     # While the user's load tool is configured, output from the other load generators is ignored.
-    is_replaced_by_tool = obs.src in (YCSB, OWN_LOAD) and cluster.load_tool is not None
+    is_replaced_by_tool = obs.src in (YCSB, BUILTIN_LOAD) and cluster.load_tool is not None
     if handler is not None and not is_replaced_by_tool and not _is_from_non_member(cluster, obs):
         folded = handler(cluster, obs)
         cluster = folded if obs.src == APPLICATION else application.keep_application_count(cluster, folded)

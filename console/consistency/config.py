@@ -19,9 +19,9 @@ import msgspec
 
 from console.faults.lab import Lab
 from console.faults.watchdog_process import open_log
+from console.model.builtin_load import is_load_run
 from console.model.consistency import MAX_CHECK_RATE, CheckState
 from console.model.oracles import Oracle
-from console.model.own_load import is_load_run
 from console.settings import RecordSettings, Settings
 from console.storage import Database
 from console.storage.check_keys import list_abandoned_keys

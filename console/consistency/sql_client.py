@@ -20,13 +20,13 @@ from typing import Any
 from msgspec import Struct
 
 from console.faults.lab import Lab, read_loop_time
+from console.model.builtin_load import RECORD_BYTES
 from console.model.consistency import (
     CLIENTS,
     DATABASE_PREFIX,
     OperationOutcome,
     format_database,
 )
-from console.model.own_load import RECORD_BYTES
 from console.model.platform import PlatformError
 from console.settings import SqlSettings
 from console.tikv.cluster_identity import ClusterIdentity, ClusterReplacedError

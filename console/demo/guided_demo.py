@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from console.cluster.own_load import has_client, is_serving_load
+from console.cluster.builtin_load import has_client, is_serving_load
 from console.faults.write_consent import suggest_config_remedy
 from console.impact.cluster_status import build_cluster_status
 from console.impact.fault_outcome import build_outcome

@@ -22,10 +22,10 @@ from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
 from .apply import Applier
+from .builtin_load import find_kind
 from .injection_planner import ClusterReader, InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
-from .own_load import find_kind
 from .platform import get_platform
 from .revert_procedure import Progress, RevertPace, find_worst_outcome
 from .revert_scheduler import RevertScheduler, UndoneListener

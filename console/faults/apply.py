@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from console.model.builtin_load import is_load_run
 from console.model.fault import Injection, InjectionEvent
-from console.model.own_load import is_load_run
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock

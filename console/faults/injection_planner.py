@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct
 
+from console.model.builtin_load import LOAD_COMPONENT
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.domains import DomainType
@@ -31,7 +32,6 @@ from console.model.fault import (
 from console.model.fault_catalogue import FAULTS
 from console.model.locations import map_locations
 from console.model.measures import describe_load
-from console.model.own_load import LOAD_COMPONENT
 from console.model.placement import RegionPeers
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
@@ -44,6 +44,7 @@ from console.tikv.names import HOTTEST_STORE, PLACE_PATTERN
 from console.util.structs import replace
 
 from . import guard, revert_procedure
+from .builtin_load import BUILTIN_LOAD_KINDS, BuiltinLoadKind, find_builtin_load
 from .expected_clients import predict_client_impact
 from .expected_effect import predict_effect, read_use
 from .guard import GuardInput
@@ -51,7 +52,6 @@ from .kind import PREVIEW_ID, FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab import Lab
 from .lab_control import LabControl
 from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
-from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .pd_queries import SHARED_RESPONSE_S, RegionHolders
@@ -159,9 +159,9 @@ class InjectionPlanner:
 
     def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any, Any] | None:
         """Return the fault implementation from the platform, or from the built-in workload if that is the target."""
-        is_for_own_load = request.selector.strip() == LOAD_COMPONENT or request.kind not in self._kinds
-        if is_for_own_load and request.kind in OWN_LOAD_KINDS and find_own_load(self._lab) is not None:
-            return OWN_LOAD_KINDS[request.kind]
+        is_for_builtin_load = request.selector.strip() == LOAD_COMPONENT or request.kind not in self._kinds
+        if is_for_builtin_load and request.kind in BUILTIN_LOAD_KINDS and find_builtin_load(self._lab) is not None:
+            return BUILTIN_LOAD_KINDS[request.kind]
         kind = self._kinds.get(request.kind)
         if kind is not None and PLACE_PATTERN.fullmatch(request.selector.strip()):
             return kind.get_domain_variant()
@@ -280,8 +280,8 @@ class InjectionPlanner:
             self._lab.pd_queries.read_placement(),
         )
 
-        is_own_load = isinstance(kind, OwnLoadKind)
-        instances = self._substitute_own_load(lab_instances) if is_own_load else lab_instances
+        is_builtin_load = isinstance(kind, BuiltinLoadKind)
+        instances = self._substitute_builtin_load(lab_instances) if is_builtin_load else lab_instances
         if request.servers:
             targets = [each for each in instances if each.service in request.servers and each.role in kind.spec.targets]
             far_side = list[InstanceFacts]()
@@ -289,7 +289,7 @@ class InjectionPlanner:
         else:
             targets, far_side = _resolve_selector(kind, request, instances, cluster, lookup, rng)
             domain = "" if far_side else find_selected_domain(request.selector, targets, instances, cluster)
-        if is_own_load:
+        if is_builtin_load:
             availability = general_availability
         else:
             availability = await self._check_on_target_hosts(kind, request, targets, general_availability)
@@ -329,12 +329,12 @@ class InjectionPlanner:
             specs={name: each.spec for name, each in self._kinds.items()},
         )
 
-    def _substitute_own_load(self, instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:
+    def _substitute_builtin_load(self, instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:
         """Return the instances with the built-in workload in place of the lab's load generators."""
         substituted = [instance for instance in instances if instance.role is not Role.LOAD]
-        own_load = find_own_load(self._lab)
-        if own_load is not None:
-            substituted.append(own_load)
+        builtin_load = find_builtin_load(self._lab)
+        if builtin_load is not None:
+            substituted.append(builtin_load)
         return substituted
 
     async def _check_on_target_hosts(

@@ -21,10 +21,10 @@ from console.storage.audit import AuditTrail
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, set_disarmed
 
+from .builtin_load import BUILTIN_LOAD_KINDS, find_builtin_load
 from .kind import NOT_IN_SCRATCH, FaultKind, add_host_name
 from .lab import Lab
 from .load_generator import set_load
-from .own_load import OWN_LOAD_KINDS, find_own_load
 from .platform import get_platform
 from .registry import ElsewhereListener, Registry
 
@@ -155,7 +155,7 @@ class LabControl:
         platform = get_platform(self.lab)
         faults = [kind.spec for kind in platform.kinds.values()]
         for word in platform.missing:
-            faults.append(OWN_LOAD_KINDS[word].spec if word in OWN_LOAD_KINDS else FAULTS[word])
+            faults.append(BUILTIN_LOAD_KINDS[word].spec if word in BUILTIN_LOAD_KINDS else FAULTS[word])
         return tuple(faults)
 
     async def list_availability(self) -> dict[str, Availability]:
@@ -164,8 +164,8 @@ class LabControl:
             word: Availability(ok=False, reason=reason) for word, reason in get_platform(self.lab).missing.items()
         }
         available = {**await self._preflights.check_all(), **missing}
-        if find_own_load(self.lab) is not None:
-            available |= dict.fromkeys(OWN_LOAD_KINDS, Availability(ok=True))
+        if find_builtin_load(self.lab) is not None:
+            available |= dict.fromkeys(BUILTIN_LOAD_KINDS, Availability(ok=True))
         return available
 
     async def check_availability(self, kind: str, hosts: Collection[str] = ()) -> Availability:
@@ -173,7 +173,7 @@ class LabControl:
 
         This is usually much faster than `list_availability`.
         """
-        if kind in OWN_LOAD_KINDS and find_own_load(self.lab) is not None:
+        if kind in BUILTIN_LOAD_KINDS and find_builtin_load(self.lab) is not None:
             return Availability(ok=True)
         if kind not in get_platform(self.lab).kinds:
             return Availability(ok=False, reason=get_platform(self.lab).missing[kind])

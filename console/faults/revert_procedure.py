@@ -26,10 +26,10 @@ from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.util.structs import replace
 
+from .builtin_load import find_kind
 from .kind import Check, FaultKind, NotConfirmedError, RevertUnderWayError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .log_limit import LOG_LIMIT, SNAPSHOT_WAIT_S, describe_snapshots, restore_log_limit, verify_log_limit
-from .own_load import find_kind
 from .pd.admin import build_identity, expect_cluster
 from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from .pd.slow_store_eviction import describe_eviction, release_store

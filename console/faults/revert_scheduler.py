@@ -18,8 +18,8 @@ from console.util.structs import replace
 
 from . import revert_procedure
 from .apply import has_answered
+from .builtin_load import find_kind
 from .lab import Lab, read_loop_time
-from .own_load import find_kind
 from .registry import Registry
 
 APPLY_GRACE_S = 6.0  # how long the kill switch waits for an injection that is still being applied

@@ -47,7 +47,7 @@ NOT_FORWARDED_STATUSES = (PROXY_FORBIDS, PROXY_UNREACHABLE)
 YCSB = "ycsb"
 LAB = "lab"
 CHECK = "consistency check"  # the space keeps it distinct from component names
-OWN_LOAD = "own load"
+BUILTIN_LOAD = "own load"
 LOAD_TOOL = "load tool"
 CONSOLE = "console"
 
@@ -60,7 +60,7 @@ def is_urgent(obs: Observation) -> bool:
         if not isinstance(obs.data, dict):
             return False
         return bool(obs.data.get("waited_s") or obs.data.get("timestamp_waited_s"))
-    if obs.src in (OWN_LOAD, APPLICATION):
+    if obs.src in (BUILTIN_LOAD, APPLICATION):
         return True
     if obs.src == LOAD_TOOL and obs.kind == "state":
         return True

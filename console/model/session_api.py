@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Collection
 from typing import Protocol
 
+from .builtin_load import LoadRequest
 from .checklist import Checklist
 from .consistency import CheckPreview, CheckRequest, CheckState
 from .diagnosis import Advice, AttachedFile
 from .fault import Injection, InjectionRequest, Preview, Refusal, Revert
 from .listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
-from .own_load import LoadRequest
 from .tasks import Task, TaskPlan
 from .ticket import Ticket, TicketAct, TicketEntry
 from .view import ComponentDetails, ExperimentEntry, View

@@ -13,7 +13,7 @@ from console.model.cluster import name_vantage
 from console.model.diagnosis import Diagnosis
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Finding, Vantage
-from console.model.observation import CONSOLE, DOCKER, LAB, LOAD_TOOL, OWN_LOAD, YCSB, Observation
+from console.model.observation import BUILTIN_LOAD, CONSOLE, DOCKER, LAB, LOAD_TOOL, YCSB, Observation
 from console.model.reads import READER
 from console.model.ticket import WHOLE_CLUSTER
 from console.observe.record import FlightRecord
@@ -28,7 +28,7 @@ def find_vantage(obs: Observation) -> Vantage | None:
     """Return the type of source that an observation came from, or None for the fault injector or the console."""
     if obs.src == DOCKER:
         return Vantage.DOCKER
-    if obs.src in (YCSB, OWN_LOAD, LOAD_TOOL, READER, APPLICATION):
+    if obs.src in (YCSB, BUILTIN_LOAD, LOAD_TOOL, READER, APPLICATION):
         return Vantage.WORKLOAD
     if obs.src in (LAB, CONSOLE):
         return None

@@ -25,7 +25,7 @@ def start_background_tasks(parts: SessionParts) -> None:
     if has_sockets and not parts.resources.is_short:
         parts.tasks.start("reads", parts.reading.run())
     if parts.resources.actor is not None and not parts.resources.embedded:
-        parts.tasks.start("load of others", parts.own_load.hear_others())
+        parts.tasks.start("load of others", parts.builtin_load.hear_others())
     if parts.resources.owns_injections and parts.resources.actor is not None:
         parts.tasks.start("begun", parts.resources.actor.record_action("session", **parts.resources.build_audit_data()))
         parts.tasks.start("abandoned keys", parts.consistency.remove_abandoned_keys())
@@ -46,7 +46,7 @@ async def close_parts(parts: SessionParts, reason: str) -> tuple[Revert, ...]:
     parts.operations.tasks.stop("the console was closed")  # Otherwise a test could inject again after the revert.
     if resources.owns_injections and not parts.operations.detached:
         results = await parts.operations.revert_all(reason, disarm=False)
-    clients = [parts.consistency.close(), parts.own_load.close(), parts.application.close()]
+    clients = [parts.consistency.close(), parts.builtin_load.close(), parts.application.close()]
     if parts.load_tool is not None:
         clients.append(parts.load_tool.stop())
     await asyncio.gather(*clients)

@@ -9,19 +9,19 @@ from collections.abc import Callable
 import msgspec
 from msgspec.structs import asdict
 
+from console.builtin_load.config import LoadConfig, count_threads, preview_load
 from console.consistency.config import RunningClient, build_config, create_run_name
 from console.consistency.consent import count_ranges
-from console.faults.own_load import read_own_load
+from console.faults.builtin_load import read_builtin_load
 from console.faults.sql_endpoint import find_sql_address
 from console.faults.watchdog_process import LOG_NAME
+from console.model.builtin_load import LOAD_RUN_SUFFIX, BuiltinLoadState, LoadPhase, LoadRequest, describe_workload
 from console.model.consistency import CheckPreview, format_database
-from console.model.observation import OWN_LOAD, Observation
-from console.model.own_load import LOAD_RUN_SUFFIX, LoadPhase, LoadRequest, OwnLoadState, describe_workload
+from console.model.observation import BUILTIN_LOAD, Observation
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.model.session_events import Noted, SessionEvent
 from console.observe.supervised_source import Emit
-from console.own_load.config import LoadConfig, count_threads, preview_load
 from console.storage.load_files import LoadFiles
 from console.util.structs import replace
 
@@ -36,14 +36,14 @@ class LoadFailedError(RefusedError):
     """The workload was permitted but failed to start."""
 
 
-class LoadController(ClientController[OwnLoadState]):
+class LoadController(ClientController[BuiltinLoadState]):
     """Starts and stops the built-in workload. Its metrics are in `Cluster.workload`."""
 
     def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:
         super().__init__(resources, feed, emit)
         self._request = LoadRequest()  # the previous request, which provides defaults for the next
-        self.state: OwnLoadState | None = None  # latest report from this or another session's workload
-        self.listeners: list[Callable[[OwnLoadState], None]] = []
+        self.state: BuiltinLoadState | None = None  # latest report from this or another session's workload
+        self.listeners: list[Callable[[BuiltinLoadState], None]] = []
 
     def _complete(self, request: LoadRequest) -> tuple[str, int, bool]:
         """Return (workload, rate, is_raw) from the request, falling back to the previous one, then the settings."""
@@ -59,7 +59,7 @@ class LoadController(ClientController[OwnLoadState]):
             return CheckPreview(refusal=f"this console is read-only: {self._resources.read_only}")
         if actor.disarmed:
             return CheckPreview(refusal=f"the console is disarmed: {actor.disarmed}")
-        if not self.is_running and (heartbeat := read_own_load(actor.lab)) is not None:
+        if not self.is_running and (heartbeat := read_builtin_load(actor.lab)) is not None:
             return CheckPreview(refusal=f"another console is already running a workload (PID {heartbeat.process.pid})")
         workload, rate, is_raw = self._complete(request)
         try:
@@ -119,11 +119,11 @@ class LoadController(ClientController[OwnLoadState]):
         except (PlatformError, OSError) as error:
             raise LoadFailedError(f"process failed to start: {error}") from error
         self._has_begun.clear()
-        self._pass_on(OwnLoadState(run, LoadPhase.STARTING, workload, rate, through_sql))
+        self._pass_on(BuiltinLoadState(run, LoadPhase.STARTING, workload, rate, through_sql))
         self._following = asyncio.create_task(self._follow(self._process), name="own load")
         return config
 
-    async def _follow(self, process: RunningClient[OwnLoadState]) -> None:
+    async def _follow(self, process: RunningClient[BuiltinLoadState]) -> None:
         try:
             async for state in process.follow_states():
                 self._pass_on(state)
@@ -142,9 +142,9 @@ class LoadController(ClientController[OwnLoadState]):
         """Forward reports from a workload run by another process with the same data directory, until canceled."""
         actor = self._resources.actor
         assert actor is not None
-        last_forwarded: OwnLoadState | None = None
+        last_forwarded: BuiltinLoadState | None = None
         while True:
-            heartbeat = None if self.is_running or self._starting.locked() else read_own_load(actor.lab)
+            heartbeat = None if self.is_running or self._starting.locked() else read_builtin_load(actor.lab)
             if heartbeat is not None and heartbeat.state != last_forwarded:
                 last_forwarded = heartbeat.state
                 self._pass_on(last_forwarded)
@@ -155,10 +155,10 @@ class LoadController(ClientController[OwnLoadState]):
                 last_forwarded = None
             await asyncio.sleep(LOOK_PERIOD_S if last_forwarded is None else HEAR_PERIOD_S)
 
-    def _pass_on(self, state: OwnLoadState) -> None:
+    def _pass_on(self, state: BuiltinLoadState) -> None:
         now = self._resources.clock.now()
         self.state = state
-        self._feed(Observation(now, OWN_LOAD, "state", msgspec.json.decode(msgspec.json.encode(state))))
+        self._feed(Observation(now, BUILTIN_LOAD, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.error and not state.is_running:
             self._emit(Noted(now, "console", f"workload stopped: {state.error}", "bad"))
         for listener in self.listeners:

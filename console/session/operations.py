@@ -6,13 +6,14 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
+from console.faults.builtin_load import BUILTIN_LOAD_KINDS
 from console.faults.injection_planner import build_refused_preview
-from console.faults.own_load import OWN_LOAD_KINDS
 from console.faults.platform import get_platform
 from console.faults.revert_procedure import describe_early_end, find_worst_outcome
 from console.faults.revert_scheduler import describe_expiry
 from console.impact.reference_rates import measure_baseline_ops
 from console.model import abort_conditions
+from console.model.builtin_load import BuiltinLoadState, LoadPhase, LoadRequest
 from console.model.cluster import Cluster
 from console.model.diagnosis import RULES_AUTHOR
 from console.model.fault import (
@@ -28,7 +29,6 @@ from console.model.fault import (
     select_fault,
 )
 from console.model.health.component_health import is_load_running
-from console.model.own_load import LoadPhase, LoadRequest, OwnLoadState
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
@@ -82,7 +82,7 @@ class Operations:
         tracker: FaultTracker,
         diagnoser: Diagnoser,
         consistency: CheckController,
-        own_load: LoadController,
+        builtin_load: LoadController,
         emit: Callable[[SessionEvent], None],
         changed: Callable[[], None],
         load_tool: LoadToolController | None = None,
@@ -96,9 +96,9 @@ class Operations:
         self.actor = resources.actor
         self.check = consistency  # starts and stops the consistency check
         self.tasks = TaskController()
-        self._own_load = own_load
+        self._builtin_load = builtin_load
         self._load_tool = load_tool
-        own_load.listeners.append(self._offer_load_faults)
+        builtin_load.listeners.append(self._offer_load_faults)
         self.progress: RevertProgress | None = None
         self.detached = False  # True if active faults should outlive this session
         self.game_master = game_master.GameMaster(self.actor.policy.seed if self.actor is not None else None)
@@ -459,13 +459,13 @@ class Operations:
         """
         if self.actor is None:
             return self._resources.no_actor_reason
-        switch = WorkloadSwitch(self.actor, self._own_load, self._load_tool, self._note_action, self._changed)
+        switch = WorkloadSwitch(self.actor, self._builtin_load, self._load_tool, self._note_action, self._changed)
         return await switch.set_load(on, request)
 
     def _note_action(self, text: str) -> None:
         self._emit(Noted(self._now(), "operator", text, "act"))
 
-    def _offer_load_faults(self, state: OwnLoadState) -> None:
+    def _offer_load_faults(self, state: BuiltinLoadState) -> None:
         """Make the workload faults that the platform lacks available while the built-in workload is running."""
         if self.actor is None:
             return
@@ -473,7 +473,7 @@ class Operations:
         entries = []
         for entry in self.faults:
             kind = entry.fault.kind
-            if kind not in OWN_LOAD_KINDS or kind not in missing:
+            if kind not in BUILTIN_LOAD_KINDS or kind not in missing:
                 entries.append(entry)
             elif state.phase is LoadPhase.RUNNING:
                 entries.append(FaultEntry(entry.fault, Availability(ok=True)))

@@ -62,7 +62,7 @@ class SessionParts:
     operations: Operations
     stuck_client: ClientRestarter
     consistency: CheckController
-    own_load: LoadController
+    builtin_load: LoadController
     load_tool: LoadToolController | None
     application: ApplicationController
     repositories: RepositoryFeed
@@ -71,6 +71,11 @@ class SessionParts:
     policy: DiagnosisPolicy  # decides when incidents are diagnosed
     deciding_tests: DecidingTests
     lookups: Lookups
+
+    @property
+    def own_load(self) -> LoadController:
+        """The released name of `builtin_load`, which `console.demo` exposes."""
+        return self.builtin_load
 
     @property
     def clock(self) -> Clock:

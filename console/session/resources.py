@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
+from console.builtin_load.config import LoadConfig, start_load_process
 from console.consistency.config import CheckConfig, RunningClient, start_check_process
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.model.application import SimulatedKind
+from console.model.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
 from console.model.election_settings import RaftSettings
-from console.model.own_load import OwnLoadState
 from console.model.view import ExperimentEntry, ExperimentRun, Mode
 from console.observe.clock import Clock
 from console.observe.plan import Plan
-from console.own_load.config import LoadConfig, start_load_process
 from console.settings import ApplicationSettings, Settings
 from console.storage import Database
 
@@ -70,7 +70,7 @@ class SessionResources:
     monitors_sql: bool = True  # False in tests, where more connections would change the proxy's balancing
     is_short: bool = False  # short-lived, so read probes are not started
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
-    start_load: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process
+    start_load: Callable[[LoadConfig], RunningClient[BuiltinLoadState]] = start_load_process
     application: ApplicationSettings | None = None
     load_command: str = field(default="", repr=False)  # may contain a password
     tune_simulator: Callable[[RaftSettings], Awaitable[None]] | None = None  # embedded simulator only

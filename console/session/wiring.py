@@ -90,7 +90,7 @@ def build_session(resources: SessionResources) -> Session:
 
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
     consistency = CheckController(resources, feed, sinks.emit)
-    own_load = LoadController(resources, feed, sinks.emit)
+    builtin_load = LoadController(resources, feed, sinks.emit)
     application = ApplicationController(resources, sources, changes, feed, sinks.emit)
     load_tool = None
     if resources.load_command:
@@ -100,7 +100,7 @@ def build_session(resources: SessionResources) -> Session:
         tracker=tracker,
         diagnoser=diagnoser,
         consistency=consistency,
-        own_load=own_load,
+        builtin_load=builtin_load,
         load_tool=load_tool,
         emit=sinks.emit,
         changed=changes.note_change,
@@ -152,7 +152,7 @@ def build_session(resources: SessionResources) -> Session:
         operations=operations,
         stuck_client=stuck_client,
         consistency=consistency,
-        own_load=own_load,
+        builtin_load=builtin_load,
         load_tool=load_tool,
         application=application,
         repositories=repositories,

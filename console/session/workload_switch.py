@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from console.faults.actor import Actor
-from console.faults.own_load import read_own_load
+from console.faults.builtin_load import read_builtin_load
+from console.model.builtin_load import LoadRequest, is_load_run
 from console.model.component import Role
-from console.model.own_load import LoadRequest, is_load_run
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 
@@ -26,13 +26,13 @@ class WorkloadSwitch:
     def __init__(
         self,
         actor: Actor,
-        own_load: LoadController,
+        builtin_load: LoadController,
         load_tool: LoadToolController | None,
         note_action: Callable[[str], None],
         changed: Callable[[], None],
     ) -> None:
         self._actor = actor
-        self._own_load = own_load
+        self._builtin_load = builtin_load
         self._load_tool = load_tool
         self._note_action = note_action
         self._changed = changed
@@ -44,7 +44,7 @@ class WorkloadSwitch:
         try:
             generators = [each.service for each in await self._actor.lab.list_instances() if each.role is Role.LOAD]
             if not generators:
-                message = await self._set_own_load(on, request or LoadRequest())
+                message = await self._set_builtin_load(on, request or LoadRequest())
             elif request is None:
                 message = await self._actor.set_load(on)
             else:
@@ -73,9 +73,9 @@ class WorkloadSwitch:
         self._note_action(f"load off: {name}")
         return f"load off: {name}"
 
-    async def _set_own_load(self, on: bool, request: LoadRequest) -> str:
-        load = self._own_load
-        if load.is_running and self._is_own_load_faulted():
+    async def _set_builtin_load(self, on: bool, request: LoadRequest) -> str:
+        load = self._builtin_load
+        if load.is_running and self._is_builtin_load_faulted():
             return "the workload has an active fault; revert it first"
         if on:
             try:
@@ -84,7 +84,7 @@ class WorkloadSwitch:
                 return f"workload not started: {error}"
 
         if not load.is_running:
-            heartbeat = read_own_load(self._actor.lab)
+            heartbeat = read_builtin_load(self._actor.lab)
             if heartbeat is None:
                 return "no workload is running"
             return f"the workload belongs to another console (PID {heartbeat.process.pid})"
@@ -94,7 +94,7 @@ class WorkloadSwitch:
             return f"load off: {load.state.error}"
         return "load off: records deleted"
 
-    def _is_own_load_faulted(self) -> bool:
+    def _is_builtin_load_faulted(self) -> bool:
         for injection in self._actor.live:
             if any(is_load_run(target.container_id) for target in injection.targets):
                 return True

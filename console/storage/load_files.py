@@ -13,7 +13,7 @@ from typing import TypeVar
 
 import msgspec
 
-from console.model.own_load import OwnLoadState
+from console.model.builtin_load import BuiltinLoadState
 
 from .leases import ProcessIdentity
 
@@ -26,7 +26,7 @@ class Heartbeat(msgspec.Struct, frozen=True):
     """The latest status report of a workload."""
 
     process: ProcessIdentity
-    state: OwnLoadState
+    state: BuiltinLoadState
     fault: str = ""  # the ID of the active injection, if any
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.model.own_load import LoadRequest
+from console.model.builtin_load import LoadRequest
 from console.model.session_api import RefusedError
 from console.session.live import Session
 
@@ -13,7 +13,7 @@ class SessionWorkload:
     def __init__(self, session: Session) -> None:
         self._session = session
         self._request: LoadRequest | None = None
-        if session.own_load.is_running and (state := session.own_load.state) is not None:
+        if session.builtin_load.is_running and (state := session.builtin_load.state) is not None:
             self._request = LoadRequest(state.workload, state.rate)
         self._tool = session.load_tool
         if self._tool is not None:
@@ -22,7 +22,7 @@ class SessionWorkload:
             self._tool_repeats = self._tool.repeats
 
     async def stop(self) -> None:
-        await self._session.own_load.stop()
+        await self._session.builtin_load.stop()
         if self._tool is not None:
             await self._tool.stop()
 
@@ -37,6 +37,6 @@ class SessionWorkload:
                 await self._tool.begin()
         if may_start and self._request is not None:
             try:
-                await self._session.own_load.start(self._request)
+                await self._session.builtin_load.start(self._request)
             except RefusedError as error:
                 self._session.report_action(f"workload not restarted: {error}")

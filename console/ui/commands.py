@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct, field
 
 from console.extras import load_extra
+from console.model.builtin_load import parse_load_request
 from console.model.component import natural_sort_key
 from console.model.fault import Fault, suggest_parameter, suggest_target_list
 from console.model.health.membership import list_plain_servers
-from console.model.own_load import parse_load_request
 from console.model.theme_names import THEME_NAMES
 from console.model.view import View
 from console.tikv.names import is_open_selector

@@ -11,10 +11,10 @@ import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
+from console.model.builtin_load import parse_load_request
 from console.model.consistency import CheckRequest
 from console.model.domains import normalize_selector
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
-from console.model.own_load import parse_load_request
 from console.model.session_api import Demo, Live, RefusedError, SessionApi
 from console.model.tasks import TEST_RUNNING
 

@@ -42,7 +42,7 @@ OWN_BY_COMMAND = {
         "tikv",
         "cluster",
         "consistency",
-        "own_load",
+        "builtin_load",
         "detect",
         "diagnose",
         "experiments",

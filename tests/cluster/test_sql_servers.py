@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from console.cluster.builtin_load import is_serving_load
 from console.cluster.fold import fold, fold_all
-from console.cluster.own_load import is_serving_load
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster import Cluster, SqlServer
 from console.model.component import Role

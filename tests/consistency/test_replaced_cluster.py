@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 from msgspec.structs import asdict
 
+from console.builtin_load.config import LoadConfig
 from console.consistency.config import CheckConfig, build_config
 from console.consistency.keys import split_ranges
 from console.demo.tape.virtual_session import run_in_virtual_time
+from console.model.builtin_load import LoadPhase
 from console.model.consistency import OperationOutcome, Verdict
-from console.model.own_load import LoadPhase
-from console.own_load.config import LoadConfig
 from console.session.simulation.world_clients import WorldLoad, WorldRawClient, WorldRecorder
 from console.session.simulation.world_lab import WorldLab
 from console.settings import Settings

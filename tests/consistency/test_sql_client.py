@@ -16,6 +16,8 @@ import aiomysql
 import pytest
 from msgspec.structs import asdict
 
+from console.builtin_load.config import LoadConfig
+from console.builtin_load.traffic import Traffic
 from console.consistency import sql_identity, sql_pool
 from console.consistency.config import RunningClient, build_config
 from console.consistency.history import History
@@ -23,13 +25,11 @@ from console.consistency.keys import RemovalError
 from console.consistency.sql_client import SqlClient, SqlProfile
 from console.consistency.sql_errors import classify_error, describe_error
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, get_world_lab, open_virtual_session
+from console.model.builtin_load import BuiltinLoadState, LoadRequest
 from console.model.component import Role
 from console.model.consistency import CheckState, Model, OperationOutcome, Verdict, format_database
-from console.model.own_load import LoadRequest, OwnLoadState
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
-from console.own_load.config import LoadConfig
-from console.own_load.traffic import Traffic
 from console.session.simulation.world_clients import WorldRecorder
 from console.session.simulation.world_lab import WorldLab
 from console.settings import Settings, SqlSettings
@@ -322,14 +322,14 @@ async def test_session_runs_its_workload_through_the_endpoint(server: MariaDb) -
         loop = asyncio.get_running_loop()
         start_load = session.resources.start_load
 
-        async def start_on_loop(config: LoadConfig) -> RunningClient[OwnLoadState]:
+        async def start_on_loop(config: LoadConfig) -> RunningClient[BuiltinLoadState]:
             return start_load(config)
 
         # Outside virtual time, the session starts its workload from a thread.
         session.resources.start_load = lambda config: asyncio.run_coroutine_threadsafe(
             start_on_loop(config), loop
         ).result()
-        load = session.own_load
+        load = session.builtin_load
         assert f"over SQL via {server.address}" in await load.start(LoadRequest(rate=40))
         assert await session.wait_until(lambda: load.state.tick is not None and load.state.tick.count > 0, 60.0)
         assert (len(list_databases(server)), world.raw.committed) == (1, {})

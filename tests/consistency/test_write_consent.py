@@ -18,9 +18,9 @@ from hypothesis import strategies as st
 from console.consistency import keys
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.faults.write_consent import Writer, request_consent
+from console.model.builtin_load import LoadRequest
 from console.model.component import Role
 from console.model.consistency import CheckRequest
-from console.model.own_load import LoadRequest
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
 from console.session.simulation.world_clients import WorldRawClient
@@ -123,7 +123,9 @@ def test_keys_span_all_stores_in_decodable_regions(writer: str) -> None:
         world = lab.world
         old_starts = {region.start for region in world.raft.regions.values()}
         await (
-            session.consistency.start(CheckRequest()) if writer == "check" else session.own_load.start(LoadRequest())
+            session.consistency.start(CheckRequest())
+            if writer == "check"
+            else session.builtin_load.start(LoadRequest())
         )
         await asyncio.sleep(3)
         new_starts = {region.start for region in world.raft.regions.values()} - old_starts

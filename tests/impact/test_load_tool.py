@@ -19,7 +19,7 @@ from console.model.error_codes import count_errors, describe_error_codes, read_e
 from console.model.experiment import Sample
 from console.model.impact_periods import ImpactType
 from console.model.impact_summary import ImpactSummary
-from console.model.observation import CONSOLE, LOAD_TOOL, OWN_LOAD, YCSB, Observation
+from console.model.observation import BUILTIN_LOAD, CONSOLE, LOAD_TOOL, YCSB, Observation
 from console.observe.ycsb import LogThinner
 from console.tikv.ycsb_output import parse_error_code
 from console.util.structs import replace
@@ -166,7 +166,7 @@ def test_other_generators_are_ignored_beside_the_tool() -> None:
     script = Script()
     script.run_process(100, 100)
     script.feed("line", SYSBENCH.format(n=9, ops=5), YCSB)
-    script.feed("state", {"run": "a-load", "phase": "running", "tick": {"seconds": 1.0, "count": 5}}, OWN_LOAD)
+    script.feed("state", {"run": "a-load", "phase": "running", "tick": {"seconds": 1.0, "count": 5}}, BUILTIN_LOAD)
     assert [interval.ops for interval in script.cluster.workload.intervals] == [100, 100]
 
 
@@ -209,7 +209,9 @@ def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
     for t in range(1, 50):
         codes = {"2013": 6, "timeout": 2, "[red]": 5} if t in (31, 32) else {}
         tick = {"seconds": 1.0, "count": 100, "errors": 9 if codes else 0, "error_codes": codes}
-        cluster = fold(cluster, Observation(t, OWN_LOAD, "state", {"run": "a-load", "phase": "running", "tick": tick}))
+        cluster = fold(
+            cluster, Observation(t, BUILTIN_LOAD, "state", {"run": "a-load", "phase": "running", "tick": tick})
+        )
     summary = summarize_span(measure_impact(cluster, (FAULT,)), *FAULT)
     assert describe_impact(summary, is_open=False) == (
         "18 requests failed (12 × error 2013, lost connection; 4 × timeout; 2 × other)."

@@ -10,9 +10,9 @@ from textual.events import Key
 from console.application.verify_command import VerifyAttempt, VerifyCommand
 from console.cli.option_groups import ClusterArgs
 from console.cli.task_launcher import install_launcher
+from console.model.builtin_load import LoadRequest
 from console.model.checks import CheckStatus
 from console.model.fault import InjectionRequest
-from console.model.own_load import LoadRequest
 from console.model.session_api import RefusedError
 from console.model.tasks import TEST_RUNNING, Task
 from console.session.factory import open_session
@@ -92,7 +92,7 @@ def test_stopped_test_leaves_no_workload(run_in_session, delay_s):
         await session.actor.disarm("another console")
         checklist = await wait_for_result(session)
         assert checklist.summary.status is CheckStatus.UNKNOWN
-        assert not session.own_load.is_running
+        assert not session.builtin_load.is_running
 
     run_in_session(script, tidb=2, zones=3)
 
@@ -111,14 +111,14 @@ def test_quitting_reverts_and_saves_the_test(run_in_session, tmp_path):
 
 def test_running_workload_is_replaced_during_the_test(run_in_session):
     async def script(session):
-        await session.own_load.start(LoadRequest(workload="c"))
+        await session.builtin_load.start(LoadRequest(workload="c"))
         await start_test(session, "tidb-pause")
         await wait_for_injections(session)
-        assert session.own_load.state.workload == session.settings.load.workload != "c"
+        assert session.builtin_load.state.workload == session.settings.load.workload != "c"
         checklist = await wait_for_result(session)
         assert checklist.verdict == "FAIL"  # The usual workload would time out and pass.
-        assert session.own_load.is_running
-        assert session.own_load.state.workload == "c"
+        assert session.builtin_load.is_running
+        assert session.builtin_load.state.workload == "c"
 
     run_in_session(script, tidb=2, zones=3)
 

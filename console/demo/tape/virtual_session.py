@@ -123,7 +123,7 @@ async def open_virtual_session(
         finally:
             await session.application.close()
             await session.consistency.close()
-            await session.own_load.close()
+            await session.builtin_load.close()
             await session.sources.close()
             await lab.close()
             await db.close()

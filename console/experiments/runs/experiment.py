@@ -57,7 +57,7 @@ from .follow_up import escalate_run
 from .harness import RunHarness
 from .rerun_command import build_rerun_command, describe_conditions, name_source
 from .run_files import write_run_files
-from .run_load import needs_own_load, run_with_load_tool, start_own_load
+from .run_load import needs_builtin_load, run_with_load_tool, start_builtin_load
 from .session_application import prepare_application, verify_application
 
 StepListener = Callable[[str, str], None]
@@ -405,13 +405,13 @@ async def _run_under_load(harness: RunHarness, execution: Execution, report: Ste
     if session.load_tool is not None and not state.experiment.runtime.dry:
         refusal = await run_with_load_tool(session.load_tool, state.experiment, execution.run, report)
         state.refusal = refusal or state.refusal
-    elif await needs_own_load(harness, state.experiment):
-        state.refusal = await start_own_load(session, report)
+    elif await needs_builtin_load(harness, state.experiment):
+        state.refusal = await start_builtin_load(session, report)
         if state.refusal is None:
             try:
                 await execution.run()
             finally:
-                await session.own_load.stop()
+                await session.builtin_load.stop()
     else:
         await execution.run()
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from console.cluster.own_load import has_client, is_serving_load
+from console.cluster.builtin_load import has_client, is_serving_load
 from console.experiments.baseline_phase import MAX_WARM_UP_S
-from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
+from console.faults.builtin_load import BUILTIN_LOAD_KINDS, read_builtin_load
 from console.impact.thresholds import STEADY_S
+from console.model.builtin_load import LoadRequest
 from console.model.cluster import Cluster
 from console.model.experiment import Experiment
 from console.model.fault import Refusal
-from console.model.own_load import LoadRequest
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.session.live import Session
@@ -20,15 +20,15 @@ from console.session.load_tool_controller import LoadToolController, LoadToolErr
 from .harness import RunHarness
 
 
-async def needs_own_load(harness: RunHarness, experiment: Experiment) -> bool:
+async def needs_builtin_load(harness: RunHarness, experiment: Experiment) -> bool:
     """Return whether to start the built-in workload: a fault targets it, or the cluster has no other traffic."""
     session = harness.session
     if not experiment.breaks or experiment.runtime.dry:
         return False
     await session.wait_until(lambda: bool(session.view().cluster.instances), MAX_WARM_UP_S)
-    if has_client(session.view().cluster) or read_own_load(harness.actor.lab) is not None:
+    if has_client(session.view().cluster) or read_builtin_load(harness.actor.lab) is not None:
         return False
-    if any(step.injects and step.kind in OWN_LOAD_KINDS for step in experiment.method):
+    if any(step.injects and step.kind in BUILTIN_LOAD_KINDS for step in experiment.method):
         return True
     if experiment.consistency:  # The check's clients provide the load.
         return False
@@ -51,7 +51,7 @@ async def run_with_load_tool(
 ) -> Refusal | None:
     """Call `run` while keeping the user's load tool running. Return a refusal if the run cannot start."""
     for step in experiment.method:
-        if step.injects and step.kind in OWN_LOAD_KINDS:
+        if step.injects and step.kind in BUILTIN_LOAD_KINDS:
             return Refusal(RefusalCode.NO_LOAD, f"{step.kind} cannot control {tool.command.name}; run without --load")
     tool.repeats = True
     try:
@@ -66,10 +66,10 @@ async def run_with_load_tool(
     return None
 
 
-async def start_own_load(session: Session, emit: Callable[[str, str], None]) -> Refusal | None:
+async def start_builtin_load(session: Session, emit: Callable[[str, str], None]) -> Refusal | None:
     """Start the built-in workload and wait for its first report. Return a refusal if it fails to start."""
     try:
-        emit("load", await session.own_load.start(LoadRequest()))
+        emit("load", await session.builtin_load.start(LoadRequest()))
     except RefusedError as error:
         return Refusal(
             RefusalCode.NO_LOAD, (f"the run requires a workload, and the built-in workload failed to start: {error}")

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary.shapes import read_mapping
+from console.faults.builtin_load import NEEDS_BUILTIN_LOAD
 from console.faults.cluster_choice import build_choice_error, list_clusters
 from console.faults.kind import NOT_IN_SCRATCH, FaultKind, InjectionSpec
 from console.faults.lab import Lab
-from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction, StoreUndo
 from console.faults.pd.placement import PLACEMENT_KINDS, LabelUndo, MissingLabel
 from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
@@ -63,9 +63,9 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultType.FLAPPING: "Chaos Mesh partitions a pod only once per object; try partition",
     FaultType.CPU: f"{_LIMITS}; try cpu-stress",
     FaultType.MEMORY: _LIMITS,
-    FaultType.OVERLOAD: NEEDS_OWN_LOAD,
-    FaultType.HOT_KEYS: NEEDS_OWN_LOAD,
-    FaultType.CLIENT_PAUSED: NEEDS_OWN_LOAD,
+    FaultType.OVERLOAD: NEEDS_BUILTIN_LOAD,
+    FaultType.HOT_KEYS: NEEDS_BUILTIN_LOAD,
+    FaultType.CLIENT_PAUSED: NEEDS_BUILTIN_LOAD,
     FaultType.DUPLICATE_STORE: _OWN_CONTAINER,
     FaultType.CORRUPT_RECORD: _OWN_CONTAINER,
     **{kind: _NO_SCRATCH for kind, fault in FAULTS.items() if fault.needs_scratch},

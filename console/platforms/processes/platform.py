@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from console.faults import process
+from console.faults.builtin_load import NEEDS_BUILTIN_LOAD
 from console.faults.kind import FaultKind, InjectionSpec, add_host_name
 from console.faults.lab import Lab, build_tls
-from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, LabSelector, Platform
@@ -122,7 +122,7 @@ _SIGNAL_KINDS = (
 _NO_CLIENT = "it requires clients that the console manages"
 _NO_QDISC = "it requires a qdisc, which would affect other processes on the host"
 MISSING_KINDS: Mapping[str, str] = {
-    **dict.fromkeys((FaultType.OVERLOAD, FaultType.HOT_KEYS, FaultType.CLIENT_PAUSED), NEEDS_OWN_LOAD),
+    **dict.fromkeys((FaultType.OVERLOAD, FaultType.HOT_KEYS, FaultType.CLIENT_PAUSED), NEEDS_BUILTIN_LOAD),
     **dict.fromkeys((FaultType.ISOLATE_CLIENTS, FaultType.CORRUPT_RECORD), _NO_CLIENT),
     **dict.fromkeys((FaultType.REORDER, FaultType.DUPLICATE, FaultType.CORRUPT, FaultType.BANDWIDTH), _NO_QDISC),
     FaultType.DNS: "the resolver is shared host-wide",

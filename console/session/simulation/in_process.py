@@ -8,16 +8,16 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
 from typing import Generic, TypeVar
 
+from console.builtin_load.config import LoadConfig
+from console.builtin_load.process import BuiltinLoadProcess
 from console.consistency.child import Work
 from console.consistency.config import CheckConfig, RunningClient
 from console.consistency.process import CheckProcess
+from console.model.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
-from console.model.own_load import OwnLoadState
-from console.own_load.config import LoadConfig
-from console.own_load.process import OwnLoadProcess
 from console.session.resources import SessionResources
 
-StateT = TypeVar("StateT", CheckState, OwnLoadState)
+StateT = TypeVar("StateT", CheckState, BuiltinLoadState)
 LOG = logging.getLogger(__name__)
 
 
@@ -77,8 +77,10 @@ def run_clients_in_process(resources: SessionResources) -> None:
     def start_check(config: CheckConfig) -> RunningClient[CheckState]:
         return InProcessClient[CheckState](loop, partial(CheckProcess, config, lab, db))
 
-    def start_load(config: LoadConfig) -> RunningClient[OwnLoadState]:
-        return InProcessClient[OwnLoadState](loop, partial(OwnLoadProcess, config, lab, db, start_second=start_load))
+    def start_load(config: LoadConfig) -> RunningClient[BuiltinLoadState]:
+        return InProcessClient[BuiltinLoadState](
+            loop, partial(BuiltinLoadProcess, config, lab, db, start_second=start_load)
+        )
 
     resources.start_recorder = start_check
     resources.start_load = start_load

@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
+from console.builtin_load.config import LoadConfig
 from console.consistency.config import CheckConfig, RunningClient
+from console.model.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
-from console.model.own_load import OwnLoadState
 from console.observe.clock import Clock
 from console.observe.regions import RegionSource
-from console.own_load.config import LoadConfig
 from console.session.live import Session
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.physics.world import World
@@ -68,7 +68,7 @@ def attach_world(session: Session, lab: WorldLab) -> None:
 
         return WorldRecorder(lab, db, add_seed(config))
 
-    def start_load(config: LoadConfig) -> RunningClient[OwnLoadState]:
+    def start_load(config: LoadConfig) -> RunningClient[BuiltinLoadState]:
         from .world_clients import WorldLoad
 
         return WorldLoad(lab, db, add_seed(config))

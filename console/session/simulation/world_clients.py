@@ -7,15 +7,15 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
 
+from console.builtin_load.config import LoadConfig
+from console.builtin_load.process import BuiltinLoadProcess
 from console.consistency.config import CheckConfig
 from console.consistency.oracles.checker import OracleClients
 from console.consistency.process import CheckProcess
 from console.faults.server_endpoint import open_member_endpoint
+from console.model.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
-from console.model.own_load import OwnLoadState
 from console.model.platform import PlatformError
-from console.own_load.config import LoadConfig
-from console.own_load.process import OwnLoadProcess
 from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.store.numbers import STORE_PORT
 from console.sim.physics.store.raw_data import RawResponse
@@ -116,14 +116,14 @@ class WorldRecorder(InProcessClient[CheckState]):
             yield state if self._is_stored else replace(state, history=state.history and NO_HISTORY)
 
 
-class WorldLoad(InProcessClient[OwnLoadState]):
+class WorldLoad(InProcessClient[BuiltinLoadState]):
     """The built-in workload in virtual time."""
 
     def __init__(self, lab: WorldLab, db: Database, config: LoadConfig) -> None:
         start_second = partial(WorldLoad, lab, db)
         super().__init__(
             asyncio.get_running_loop(),
-            lambda emit: OwnLoadProcess(
+            lambda emit: BuiltinLoadProcess(
                 config=config, lab=lab, db=db, emit=emit, client=WorldRawClient(lab), start_second=start_second
             ),
         )

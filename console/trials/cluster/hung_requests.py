@@ -84,7 +84,7 @@ class HangWatch:
         """Return the wait of each connection in seconds, or an empty list if the connections are not visible."""
         tool = self._session.load_tool
         if tool is None:
-            state = self._session.own_load.state
+            state = self._session.builtin_load.state
             return list(state.tick.waits_s) if state is not None and state.tick is not None else []
         if tool.pid is None:
             return []

@@ -11,15 +11,15 @@ from console.consistency.sql_grants import require_grants
 from console.consistency.sql_identity import verify_cluster
 from console.experiments.runs.evidence import read_versions
 from console.experiments.runs.harness import RunHarness
-from console.faults.own_load import read_own_load
+from console.faults.builtin_load import read_builtin_load
 from console.faults.pd.control import EVICT_SCHEDULER, list_evicted_stores
 from console.faults.pd.slow_store_eviction import describe_any_eviction
+from console.model.builtin_load import LoadRequest
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.consistency import CheckRequest
 from console.model.domains import DomainType
 from console.model.health.membership import list_components
 from console.model.locations import map_locations
-from console.model.own_load import LoadRequest
 from console.model.platform import PlatformError
 from console.util.structs import replace
 
@@ -49,9 +49,9 @@ def find_running_workload(harness: RunHarness) -> str:
     Traffic that is visible only in server metrics does not qualify, because those metrics would also include the
     consistency check's requests.
     """
-    if harness.session.own_load.is_running:  # The test replaces it, because its timeout would hide hung requests.
+    if harness.session.builtin_load.is_running:  # The test replaces it, because its timeout would hide hung requests.
         return ""
-    if read_own_load(harness.actor.lab) is not None:
+    if read_builtin_load(harness.actor.lab) is not None:
         return "the running built-in workload"
     for instance in harness.session.cluster.instances.values():
         if instance.role is Role.LOAD and instance.state == "running":
@@ -125,5 +125,5 @@ async def start_workload(harness: RunHarness, client_timeout_s: float | None) ->
             sql_timeout_s=client_timeout_s or UNLIMITED_TIMEOUT_S,
             min_threads=min_threads,
         )
-        return f"built-in {await session.own_load.start(request)}"
+        return f"built-in {await session.builtin_load.start(request)}"
     return describe_workload(harness)

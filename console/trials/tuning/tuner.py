@@ -7,11 +7,11 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 
-from console.cluster.own_load import has_client
+from console.cluster.builtin_load import has_client
 from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
-from console.experiments.runs.run_load import start_own_load
+from console.experiments.runs.run_load import start_builtin_load
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.checklist import ChecklistRow
 from console.model.checks import CheckStatus, choose_exit_code, merge_results
@@ -173,7 +173,7 @@ class Tuner:
                 costs[-1] = replace(costs[-1], idle_cpu_percent=idle_cpu)
                 self._report("idle CPU", "not measured" if idle_cpu is None else f"{idle_cpu:.0f}%", side)
                 needs_load = not has_client(harness.session.cluster)
-                if needs_load and (refusal := await start_own_load(harness.session, lambda *_: None)):
+                if needs_load and (refusal := await start_builtin_load(harness.session, lambda *_: None)):
                     raise RefusedError(refusal.reason)
             if self.is_candidate_unsafe():
                 return

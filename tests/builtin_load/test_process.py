@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from console.model.builtin_load import RECORDS, LoadRequest
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.model.own_load import RECORDS, LoadRequest
 from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.server import SimServer

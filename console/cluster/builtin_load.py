@@ -11,11 +11,11 @@ import msgspec
 
 from console.impact.sources import is_steady_traffic
 from console.impact.thresholds import MAX_INTERVALS
+from console.model.builtin_load import LOAD_COMPONENT, BuiltinLoadState, LoadPhase, LoadTick, is_load_run
 from console.model.cluster import Cluster, Instance, SummaryCounters, TrafficSample, Workload
 from console.model.component import Role
 from console.model.error_codes import read_error_codes
 from console.model.observation import Observation
-from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadState, is_load_run
 from console.model.traffic_source import find_traffic_source
 from console.util.structs import replace
 
@@ -30,7 +30,7 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
     The report is ignored if the cluster already has a load generator instance.
     """
     try:
-        state = msgspec.convert(obs.data, OwnLoadState)
+        state = msgspec.convert(obs.data, BuiltinLoadState)
     except msgspec.ValidationError:
         return cluster
     other_instances = {name: instance for name, instance in cluster.instances.items() if not is_load_run(instance.id)}

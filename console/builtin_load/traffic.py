@@ -15,8 +15,8 @@ from random import Random
 from typing import Protocol
 
 from console.consistency.keys import RETRY_S, format_prefix
+from console.model.builtin_load import READ_SHARE_BY_WORKLOAD, RECORD_BYTES, LoadTick
 from console.model.consistency import OperationOutcome
-from console.model.own_load import READ_SHARE_BY_WORKLOAD, RECORD_BYTES, LoadTick
 from console.model.platform import PlatformError
 from console.tikv.raw_client import RawResult
 

@@ -45,7 +45,7 @@ class LoadTick(Struct, frozen=True):
     waits_s: tuple[float, ...] = ()  # the age of each pending SQL request; a single 0 if there is none
 
 
-class OwnLoadState(Struct, frozen=True):
+class BuiltinLoadState(Struct, frozen=True):
     """One status report from the workload process."""
 
     run: str

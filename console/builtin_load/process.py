@@ -14,7 +14,7 @@ from console.consistency.config import RunningClient
 from console.consistency.key_space import KeySpace, KeysRemainError
 from console.consistency.sql_client import SqlProfile
 from console.faults.lab import Lab, read_loop_time
-from console.model.own_load import LoadPhase, LoadTick, OwnLoadState
+from console.model.builtin_load import BuiltinLoadState, LoadPhase, LoadTick
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.storage import Database, StorageError, audit
@@ -33,7 +33,7 @@ FAULT_POLL_S = 0.25
 _log = logging.getLogger("chaos-console.load")
 
 
-class OwnLoadProcess:
+class BuiltinLoadProcess:
     """Runs the built-in workload from startup to record removal.
 
     `run` journals and loads the records, then sends requests until the command stream closes or `stop` is called. Other
@@ -50,9 +50,9 @@ class OwnLoadProcess:
         config: LoadConfig,
         lab: Lab,
         db: Database,
-        emit: Callable[[OwnLoadState], None] = write_state,
+        emit: Callable[[BuiltinLoadState], None] = write_state,
         client: RawClient | None = None,
-        start_second: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process,
+        start_second: Callable[[LoadConfig], RunningClient[BuiltinLoadState]] = start_load_process,
     ) -> None:
         self._config = config
         self._db = db
@@ -66,12 +66,12 @@ class OwnLoadProcess:
         self._traffic = Traffic(self._keys.client, config, lambda: read_loop_time() * config.speed)
         self._files = LoadFiles(Path(config.database).parent, config.lab)
         self._process = identify_this_process()
-        self._state = OwnLoadState(config.run, LoadPhase.STARTING, config.workload, config.rate, config.through_sql)
+        self._state = BuiltinLoadState(config.run, LoadPhase.STARTING, config.workload, config.rate, config.through_sql)
         self._fault = ""  # the ID of the active injection
         self._served_count = 0
         self._stop = asyncio.Event()
 
-    async def run(self, commands: asyncio.StreamReader) -> OwnLoadState:
+    async def run(self, commands: asyncio.StreamReader) -> BuiltinLoadState:
         """Run until the command stream closes, which includes a console crash, and return the final state."""
         listening_task = asyncio.create_task(commands.read())
         listening_task.add_done_callback(lambda _: self.stop())
@@ -215,4 +215,6 @@ class OwnLoadProcess:
 
 
 if __name__ == "__main__":
-    run_child(LoadConfig, OwnLoadProcess, lambda config, error: OwnLoadState(config.run, LoadPhase.ENDED, error=error))
+    run_child(
+        LoadConfig, BuiltinLoadProcess, lambda config, error: BuiltinLoadState(config.run, LoadPhase.ENDED, error=error)
+    )

@@ -9,8 +9,8 @@ from console.consistency.config import CheckConfig, ClientProcess
 from console.consistency.consent import build_preview, count_ranges, describe_sql_route
 from console.faults.lab import Lab
 from console.faults.write_consent import Writer, request_consent
+from console.model.builtin_load import RECORD_BYTES, RECORDS, BuiltinLoadState, describe_workload
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
-from console.model.own_load import RECORD_BYTES, RECORDS, OwnLoadState, describe_workload
 from console.observe.instance_facts import InstanceFacts
 
 # Each thread sends a request every 0.1s. The target rate therefore holds up to that latency, and all threads block
@@ -35,9 +35,9 @@ def count_threads(rate: int, minimum: int = 1) -> int:
     return min(max(minimum, math.ceil(rate / OPS_PER_THREAD)), MAX_THREADS)
 
 
-def start_load_process(config: LoadConfig) -> ClientProcess[OwnLoadState]:
+def start_load_process(config: LoadConfig) -> ClientProcess[BuiltinLoadState]:
     """Start the workload's subprocess. Raises OSError."""
-    return ClientProcess("console.own_load.process", config, OwnLoadState)
+    return ClientProcess("console.builtin_load.process", config, BuiltinLoadState)
 
 
 async def preview_load(

@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, ClassVar
 
+from console.model.builtin_load import LOAD_COMPONENT, LoadPhase, is_load_run
 from console.model.component import Role
 from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
-from console.model.own_load import LOAD_COMPONENT, LoadPhase, is_load_run
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
@@ -21,23 +21,23 @@ from .kind import Check, FaultKind, InjectionSpec, NoEffectError, TargetGoneErro
 from .lab import Lab, read_loop_time
 from .platform import get_platform
 
-NEEDS_OWN_LOAD = "it requires the built-in workload; press `y` or run `chaos-console load`"
+NEEDS_BUILTIN_LOAD = "it requires the built-in workload; press `y` or run `chaos-console load`"
 OBEY_TIMEOUT_S = 30.0  # A second client needs a new process, which starts slowly on a busy host.
 POLL_S = 0.1
 
 
-def read_own_load(lab: Lab) -> Heartbeat | None:
+def read_builtin_load(lab: Lab) -> Heartbeat | None:
     """Return the latest heartbeat of the built-in workload, started by any console that shares this data directory."""
     return None if lab.folder is None else LoadFiles(lab.folder, lab.id).read_heartbeat()
 
 
-def find_own_load(lab: Lab) -> InstanceFacts | None:
+def find_builtin_load(lab: Lab) -> InstanceFacts | None:
     """Return the built-in workload as a fault target, or None if it is not running.
 
     The result has the label that permits faults (`ALLOW_LABEL`), because the user already gave consent when starting
     the workload.
     """
-    heartbeat = read_own_load(lab)
+    heartbeat = read_builtin_load(lab)
     if heartbeat is None or heartbeat.state.phase is not LoadPhase.RUNNING:
         return None
     return InstanceFacts(
@@ -48,14 +48,14 @@ def find_own_load(lab: Lab) -> InstanceFacts | None:
 def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any, Any] | None:
     """Return the implementation that applies and reverts an injection, or None if the fault type is unknown."""
     if any(is_load_run(target.container_id) for target in injection.targets):
-        return OWN_LOAD_KINDS.get(injection.kind)
+        return BUILTIN_LOAD_KINDS.get(injection.kind)
     kind = get_platform(lab).kinds.get(injection.kind)
     if kind is not None and injection.domain:
         return kind.get_domain_variant()
     return kind
 
 
-class OwnLoadUndo(Undo):
+class BuiltinLoadUndo(Undo):
     """The revert plan of a built-in workload fault."""
 
     id: str  # the injection ID
@@ -65,7 +65,7 @@ class OwnLoadUndo(Undo):
     rate: int
 
 
-class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
+class BuiltinLoadKind(FaultKind[Lab, BuiltinLoadUndo]):
     """A fault on the built-in workload.
 
     The console writes the fault to a control file, and the workload process applies it for as long as it is there.
@@ -73,7 +73,7 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
 
     interruptible: ClassVar[bool] = True
 
-    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> OwnLoadUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> BuiltinLoadUndo:
         return {
             "id": spec.id,
             "run": target.id,
@@ -85,7 +85,7 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
             "rate": math.ceil(spec.params.get("rate", 0)),
         }
 
-    async def apply(self, lab: Lab, undo: OwnLoadUndo) -> None:
+    async def apply(self, lab: Lab, undo: BuiltinLoadUndo) -> None:
         fault = LoadFault(undo["run"], undo["id"], self.spec.kind, undo["threads"], undo["rate"])
         try:
             _open_files(lab, undo).write_fault(fault)
@@ -97,32 +97,32 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
                 raise PlatformError(f"the workload did not respond within {OBEY_TIMEOUT_S:g}s")
             await asyncio.sleep(POLL_S)
 
-    async def check_effect(self, lab: Lab, undo: OwnLoadUndo) -> str:
+    async def check_effect(self, lab: Lab, undo: BuiltinLoadUndo) -> str:
         if not _is_in_force(lab, undo):
             raise NoEffectError("the workload is unaffected")
         return "a second client is running" if undo["threads"] else "the workload is paused"
 
-    async def find_end(self, lab: Lab, undo: OwnLoadUndo) -> str:
+    async def find_end(self, lab: Lab, undo: BuiltinLoadUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: OwnLoadUndo) -> None:
+    async def revert(self, lab: Lab, undo: BuiltinLoadUndo) -> None:
         try:
             _open_files(lab, undo).remove_fault(undo["id"])
         except OSError as error:
             raise PlatformError(f"failed to signal the workload: {error}") from error
 
-    async def verify(self, lab: Lab, undo: OwnLoadUndo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: BuiltinLoadUndo) -> list[Check]:
         if _is_in_force(lab, undo):
             return [Check(ok=False, message=f"{self.spec.kind} is still active in the workload", final=False)]
         return [
             Check(ok=True, message="the second client has stopped" if undo["threads"] else "the workload has resumed")
         ]
 
-    def describe_revert(self, undo: OwnLoadUndo) -> str:
+    def describe_revert(self, undo: BuiltinLoadUndo) -> str:
         return "stopping the second client" if undo["threads"] else "resuming the workload"
 
 
-class SecondClientKind(OwnLoadKind):
+class SecondClientKind(BuiltinLoadKind):
     """A fault that adds load by starting a second workload process."""
 
     slows_store: ClassVar[bool] = True
@@ -134,11 +134,11 @@ def _name_folder(lab: Lab) -> str:
     return str(lab.folder.absolute())
 
 
-def _open_files(lab: Lab, undo: OwnLoadUndo) -> LoadFiles:
+def _open_files(lab: Lab, undo: BuiltinLoadUndo) -> LoadFiles:
     return LoadFiles(Path(undo["folder"]), lab.id)
 
 
-def _is_in_force(lab: Lab, undo: OwnLoadUndo) -> bool:
+def _is_in_force(lab: Lab, undo: BuiltinLoadUndo) -> bool:
     """Return whether the workload reports this fault as active. Raises TargetGoneError."""
     heartbeat = _open_files(lab, undo).read_heartbeat()
     if heartbeat is None or heartbeat.state.run != undo["run"]:
@@ -147,11 +147,13 @@ def _is_in_force(lab: Lab, undo: OwnLoadUndo) -> bool:
 
 
 _SECOND_PROCESS = "a second built-in workload process (one core at most)"
-OWN_LOAD_KINDS: Mapping[str, FaultKind[Any, Any]] = {
+BUILTIN_LOAD_KINDS: Mapping[str, FaultKind[Any, Any]] = {
     kind.spec.kind: kind
     for kind in (
         SecondClientKind(FAULTS[FaultType.OVERLOAD].with_mechanism(f"{_SECOND_PROCESS}, with many threads")),
         SecondClientKind(FAULTS[FaultType.HOT_KEYS].with_mechanism(f"{_SECOND_PROCESS}, on one record")),
-        OwnLoadKind(FAULTS[FaultType.CLIENT_PAUSED].with_mechanism("pause the built-in workload and its reporting")),
+        BuiltinLoadKind(
+            FAULTS[FaultType.CLIENT_PAUSED].with_mechanism("pause the built-in workload and its reporting")
+        ),
     )
 }

@@ -17,10 +17,10 @@ from console.demo.stage import PlayOptions
 from console.demo.tape import virtual_session
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments.runs.harness import RunHarness
-from console.experiments.runs.run_load import needs_own_load, start_own_load
+from console.experiments.runs.run_load import needs_builtin_load, start_builtin_load
+from console.model.builtin_load import RECORDS, LoadRequest, parse_load_request
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.model.observation import DOCKER, OWN_LOAD, Observation
-from console.model.own_load import RECORDS, LoadRequest, parse_load_request
+from console.model.observation import BUILTIN_LOAD, DOCKER, Observation
 from console.session.live import Session
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
@@ -90,7 +90,7 @@ def test_load_keeps_its_rate_and_mix_and_leaves_no_key(play: Play, workload: str
 @pytest.mark.thorough
 def test_stall_is_not_followed_by_a_catch_up(play: Play) -> None:
     async def scene(session: Session) -> None:
-        await session.own_load.start(RAW_LOAD)
+        await session.builtin_load.start(RAW_LOAD)
         await asyncio.sleep(10)
         await inject(session, "pause", "tikv1")
         await asyncio.sleep(6)
@@ -107,11 +107,11 @@ def test_stall_is_not_followed_by_a_catch_up(play: Play) -> None:
 @pytest.mark.thorough
 def test_workload_pause_is_an_incident_but_start_and_stop_are_not(play: Play) -> None:
     async def scene(session: Session) -> None:
-        await session.own_load.start(RAW_LOAD)
+        await session.builtin_load.start(RAW_LOAD)
         await asyncio.sleep(10)
-        await session.own_load.stop()
+        await session.builtin_load.stop()
         await asyncio.sleep(50)
-        await session.own_load.start(LoadRequest(rate=20))
+        await session.builtin_load.start(LoadRequest(rate=20))
         await asyncio.sleep(10)
         assert session.view().incidents == ()
         await inject(session, "client-paused", "load")
@@ -146,7 +146,7 @@ def test_second_client_is_excluded_from_workload_metrics(play: Play, kind: str, 
 
     async def scene(session: Session) -> None:
         world = get_world_lab(session).world
-        await session.own_load.start(RAW_LOAD)
+        await session.builtin_load.start(RAW_LOAD)
         await inject(session, kind, "load", **params)
         keys = await count_requests(world)
         assert keys.total() > 3 * RATE
@@ -169,7 +169,7 @@ def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: 
         if obstacle == "label":
             del world.find_container("tikv2").labels["chaos-console.allow"]
         assert reason in await session.operations.set_load(on=True, request=LoadRequest(is_raw=bool(obstacle)))
-        assert (world.raw.committed, session.own_load.state) == ({}, None)
+        assert (world.raw.committed, session.builtin_load.state) == ({}, None)
 
     play(scene)
 
@@ -177,11 +177,11 @@ def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: 
 @pytest.mark.thorough
 def test_experiment_on_idle_cluster_starts_workload_or_shows_fix(play: Play) -> None:
     async def scene(session: Session) -> None:
-        assert await needs_own_load(RunHarness(session, Path("/nowhere")), build_experiment())
-        assert "--raw" in (await start_own_load(session, print)).reason
+        assert await needs_builtin_load(RunHarness(session, Path("/nowhere")), build_experiment())
+        assert "--raw" in (await start_builtin_load(session, print)).reason
         session.resources.settings.safety.raw = True
-        assert await start_own_load(session, print) is None
-        assert not await needs_own_load(RunHarness(session, Path("/nowhere")), build_experiment())
+        assert await start_builtin_load(session, print) is None
+        assert not await needs_builtin_load(RunHarness(session, Path("/nowhere")), build_experiment())
 
     play(scene)
 
@@ -190,7 +190,7 @@ def test_workload_is_refused_if_project_has_load_generator() -> None:
     async def scene() -> None:
         async with open_virtual_session(1) as session:
             assert "has its own load generator, ycsb" in await session.operations.set_load(on=True, request=RAW_LOAD)
-            assert session.own_load.state is None
+            assert session.builtin_load.state is None
 
     run_in_virtual_time(scene())
 
@@ -202,8 +202,8 @@ def test_workload_is_refused_if_project_has_load_generator() -> None:
 def test_workload_state_survives_container_list_update(tick: Any, counts: list[int]) -> None:
     cluster = fold_all(
         [
-            Observation(1.0, OWN_LOAD, "state", {"run": "1-load", "phase": "running"}),
-            Observation(2.0, OWN_LOAD, "state", {"run": "1-load", "phase": "running", "tick": tick}),
+            Observation(1.0, BUILTIN_LOAD, "state", {"run": "1-load", "phase": "running"}),
+            Observation(2.0, BUILTIN_LOAD, "state", {"run": "1-load", "phase": "running", "tick": tick}),
             Observation(2.5, DOCKER, "containers", []),
         ]
     )
