@@ -18,10 +18,10 @@ DOCUMENTS = [
     "README.md",
     "CONTRIBUTING.md",
 ]
-_QUOTED = re.compile(r"`([\w./-]+\.py)`")
-_WHOLE = re.compile(r"(?<![\w/.-])(console/[\w/-]+\.py)\b")
-_PACKAGE = re.compile(r"^\| `console/(?P<package>\w+)(?P<end>/|\.py)` \|(?P<row>.*)$", re.MULTILINE)
-_ORDER = re.compile(r"^`platforms` /.*?`util`$", re.MULTILINE | re.DOTALL)
+_QUOTED_FILE = re.compile(r"`([\w./-]+\.py)`")
+_FULL_PATH = re.compile(r"(?<![\w/.-])(console/[\w/-]+\.py)\b")
+_PACKAGE_ROW = re.compile(r"^\| `console/(?P<package>\w+)(?P<end>/|\.py)` \|(?P<row>.*)$", re.MULTILINE)
+_LAYER_ORDER = re.compile(r"^`platforms` /.*?`util`$", re.MULTILINE | re.DOTALL)
 
 
 def list_files(root: Path) -> set[str]:
@@ -32,41 +32,43 @@ def list_files(root: Path) -> set[str]:
 def list_missing(text: str, known: set[str]) -> list[str]:
     """Return files that a text names and that do not exist. `detect/fusion.py` and `fusion.py` suffice for a file of
     that name; in the table of packages a file belongs to its row's package."""
-    wrong = []
+    missing = []
     for name, package in _list_named(text):
-        inside = f"console/{package}/{name}"
-        ends = f"/{name}"
-        found = inside in known if package else name in known or any(path.endswith(ends) for path in known)
+        package_path = f"console/{package}/{name}"
+        suffix = f"/{name}"
+        found = package_path in known if package else name in known or any(path.endswith(suffix) for path in known)
         if not found:
-            wrong.append(inside if package else name)
-    return wrong
+            missing.append(package_path if package else name)
+    return missing
 
 
 def _list_named(text: str) -> Iterator[tuple[str, str]]:
     """Yield each file and, for a row of the table, the package of that row."""
-    rows = {m.start("row"): m for m in _PACKAGE.finditer(text)}
+    rows = {m.start("row"): m for m in _PACKAGE_ROW.finditer(text)}
     for row in rows.values():
         if row["end"] == "/":
-            yield from ((m[1], row["package"]) for m in _QUOTED.finditer(row["row"]))
-    rest = _PACKAGE.sub(lambda m: f"`console/{m['package']}.py`" if m["end"] == ".py" else "", text)
-    yield from ((m[1], "") for pattern in (_QUOTED, _WHOLE) for m in pattern.finditer(rest))
+            yield from ((m[1], row["package"]) for m in _QUOTED_FILE.finditer(row["row"]))
+    rest = _PACKAGE_ROW.sub(lambda m: f"`console/{m['package']}.py`" if m["end"] == ".py" else "", text)
+    yield from ((m[1], "") for pattern in (_QUOTED_FILE, _FULL_PATH) for m in pattern.finditer(rest))
 
 
 @pytest.mark.parametrize("document", DOCUMENTS)
 def test_documented_files_exist(document: str) -> None:
-    wrong = list_missing((ROOT / document).read_text(encoding="utf-8"), list_files(ROOT))
-    assert not wrong, f"{document} names what is not there: {sorted(set(wrong))}"
+    missing = list_missing((ROOT / document).read_text(encoding="utf-8"), list_files(ROOT))
+    assert not missing, f"{document} names what is not there: {sorted(set(missing))}"
 
 
 def test_package_table_is_complete_and_in_layer_order() -> None:
     packages = {p.stem for p in (ROOT / "console").iterdir() if p.suffix == ".py" or (p / "__init__.py").is_file()}
     packages -= {"__init__", "__main__"}
-    reported = [m["package"] for m in _PACKAGE.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
-    assert not packages - set(reported), f"{ARCHITECTURE} does not describe {sorted(packages - set(reported))}"
-    assert not set(reported) - packages, f"{ARCHITECTURE} lists removed packages: {sorted(set(reported) - packages)}"
-    assert len(reported) == len(set(reported))
+    documented = [m["package"] for m in _PACKAGE_ROW.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
+    assert not packages - set(documented), f"{ARCHITECTURE} does not describe {sorted(packages - set(documented))}"
+    assert not set(documented) - packages, (
+        f"{ARCHITECTURE} lists removed packages: {sorted(set(documented) - packages)}"
+    )
+    assert len(documented) == len(set(documented))
     depth = {package: number for number, layer in enumerate(read_layers()) for package in layer}
-    assert reported == sorted(reported, key=depth.__getitem__), (
+    assert documented == sorted(documented, key=depth.__getitem__), (
         f"{ARCHITECTURE}: from the top down, as in pyproject.toml"
     )
 
@@ -82,12 +84,12 @@ def read_layers() -> list[list[str]]:
 
 def test_documented_layers_match_the_enforced_ones() -> None:
     text = (ROOT / ARCHITECTURE).read_text(encoding="utf-8")
-    found = _ORDER.search(text)
+    found = _LAYER_ORDER.search(text)
     assert found is not None
-    reported = [
+    documented = [
         [package.strip() for package in re.split(r"[|:]", layer)] for layer in found[0].replace("`", "").split("/")
     ]
-    assert reported == read_layers()
+    assert documented == read_layers()
 
 
 def test_missing_files_are_named() -> None:

@@ -19,7 +19,7 @@ CITING_PATHS = (
     "docs/**/*.md",
     "README.md",
 )
-MADE_UP = Path(__file__).name  # the texts below cite what is not there
+THIS_FILE = Path(__file__).name  # the texts below cite what is not there
 
 _NEXT_LINE = re.compile(r"\n[ \t]*(?:#+[ \t]?)?(?=\S)")  # a message goes on, in a comment or not
 _SECTION = r"\d+(?:\.\d+)+"
@@ -30,10 +30,12 @@ _ITEM = rf"{_SECTION}(?:[-\u2013]{_SECTION})?(?:\s+rows?\s+{_ROWS})?"
 _FACTS = re.compile(
     rf"docs/facts/(?P<name>[\w-]+)\.md(?:`?\s+(?P<items>{_ITEM}(?:(?:,\s*|\s+and\s+){_ITEM})*|\d+(?![\w.]*\w)))?"
 )
-_ONE = re.compile(rf"(?P<first>\d+(?:\.\d+)*)(?:[-\u2013](?P<last>{_SECTION}))?(?:\s+rows?\s+(?P<rows>{_ROWS}))?")
+_ITEM_PARTS = re.compile(
+    rf"(?P<first>\d+(?:\.\d+)*)(?:[-\u2013](?P<last>{_SECTION}))?(?:\s+rows?\s+(?P<rows>{_ROWS}))?"
+)
 _DOCUMENT = re.compile(r"(?<![\w/.-])docs/[\w/-]+\.md")
 _RECORD = re.compile(r"(?<![\w/.-])tests/records(?:/[\w.-]*\w)*/?")
-_ELSEWHERE = re.compile(r"(?<![\w/-])guides[/:]|(?<![\w/-])recordings/|(?<![\w/(-])flight-record\.md")
+_EXTERNAL_PATH = re.compile(r"(?<![\w/-])guides[/:]|(?<![\w/-])recordings/|(?<![\w/(-])flight-record\.md")
 
 _HEADING = re.compile(r"^#{1,6} +(?P<number>\d+(?:\.\d+)*)\.?(?= |$)", re.MULTILINE)
 _ROW = re.compile(r"^\| *(?P<number>\d+) *\|", re.MULTILINE)
@@ -54,7 +56,7 @@ class Repository:
         return self._sections[name]
 
     def has_file(self, beginning: str) -> bool:
-        """Whether a file's path begins so."""
+        """Return whether any file's path has this prefix."""
         path = self.root / beginning
         return path.exists() or any(path.parent.glob(f"{path.name}*"))
 
@@ -62,7 +64,7 @@ class Repository:
         """Path and text of every file that may cite."""
         for pattern in CITING_PATHS:
             for path in sorted(self.root.glob(pattern)):
-                if path.name != MADE_UP:
+                if path.name != THIS_FILE:
                     yield path.relative_to(self.root).as_posix(), path.read_text()
 
 
@@ -85,7 +87,7 @@ def list_unresolved(repository: Repository, path: str, text: str) -> list[str]:
         for m in pattern.finditer(flat):
             if not m[0].startswith("docs/facts/") and not repository.has_file(m[0]):
                 found.append((m.start(), f"{m[0]}: no such file"))
-    for m in _ELSEWHERE.finditer(flat):
+    for m in _EXTERNAL_PATH.finditer(flat):
         found.append((m.start(), f"{flat[m.start() : m.start() + 30].split()[0]}: not in this repository"))
     return [f"{path}:{text.count(chr(10), 0, at) + 1}: {why}" for at, why in sorted(found)]
 
@@ -95,7 +97,7 @@ def _check_facts(repository: Repository, name: str, items: str) -> Iterator[str]
     if known is None:
         yield f"docs/facts/{name}.md: no such file"
         return
-    for item in _ONE.finditer(items):
+    for item in _ITEM_PARTS.finditer(items):
         for section in _expand_range(item["first"], item["last"]):
             if section not in known:
                 yield f"docs/facts/{name}.md {section}: no such section"
@@ -120,20 +122,22 @@ def _expand_numbers(rows: str) -> Iterator[int]:
 @pytest.mark.thorough
 def test_every_citation_resolves() -> None:
     repository = Repository(ROOT)
-    wrong = [line for path, text in repository.read_citing_files() for line in list_unresolved(repository, path, text)]
-    assert not wrong, "\n".join(["citations that lead nowhere:", *wrong])
+    unresolved = [
+        line for path, text in repository.read_citing_files() for line in list_unresolved(repository, path, text)
+    ]
+    assert not unresolved, "\n".join(["citations that lead nowhere:", *unresolved])
 
 
 @pytest.mark.thorough
 def test_citation_patterns_match_real_citations() -> None:
     """A pattern that matched nothing would make the citation check pass vacuously."""
     texts = [_NEXT_LINE.sub(" ", text) for _, text in Repository(ROOT).read_citing_files()]
-    for pattern, least in ((_FACTS, 50), (_DOCUMENT, 5), (_RECORD, 10)):
-        assert sum(len(pattern.findall(text)) for text in texts) >= least, pattern.pattern
+    for pattern, min_matches in ((_FACTS, 50), (_DOCUMENT, 5), (_RECORD, 10)):
+        assert sum(len(pattern.findall(text)) for text in texts) >= min_matches, pattern.pattern
 
 
 @pytest.fixture
-def small(tmp_path: Path) -> Repository:
+def repository(tmp_path: Path) -> Repository:
     """A repository with two sections, two rows and one record."""
     facts = tmp_path / "docs" / "facts"
     facts.mkdir(parents=True)
@@ -162,12 +166,12 @@ def small(tmp_path: Path) -> Repository:
         "the recordings wander; a guide; our flight-record",
     ],
 )
-def test_valid_citation_resolves(small: Repository, text: str) -> None:
-    assert list_unresolved(small, "a.py", text) == []
+def test_valid_citation_resolves(repository: Repository, text: str) -> None:
+    assert list_unresolved(repository, "a.py", text) == []
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "errors"),
     [
         ("# docs/facts/tikv.md 5.3", ["a.py:1: docs/facts/tikv.md 5.3: no such section"]),
         ("\ndocs/facts/tikv.md 6", ["a.py:2: docs/facts/tikv.md 6: no such section"]),
@@ -186,5 +190,5 @@ def test_valid_citation_resolves(small: Repository, text: str) -> None:
         ("flight-record.md", ["a.py:1: flight-record.md: not in this repository"]),
     ],
 )
-def test_broken_citation_is_named(small: Repository, text: str, why: list[str]) -> None:
-    assert list_unresolved(small, "a.py", text) == why
+def test_broken_citation_is_named(repository: Repository, text: str, errors: list[str]) -> None:
+    assert list_unresolved(repository, "a.py", text) == errors

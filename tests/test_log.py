@@ -20,18 +20,20 @@ TEST_LOGGER = logging.getLogger("console.tests")
 
 
 @pytest.fixture(autouse=True)
-def _own_root() -> Iterator[None]:
+def _restore_root_logger() -> Iterator[None]:
     """Remove the log's handlers before a test, and all that the test adds to the root logger after it."""
     root = logging.getLogger()
-    before = (list(root.handlers), root.level, {n: logging.getLogger(n).level for n in log._QUIET_LOGGERS})
-    root.handlers[:] = [h for h in before[0] if not isinstance(h.formatter, log.RedactingFormatter)]
+    handlers = list(root.handlers)
+    root_level = root.level
+    levels = {n: logging.getLogger(n).level for n in log._QUIET_LOGGERS}
+    root.handlers[:] = [h for h in handlers if not isinstance(h.formatter, log.RedactingFormatter)]
     yield
     for handler in root.handlers:
-        if handler not in before[0]:
+        if handler not in handlers:
             handler.close()
-    root.handlers[:] = before[0]
-    root.setLevel(before[1])
-    for name, level in before[2].items():
+    root.handlers[:] = handlers
+    root.setLevel(root_level)
+    for name, level in levels.items():
         logging.getLogger(name).setLevel(level)
 
 
@@ -47,11 +49,11 @@ def test_secrets_and_escapes_are_not_written(tmp_path: Path) -> None:
         raise ValueError("token=verysecretindeed")
     except ValueError:
         TEST_LOGGER.exception("it failed")
-    said = read_log(tmp_path)
-    assert "[redacted]" in said
-    assert not [s for s in ("sk-ant-abcdef123456", "hidden", "verysecretindeed", "\x1b", "\x07") if s in said]
-    assert "WARNING" in said
-    assert "Traceback" in said
+    logged = read_log(tmp_path)
+    assert "[redacted]" in logged
+    assert not [s for s in ("sk-ant-abcdef123456", "hidden", "verysecretindeed", "\x1b", "\x07") if s in logged]
+    assert "WARNING" in logged
+    assert "Traceback" in logged
 
 
 def test_log_is_owner_only_and_setup_is_idempotent(tmp_path: Path) -> None:
@@ -85,7 +87,6 @@ def test_one_entry_is_bounded(tmp_path: Path) -> None:
 
 
 def test_each_entry_is_a_json_line_with_its_correlation_id(tmp_path: Path) -> None:
-    """The format is compatible with Loki."""
     log.start_logging(tmp_path)
     with use_correlation_id("abc123"):
         TEST_LOGGER.warning('two\nlines and a "quote"')
@@ -110,21 +111,28 @@ def test_unwritable_log_folder_is_reported_without_output(tmp_path: Path, capsys
     assert (tmp_path / "state").read_text() == "no folder"
 
 
-@pytest.mark.parametrize(("debug", "asked", "steps"), [(False, "", 0), (True, "", 1), (False, "1", 1), (False, "0", 0)])
+@pytest.mark.parametrize(
+    ("debug", "debug_variable", "debug_lines"),
+    [(False, "", 0), (True, "", 1), (False, "1", 1), (False, "0", 0)],
+    ids=["default", "option", "variable on", "variable off"],
+)
 def test_debug_entries_are_logged_only_on_request(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, debug: bool, asked: str, steps: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, debug: bool, debug_variable: str, debug_lines: int
 ) -> None:
-    monkeypatch.setenv("CHAOS_CONSOLE_DEBUG", asked)
+    monkeypatch.setenv("CHAOS_CONSOLE_DEBUG", debug_variable)
     log.start_logging(tmp_path, debug=debug)
     TEST_LOGGER.debug("a step")
     TEST_LOGGER.info("a deed")
     logging.getLogger("asyncio").info("a library's word")
-    said = read_log(tmp_path)
-    assert (said.count("a step"), said.count("a deed"), said.count("a library's word")) == (steps, 1, steps)
+    logged = read_log(tmp_path)
+    assert (logged.count("a step"), logged.count("a deed"), logged.count("a library's word")) == (
+        debug_lines,
+        1,
+        debug_lines,
+    )
 
 
 async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None:
-    """The operator sees one line. The traceback is logged once until the error changes."""
     log.start_logging(tmp_path)
     failed = asyncio.Event()
 
@@ -132,13 +140,13 @@ async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None
         failed.set()
         raise KeyError("no such field")
 
-    health = HealthReporter("pd0", lambda _: None, Clock(), 1.0)
+    health = HealthReporter("pd0", lambda _: None, Clock(), period_s=1.0)
     task = asyncio.create_task(supervise("pd0", health, work))
     await failed.wait()
     await asyncio.sleep(0)
     task.cancel()
     await asyncio.wait([task])
-    said = read_log(tmp_path)
-    assert "source pd0: 'no such field'" in said
-    assert "Traceback" in said
-    assert "in work" in said
+    logged = read_log(tmp_path)
+    assert "source pd0: 'no such field'" in logged
+    assert "Traceback" in logged
+    assert "in work" in logged

@@ -44,18 +44,18 @@ def test_broken_environment_is_repaired_and_a_working_one_is_kept(project):
     venv = project / ".venv"
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", venv], check=True)
     assert run_make(project).endswith("started\n")
-    assert run_make(project) == "started\n"
+    assert run_make(project) == "started\n"  # A working environment is not reinstalled.
 
-    (venv / "run.stamp").unlink()
+    (venv / "run.stamp").unlink()  # A missing stamp does not cause the environment to be deleted.
     (venv / "kept").touch()
     assert run_make(project).endswith("started\n")
     assert (venv / "kept").exists()
 
     partial_package = next(venv.glob("lib/*/site-packages")) / "partial-1.dist-info"
-    partial_package.mkdir()
+    partial_package.mkdir()  # An interrupted installation leaves this behind.
     assert run_make(project).endswith("started\n")
     assert not partial_package.exists()
 
     (venv / "bin/python").unlink()
-    (venv / "bin/python").symlink_to("removed-python")
+    (venv / "bin/python").symlink_to("removed-python")  # The interpreter was uninstalled.
     assert run_make(project).endswith("started\n")

@@ -37,11 +37,11 @@ from console.sim.evaluate.score import FlightScore, score_flight
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
 ROOT = Path(__file__).parent.parent
-CONTRACT = ROOT / "docs/reference/recording-format.md"
+RECORDING_FORMAT_PAGE = ROOT / "docs/reference/recording-format.md"
 VOCABULARY = "console/model/vocabulary.py"
 SYMPTOM_TABLE = "console/detect/symptoms.py"
 # Diagnoses of what cannot be injected.
-NO_KINDS = {
+DIAGNOSIS_ONLY_TYPES = {
     FaultType.PLANNED,
     FaultType.UNKNOWN,
     FaultType.BUSY_HOST,
@@ -66,8 +66,8 @@ def import_modules(package: ModuleType) -> list[ModuleType]:
 
 
 def list_concrete(kind: type[FaultKind]) -> set[type[FaultKind]]:
-    below = {c for child in kind.__subclasses__() for c in list_concrete(child)}
-    return below | ({kind} if "spec" in vars(kind) else set())
+    descendants = {c for child in kind.__subclasses__() for c in list_concrete(child)}
+    return descendants | ({kind} if "spec" in vars(kind) else set())
 
 
 def test_every_kind_is_in_the_registry() -> None:
@@ -81,7 +81,9 @@ def test_every_kind_is_in_the_registry() -> None:
 
 def test_every_kind_has_its_word() -> None:
     assert set(ALL_KINDS) <= set(FaultType), f"add {set(ALL_KINDS) - set(FaultType)} to FaultType in {VOCABULARY}"
-    orphans = set(FaultType) - {kind for platform in PLATFORMS.values() for kind in platform.kinds} - NO_KINDS
+    orphans = (
+        set(FaultType) - {kind for platform in PLATFORMS.values() for kind in platform.kinds} - DIAGNOSIS_ONLY_TYPES
+    )
     assert not orphans, f"{orphans}: no platform of console/platforms injects it; take it out of {VOCABULARY}"
 
 
@@ -114,7 +116,7 @@ def test_every_kind_is_in_the_manual(kind: str) -> None:
 
 
 def test_every_diagnosis_value_is_documented() -> None:
-    text = " ".join(CONTRACT.read_text(encoding="utf-8").split())
+    text = " ".join(RECORDING_FORMAT_PAGE.read_text(encoding="utf-8").split())
     listed = text.split("Values of `fault`: ", 1)[1].split(".", 1)[0]
     assert listed.split(", ") == list(DIAGNOSIS_WORDS), (
         "the words of docs/reference/recording-format.md are those of DIAGNOSIS_WORDS, in their order"
@@ -134,10 +136,10 @@ def test_kind_that_shares_a_diagnosis_says_what_would_distinguish_it(kind: str) 
     assert format_answer_word(kind) == f" (shows as {same.word})"
 
 
-def score_answers(fault: str, *said: str) -> FlightScore:
-    """Score a flight in which a store had this fault, with one incident for each word in `said`."""
+def score_answers(fault: str, *diagnoses: str) -> FlightScore:
+    """Score a flight in which a store had this fault, with one incident for each diagnosis."""
     case = EvalCase(fault, fault, "store", "full", "target", seed=1, lasts_s=30.0, component="target", faults=(fault,))
-    seen = tuple(
+    incidents = tuple(
         FlightIncident(
             opened=2.0,
             began=0.0,
@@ -146,18 +148,20 @@ def score_answers(fault: str, *said: str) -> FlightScore:
             severity="warning",
             ranked=((word, "tikv1", 0.9),),
         )
-        for word in said
+        for word in diagnoses
     )
     return score_flight(
-        FlightResult(case, "tikv1", {"data-plane": ModeResult(seen, seen[0].ranked if seen else ())}, {}, 90.0),
+        FlightResult(
+            case, "tikv1", {"data-plane": ModeResult(incidents, incidents[0].ranked if incidents else ())}, {}, 90.0
+        ),
         "data-plane",
     )
 
 
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_can_be_scored(kind: str) -> None:
-    said = score_answers(kind, find_answer_word(kind))
-    assert (said.fault_top1, said.fault_top3, said.live_right, said.right) == (True, True, True, True)
+    score = score_answers(kind, find_answer_word(kind))
+    assert (score.fault_top1, score.fault_top3, score.live_right, score.right) == (True, True, True, True)
     wrong = "pause" if is_correct_diagnosis("kill", kind) else "kill"
     assert not score_answers(kind, wrong).right
 

@@ -28,7 +28,7 @@ def test_missing_report_counts_no_skips(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 def test_no_test_begins_after_the_deadline_and_the_run_fails(monkeypatch, capfd) -> None:
-    monkeypatch.setenv(DEADLINE_VARIABLE, "1")
+    monkeypatch.setenv(DEADLINE_VARIABLE, "1")  # The deadline has already passed.
     assert run_together([[f"{__file__}::test_every_reason_is_counted", "-p", "no:cacheprovider"]]) == [1]
     assert f"1 left out: {OUT_OF_TIME}" in capfd.readouterr().out
 
@@ -42,9 +42,13 @@ def test_only_listed_skips_are_allowed(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("reason", "in_ci", "code"), [("no agg here", True, 0), ("new", True, 1), ("new", False, 0)])
-def test_an_unexpected_skip_fails_only_in_ci(tmp_path: Path, monkeypatch, reason: str, in_ci: bool, code: int) -> None:
+@pytest.mark.parametrize(
+    ("reason", "in_ci", "exit_code"), [("no agg here", True, 0), ("new", True, 1), ("new", False, 0)]
+)
+def test_an_unexpected_skip_fails_only_in_ci(
+    tmp_path: Path, monkeypatch, reason: str, in_ci: bool, exit_code: int
+) -> None:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.chdir(tmp_path)
     Path("test_skip.py").write_text(f"import pytest\ndef test_skip(): pytest.skip({reason!r})")
-    assert run_together([["test_skip.py"]], "log" if in_ci else "") == [code]
+    assert run_together([["test_skip.py"]], "log" if in_ci else "") == [exit_code]

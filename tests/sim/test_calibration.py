@@ -1,6 +1,7 @@
 """Test the simulator's event order and timing against the recordings and docs/facts.
 
-Times vary by seed, so the tests compare the mean of several seeds.
+Times vary by seed, so the tests compare the mean of several seeds. A flight is one simulated run. Signal times
+are seconds after the injection (`in:`) or after the revert (`back:`).
 """
 
 from __future__ import annotations
@@ -105,11 +106,11 @@ def _unpause(world: World, name: str) -> Any:
     return world.calls.unpause(world.find_container(name))
 
 
-def _cut(world: World, name: str) -> Any:
+def _disconnect(world: World, name: str) -> Any:
     return world.network_calls.disconnect(_get_network(world), world.find_container(name))
 
 
-def _join(world: World, name: str) -> Any:
+def _reconnect(world: World, name: str) -> Any:
     return world.network_calls.connect(_get_network(world), world.find_container(name), (name,))
 
 
@@ -125,10 +126,11 @@ def _do_nothing(_world: World, _name: str) -> None:
     return None
 
 
+# Each value is (target, inject, revert, seconds of the fault, seconds observed after the revert).
 FLIGHTS: dict[str, tuple[str, Callable[..., Any], Callable[..., Any], float, float]] = {
     "kill_store_leader": ("tikv1", _kill, _start, 60, 35),
     "pause_store_leader": ("tikv1", _pause, _unpause, 45, 40),
-    "partition_store_leader": ("tikv1", _cut, _join, 50, 45),
+    "partition_store_leader": ("tikv1", _disconnect, _reconnect, 50, 45),
     "kill_pd_leader": ("pd leader", _kill, _start, 30, 30),
     "lose_pd_leader": ("pd leader", _kill, _start, 45, 5),
     "pause_pd_leader": ("pd leader", _pause, _unpause, 30, 15),
@@ -136,17 +138,17 @@ FLIGHTS: dict[str, tuple[str, Callable[..., Any], Callable[..., Any], float, flo
     "stop_pd_leader": ("pd leader", _stop, _start, 30, 15),
     "restart_store": ("tikv1", _restart, _do_nothing, 40, 5),
 }
-_flown: dict[tuple[str, str], list[Signals]] = {}
+_signal_cache: dict[tuple[str, str], list[Signals]] = {}
 
 
-def fly_all_seeds(name: str, mode: str = "raw") -> list[Signals]:
+def simulate_all_seeds(name: str, mode: str = "raw") -> list[Signals]:
     """Return the signals of the simulated flights of all seeds; each flight runs only once."""
     key = (name, mode)
-    if key not in _flown:
-        target, act, undo, lasts, after = FLIGHTS[name]
+    if key not in _signal_cache:
+        target, inject, revert, fault_s, recovery_s = FLIGHTS[name]
         specs = [ClusterSpec(seed=s, target=None, separator="_", mode=mode) for s in SEEDS]  # type: ignore[arg-type]
-        _flown[key] = [SimFlight(spec, target, act, undo, lasts, after).out for spec in specs]
-    return _flown[key]
+        _signal_cache[key] = [SimFlight(spec, target, inject, revert, fault_s, recovery_s).out for spec in specs]
+    return _signal_cache[key]
 
 
 @pytest.mark.thorough
@@ -154,7 +156,7 @@ def fly_all_seeds(name: str, mode: str = "raw") -> list[Signals]:
 def test_signal_times_match_recording(records: Path, flight: str, signal: str, tolerance: float) -> None:
     """Every simulated run shows each recorded signal, and the mean time is within tolerance."""
     real = read_signals(records / f"{flight}.jsonl.gz")[signal]
-    simulated = [out[signal] for out in fly_all_seeds(flight)]
+    simulated = [signals[signal] for signals in simulate_all_seeds(flight)]
     assert abs(fmean(simulated) - real) <= tolerance, f"recorded {real}, simulated {simulated}"
 
 
@@ -163,20 +165,22 @@ def test_signal_times_match_recording(records: Path, flight: str, signal: str, t
 def test_signal_order_matches_recording(records: Path, flight: str) -> None:
     names = SIGNAL_ORDERS[flight]
     assert sort_signals(read_signals(records / f"{flight}.jsonl.gz"), names) == names
-    for out in fly_all_seeds(flight):
-        assert sort_signals(out, names) == names, out
+    for signals in simulate_all_seeds(flight):
+        assert sort_signals(signals, names) == names, signals
 
 
-def _check_signal(flight: str, signal: str, low: float, high: float, mode: str = "raw") -> None:
-    for out in fly_all_seeds(flight, mode):
-        assert signal in out, f"{flight}: {signal} was never seen; {out}"
-        assert low <= out[signal] <= high, f"{flight}: {signal} at {out[signal]}, expected {low} to {high}"
+def _check_signal(flight: str, signal: str, earliest_s: float, latest_s: float, mode: str = "raw") -> None:
+    for signals in simulate_all_seeds(flight, mode):
+        assert signal in signals, f"{flight}: {signal} was never seen; {signals}"
+        assert earliest_s <= signals[signal] <= latest_s, (
+            f"{flight}: {signal} at {signals[signal]}, expected {earliest_s} to {latest_s}"
+        )
 
 
 @parametrize_first_quick("flight", ["kill_store_leader", "pause_store_leader", "partition_store_leader"])
 def test_pd_notices_in_ten_to_twenty_seconds(flight: str) -> None:
     """Heartbeats are 10 s apart, and Disconnected means one older than 20 s (docs/facts/tikv.md 0.9)."""
-    _check_signal(flight, "in:PD disconnected", 10.0, 20.3)
+    _check_signal(flight, "in:PD disconnected", earliest_s=10.0, latest_s=20.3)
 
 
 @pytest.mark.thorough
@@ -186,66 +190,66 @@ def test_clients_recover_with_the_new_leaders(flight: str) -> None:
 
     One more second is allowed, because the interval that shows it ends up to a second later.
     """
-    _check_signal(flight, "in:workload back", 11.0, 22.0)
+    _check_signal(flight, "in:workload back", earliest_s=11.0, latest_s=22.0)
 
 
 def test_a_silent_store_is_noticed_by_its_client_after_fourteen_seconds() -> None:
     """Keepalive takes 10 + 3 + 1 s (docs/facts/tikv.md 0.5); clients wait that long although leaders were elected."""
-    _check_signal("pause_store_leader", "in:client keepalive failed", 13.9, 14.3)
-    _check_signal("pause_store_leader", "in:workload back", 14.0, 22.0)
+    _check_signal("pause_store_leader", "in:client keepalive failed", earliest_s=13.9, latest_s=14.3)
+    _check_signal("pause_store_leader", "in:workload back", earliest_s=14.0, latest_s=22.0)
 
 
 @pytest.mark.thorough
 def test_a_paused_pd_leader_is_replaced_in_eleven_to_twelve_seconds() -> None:
     """The measured time is 10.9-12.0s (docs/facts/tikv.md 0.6). A command takes up to 0.12s to apply."""
-    _check_signal("pause_pd_leader", "in:PD leader new", 10.9, 12.2)
+    _check_signal("pause_pd_leader", "in:PD leader new", earliest_s=10.9, latest_s=12.2)
 
 
 @pytest.mark.thorough
 def test_a_killed_pd_leader_is_replaced_in_eleven_to_thirteen_seconds() -> None:
     """The measured time is 10.7-12.9s (docs/facts/tikv.md 0.6)."""
-    _check_signal("kill_pd_leader", "in:PD leader new", 10.7, 13.0)
+    _check_signal("kill_pd_leader", "in:PD leader new", earliest_s=10.7, latest_s=13.0)
 
 
 @pytest.mark.thorough
 def test_stopped_pd_leader_is_replaced_in_about_a_second() -> None:
     """The measured failover time is 0.4-0.9s (docs/facts/tikv.md 0.6)."""
-    _check_signal("stop_pd_leader", "in:PD leader new", 0.3, 1.1)
+    _check_signal("stop_pd_leader", "in:PD leader new", earliest_s=0.3, latest_s=1.1)
 
 
 def test_raw_load_does_not_depend_on_pd() -> None:
     """Its throughput does not change (docs/facts/tikv.md 4.4)."""
     for flight in ("kill_pd_leader", "pause_pd_leader", "stop_pd_leader"):
-        assert not [out for out in fly_all_seeds(flight) if "in:workload at zero" in out]
+        assert not [signals for signals in simulate_all_seeds(flight) if "in:workload at zero" in signals]
 
 
 @pytest.mark.thorough
 def test_transactions_wait_thirty_seconds_for_a_killed_pd_leader() -> None:
     """They wait 30.0-30.5 s, 14 s if it is frozen (docs/facts/tikv.md 0.7). An interval shows it up to 2 s later."""
-    _check_signal("lose_pd_leader", "in:workload at zero", 1.0, 2.2, mode="txn")
-    _check_signal("lose_pd_leader", "in:workload back", 30.0, 32.3, mode="txn")
-    _check_signal("pause_pd_leader", "in:workload back", 14.0, 16.4, mode="txn")
+    _check_signal("lose_pd_leader", "in:workload at zero", earliest_s=1.0, latest_s=2.2, mode="txn")
+    _check_signal("lose_pd_leader", "in:workload back", earliest_s=30.0, latest_s=32.3, mode="txn")
+    _check_signal("pause_pd_leader", "in:workload back", earliest_s=14.0, latest_s=16.4, mode="txn")
 
 
 @pytest.mark.thorough
 def test_a_stopped_store_loses_its_leaders_before_it_dies() -> None:
     """Its leaders move first, its exit code is 0, and hardly any operation is lost (docs/facts/tikv.md 5.1 row 5)."""
-    for out in fly_all_seeds("stop_store"):
-        assert out["in:leaders move"] < out["in:docker die"] < 10
-        assert "in:workload at zero" not in out
-        assert "in:client complains" in out
+    for signals in simulate_all_seeds("stop_store"):
+        assert signals["in:leaders move"] < signals["in:docker die"] < 10
+        assert "in:workload at zero" not in signals
+        assert "in:client complains" in signals
 
 
 @pytest.mark.thorough
 def test_a_restarted_store_is_never_disconnected() -> None:
     """The restart is short enough (docs/facts/tikv.md 5.1 row 2)."""
-    for out in fly_all_seeds("restart_store"):
-        assert "in:PD disconnected" not in out
-        assert "in:workload at zero" not in out
+    for signals in simulate_all_seeds("restart_store"):
+        assert "in:PD disconnected" not in signals
+        assert "in:workload at zero" not in signals
 
 
 def test_reverted_stores_are_up_again() -> None:
     """TiKV sends a heartbeat at startup. The mock in the recordings waited a full interval (+10.8s, +7.4s)."""
-    _check_signal("kill_store_leader", "back:PD up", 2.0, 5.0)
-    _check_signal("pause_store_leader", "back:PD up", 0.0, 1.0)
-    _check_signal("partition_store_leader", "back:PD up", 0.0, 5.0)
+    _check_signal("kill_store_leader", "back:PD up", earliest_s=2.0, latest_s=5.0)
+    _check_signal("pause_store_leader", "back:PD up", earliest_s=0.0, latest_s=1.0)
+    _check_signal("partition_store_leader", "back:PD up", earliest_s=0.0, latest_s=5.0)

@@ -18,11 +18,11 @@ pytestmark = pytest.mark.skipif(DOCKER_PATH is None, reason="no docker command l
 STORE_CONTAINER = "tikvlab-tikv1-1"
 
 
-def run_docker(sim: SimServer, *words: str, code: int = 0) -> str:
+def run_docker(sim: SimServer, *arguments: str, code: int = 0) -> str:
     """Return the output of `docker ...`; fails on another exit code."""
     assert DOCKER_PATH
     done = subprocess.run(
-        [DOCKER_PATH, *words], env=_build_env(sim), capture_output=True, text=True, timeout=60, check=False
+        [DOCKER_PATH, *arguments], env=_build_env(sim), capture_output=True, text=True, timeout=60, check=False
     )
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout + done.stderr
@@ -36,7 +36,7 @@ def _build_env(sim: SimServer) -> dict[str, str]:
 def test_read_only_commands_work(sim: SimServer) -> None:
     """The commands that only read: version, info, ps, inspect, network, images, top, stats."""
     assert "1.41" in run_docker(sim, "version")
-    assert "Running: 7" in run_docker(sim, "info")
+    assert "Running: 7" in run_docker(sim, "info")  # 3 PD members, 3 stores and go-ycsb
     assert STORE_CONTAINER in run_docker(
         sim, "ps", "--filter", "label=com.docker.compose.service=tikv1", "--format", "{{.Names}}"
     )

@@ -33,7 +33,7 @@ STATS_KEYS = [
 
 def _follow_events(sim: SimServer, **query: str) -> tuple[list[dict[str, Any]], threading.Thread]:
     """Return a list that fills with events, and the thread that reads them (`until` ends it, in world time)."""
-    found: list[dict[str, Any]] = []
+    events: list[dict[str, Any]] = []
 
     def read_events() -> None:
         # a stream that is still open when the simulator closes is cut, as with a real engine
@@ -45,45 +45,45 @@ def _follow_events(sim: SimServer, **query: str) -> tuple[list[dict[str, Any]], 
             ready.set()
             for line in answer.iter_lines():
                 if line:
-                    found.append(json.loads(line))
+                    events.append(json.loads(line))
 
     ready = threading.Event()
     thread = threading.Thread(target=read_events, daemon=True)
     thread.start()
     assert ready.wait(10)
-    return found, thread
+    return events, thread
 
 
 def test_events_stream_in_docker_format(sim: SimServer) -> None:
     """Container events include the legacy fields, labels, exit code and signal. Network events do not."""
-    found, _ = _follow_events(sim)
+    events, _ = _follow_events(sim)
     call_engine(sim, "kill", "tikv1")
-    wait_until(lambda: len(found) == 3, "three events")
-    kill, die, left = found
+    wait_until(lambda: len(events) == 3, "three events")
+    kill, die, disconnect = events
     assert list(kill) == ["status", "id", "from", "Type", "Action", "Actor", "scope", "time", "timeNano"]
-    assert list(left) == ["Type", "Action", "Actor", "scope", "time", "timeNano"]
+    assert list(disconnect) == ["Type", "Action", "Actor", "scope", "time", "timeNano"]
     assert kill["Actor"]["Attributes"]["signal"] == "9"
     assert die["Actor"]["Attributes"]["exitCode"] == "137"
     assert die["Actor"]["Attributes"]["com.docker.compose.service"] == "tikv1"
-    assert left["Actor"]["Attributes"] == {"container": kill["id"], "name": "tikvlab_chaos", "type": "bridge"}
-    assert kill["timeNano"] <= die["timeNano"] <= left["timeNano"]
+    assert disconnect["Actor"]["Attributes"] == {"container": kill["id"], "name": "tikvlab_chaos", "type": "bridge"}
+    assert kill["timeNano"] <= die["timeNano"] <= disconnect["timeNano"]
     assert kill["time"] == kill["timeNano"] // 10**9
 
 
 def test_events_support_filters_since_and_until(sim: SimServer) -> None:
     """Filters are type, action, container and label; `since` adds past events, and `until` ends the stream."""
-    wall = sim.call(lambda w: w.kernel.get_wall_time())
+    began = sim.call(lambda w: w.kernel.get_wall_time())
     call_engine(sim, "pause", "tikv1")
     call_engine(sim, "unpause", "tikv1")
     call_engine(sim, "kill", "tikv2")
     now = sim.call(lambda w: w.kernel.get_wall_time())
 
     def list_past_events(**filters: list[str]) -> list[str]:
-        query = {"since": f"{wall:.6f}", "until": f"{now:.6f}", "filters": json.dumps(filters)}
-        found, thread = _follow_events(sim, **query)
+        query = {"since": f"{began:.6f}", "until": f"{now:.6f}", "filters": json.dumps(filters)}
+        events, thread = _follow_events(sim, **query)
         thread.join(10)
         assert not thread.is_alive()
-        return [e["Action"] for e in found]
+        return [e["Action"] for e in events]
 
     assert list_past_events() == ["pause", "unpause", "kill", "die", "disconnect"]
     assert list_past_events(type=["network"]) == ["disconnect"]
@@ -105,16 +105,19 @@ def test_closed_event_streams_release_listeners(sim: SimServer) -> None:
 def test_logs_support_tail_since_and_timestamps(engine: Any, sim: SimServer) -> None:
     """The SDK can decode the frames."""
     load = engine.containers.get("tikvlab-ycsb-1")
-    whole = load.logs().decode().splitlines()
-    assert whole[0].startswith("Using request distribution")
+    all_lines = load.logs().decode().splitlines()
+    assert all_lines[0].startswith("Using request distribution")
     assert load.logs(tail=2).decode().count("\n") == 2
     stamped = load.logs(tail=1, timestamps=True).decode().split(" ", 1)[0]
     assert len(stamped) == len("2026-11-20T14:35:10.757753186Z")
     recent = load.logs(since=int(sim.call(lambda w: w.kernel.get_wall_time())) - 3).decode().splitlines()
     assert 0 < len(recent) < 40
     with create_engine_client(sim) as http:
-        none = http.get("/containers/tikvlab-ycsb-1/logs")
-    assert (none.status_code, none.json()["message"]) == (400, "Bad parameters: you must choose at least one stream")
+        no_stream = http.get("/containers/tikvlab-ycsb-1/logs")
+    assert (no_stream.status_code, no_stream.json()["message"]) == (
+        400,
+        "Bad parameters: you must choose at least one stream",
+    )
 
 
 def test_logs_are_followed_to_the_end_of_the_container(engine: Any) -> None:
@@ -143,13 +146,13 @@ def test_statistics_are_shaped_as_cgroup_v1(engine: Any, sim: SimServer) -> None
     sample = store.stats(stream=False)
     assert list(sample) == STATS_KEYS
     assert sample["cpu_stats"]["cpu_usage"]["total_usage"] > sample["precpu_stats"]["cpu_usage"]["total_usage"] > 0
-    assert sample["memory_stats"]["limit"] == 1 << 30
-    assert sample["memory_stats"]["usage"] > sample["memory_stats"]["stats"]["rss"] > 100 << 20
+    assert sample["memory_stats"]["limit"] == 1 << 30  # 1 GiB
+    assert sample["memory_stats"]["usage"] > sample["memory_stats"]["stats"]["rss"] > 100 << 20  # 100 MiB
     assert sample["networks"]["eth0"]["rx_bytes"] > 0
-    two = [s for s, _ in zip(store.stats(stream=True, decode=True), range(3), strict=False)]
-    totals = [s["cpu_stats"]["cpu_usage"]["total_usage"] for s in two]
+    samples = [s for s, _ in zip(store.stats(stream=True, decode=True), range(3), strict=False)]
+    totals = [s["cpu_stats"]["cpu_usage"]["total_usage"] for s in samples]
     assert totals == sorted(totals)
-    assert two[1]["precpu_stats"] == two[0]["cpu_stats"]
+    assert samples[1]["precpu_stats"] == samples[0]["cpu_stats"]
     call_engine(sim, "kill", "tikv0")
     with create_engine_client(sim) as http:
         dead = http.get("/containers/tikvlab-tikv0-1/stats?stream=0").json()

@@ -14,6 +14,8 @@ from console.sim.server import SimServer
 
 from .wires import call_engine, create_engine_client, read_state
 
+CONTAINER_COUNT = 7  # 3 PD members, 3 stores and go-ycsb
+SIGKILL_EXIT_CODE = 137
 INSPECT_KEYS = [
     "Id",
     "Created",
@@ -62,15 +64,19 @@ def test_ping_version_and_info_answer(sim: SimServer) -> None:
     """The version is 1.41, by GET and HEAD, with or without a version in the path."""
     with create_engine_client(sim) as http:
         for method in ("GET", "HEAD"):
-            answer = http.request(method, "http://docker/_ping")
-            assert (answer.status_code, answer.headers["api-version"], answer.headers["ostype"]) == (
+            response = http.request(method, "http://docker/_ping")
+            assert (response.status_code, response.headers["api-version"], response.headers["ostype"]) == (
                 200,
                 "1.41",
                 "linux",
             )
         assert http.get("/version").json()["ApiVersion"] == "1.41"
         info = http.get("/info").json()
-        assert (info["Containers"], info["ContainersRunning"], info["CgroupVersion"]) == (7, 7, "1")
+        assert (info["Containers"], info["ContainersRunning"], info["CgroupVersion"]) == (
+            CONTAINER_COUNT,
+            CONTAINER_COUNT,
+            "1",
+        )
         assert http.get("http://docker/v1.99/info").status_code == 400
         assert "too old" in http.get("http://docker/v1.10/info").text
         missing = http.get("/nothing")
@@ -98,13 +104,13 @@ def test_list_and_inspect_match_docker_format(sim: SimServer) -> None:
             f"/tikvlab-{s}-1" for s in ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")
         }
         assert list(rows[0]) == LIST_KEYS
-        view = http.get("/containers/tikvlab-tikv0-1/json").json()
-    assert list(view) == INSPECT_KEYS
-    labels = view["Config"]["Labels"]
+        inspected = http.get("/containers/tikvlab-tikv0-1/json").json()
+    assert list(inspected) == INSPECT_KEYS
+    labels = inspected["Config"]["Labels"]
     assert labels["com.docker.compose.service"] == "tikv0"
     assert labels["com.docker.compose.project"] == "tikvlab"
     assert labels["chaos-console.allow"] == "true"
-    assert list(view["State"]) == (
+    assert list(inspected["State"]) == (
         [
             "Status",
             "Running",
@@ -119,10 +125,10 @@ def test_list_and_inspect_match_docker_format(sim: SimServer) -> None:
             "FinishedAt",
         ]
     )
-    assert view["State"]["FinishedAt"] == "0001-01-01T00:00:00Z"
-    network = view["NetworkSettings"]["Networks"]["tikvlab_chaos"]
+    assert inspected["State"]["FinishedAt"] == "0001-01-01T00:00:00Z"
+    network = inspected["NetworkSettings"]["Networks"]["tikvlab_chaos"]
     assert "tikv0" in network["Aliases"]
-    published = view["NetworkSettings"]["Ports"]["20180/tcp"][0]
+    published = inspected["NetworkSettings"]["Ports"]["20180/tcp"][0]
     assert sim.addresses.status["tikv0"] == f"http://{published['HostIp']}:{published['HostPort']}"
     if sim.addresses.direct:
         assert network["IPAddress"] == sim.addresses.direct["tikv0"]
@@ -131,16 +137,16 @@ def test_list_and_inspect_match_docker_format(sim: SimServer) -> None:
 @pytest.mark.parametrize(
     ("filters", "count"),
     [
-        ({"label": ["com.docker.compose.project=tikvlab"]}, 7),
+        ({"label": ["com.docker.compose.project=tikvlab"]}, CONTAINER_COUNT),
         ({"label": ["com.docker.compose.service=tikv0"]}, 1),
-        ({"label": {"chaos-console.allow": True}}, 7),
+        ({"label": {"chaos-console.allow": True}}, CONTAINER_COUNT),
         ({"label": ["chaos-console.allow=false"]}, 0),
-        ({"name": ["tikv"]}, 7),
+        ({"name": ["tikv"]}, CONTAINER_COUNT),
         ({"name": ["tikv0"]}, 1),
         ({"name": ["^/tikvlab-pd"]}, 3),
-        ({"status": ["running"]}, 7),
+        ({"status": ["running"]}, CONTAINER_COUNT),
         ({"status": ["exited"]}, 0),
-        ({"network": ["tikvlab_chaos"]}, 7),
+        ({"network": ["tikvlab_chaos"]}, CONTAINER_COUNT),
         ({"network": ["bridge"]}, 0),
     ],
 )
@@ -162,8 +168,8 @@ def test_lists_are_filtered(sim: SimServer, filters: dict[str, Any], count: int)
 )
 def test_invalid_filter_errors_match_docker(sim: SimServer, filters: str, status: int, message: str) -> None:
     with create_engine_client(sim) as http:
-        answer = http.get("/containers/json", params={"filters": filters})
-    assert (answer.status_code, answer.json()["message"]) == (status, message)
+        response = http.get("/containers/json", params={"filters": filters})
+    assert (response.status_code, response.json()["message"]) == (status, message)
 
 
 def test_error_responses_match_docker(sim: SimServer) -> None:
@@ -173,8 +179,8 @@ def test_error_responses_match_docker(sim: SimServer) -> None:
         id_ = http.get(f"/containers/{name}/json").json()["Id"]
 
         def post(path: str, **more: Any) -> tuple[int, str]:
-            answer = http.post(path, **more)
-            return answer.status_code, answer.json()["message"] if answer.content else ""
+            response = http.post(path, **more)
+            return response.status_code, response.json()["message"] if response.content else ""
 
         assert post("/containers/nope/stop") == (404, "No such container: nope")
         assert post(f"/containers/{name}/unpause") == (500, f"Container {id_} is not paused")
@@ -208,9 +214,9 @@ def test_error_responses_match_docker(sim: SimServer) -> None:
 def test_malformed_body_returns_error_response(sim: SimServer, body: bytes) -> None:
     with create_engine_client(sim) as http:
         for path in ("/containers/tikvlab-tikv1-1/update", "/networks/tikvlab_chaos/connect", "/containers/create"):
-            answer = http.post(path, content=body)
-            assert answer.status_code in (400, 404, 500)
-            assert answer.json()["message"]
+            response = http.post(path, content=body)
+            assert response.status_code in (400, 404, 500)
+            assert response.json()["message"]
         assert http.get("/containers/json").status_code == 200
 
 
@@ -219,7 +225,7 @@ def test_the_sdk_kills_starts_pauses_and_limits(engine: Any) -> None:
     store = engine.containers.get("tikvlab-tikv1-1")
     store.kill()
     store.reload()
-    assert (store.status, store.attrs["State"]["ExitCode"]) == ("exited", 137)
+    assert (store.status, store.attrs["State"]["ExitCode"]) == ("exited", SIGKILL_EXIT_CODE)
     assert store.attrs["NetworkSettings"]["Ports"] == {}
     store.start()
     store.reload()
@@ -241,7 +247,8 @@ def test_the_sdk_kills_starts_pauses_and_limits(engine: Any) -> None:
 
 def test_sdk_disconnects_and_connects(engine: Any) -> None:
     """Alias and address are restored only if the call asks for them."""
-    network, store = engine.networks.get("tikvlab_chaos"), engine.containers.get("tikvlab-tikv1-1")
+    network = engine.networks.get("tikvlab_chaos")
+    store = engine.containers.get("tikvlab-tikv1-1")
     before = store.attrs["NetworkSettings"]["Networks"]["tikvlab_chaos"]
     network.disconnect(store)
     store.reload()
@@ -258,7 +265,7 @@ def test_sdk_disconnects_and_connects(engine: Any) -> None:
     with pytest.raises(docker.errors.APIError, match="already exists"):
         network.connect(store)
     network.reload()
-    assert len(network.attrs["Containers"]) == 7
+    assert len(network.attrs["Containers"]) == CONTAINER_COUNT
 
 
 # -- foreign containers ----------------------------------------------------------------------------------------------
@@ -289,7 +296,7 @@ def test_helper_runs_in_the_target_namespace_and_is_removed(engine: Any) -> None
     assert code == 126
     assert b"executable file not found" in output
     helper.stop(timeout=0)
-    assert helper.wait()["StatusCode"] == 137
+    assert helper.wait()["StatusCode"] == SIGKILL_EXIT_CODE
     helper.remove()
     with pytest.raises(docker.errors.NotFound):
         engine.containers.get("helper-1")
@@ -323,7 +330,6 @@ def test_container_names_must_be_unique_and_valid(sim: SimServer) -> None:
 
 
 def test_wait_returns_the_exit_code(engine: Any, sim: SimServer) -> None:
-    """The call returns the exit code, whether it begins before the end or after."""
     store = engine.containers.get("tikvlab-tikv1-1")
     codes: list[int] = []
     waiter = threading.Thread(target=lambda: codes.append(store.wait()["StatusCode"]), daemon=True)
@@ -331,5 +337,5 @@ def test_wait_returns_the_exit_code(engine: Any, sim: SimServer) -> None:
     time.sleep(0.1)
     call_engine(sim, "kill", "tikv1")
     waiter.join(10)
-    assert codes == [137]
+    assert codes == [SIGKILL_EXIT_CODE]
     assert read_state(sim, "tikv1") == "exited"

@@ -23,7 +23,7 @@ def has_tuned_settings(cluster: Cluster) -> bool:
 
 def test_settings_are_read_in_virtual_time() -> None:
     async def observe() -> Cluster:
-        async with open_virtual_session(1, cluster=ClusterSpec(raft=TUNED_RAFT, pd=TUNED_PD)) as session:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(raft=TUNED_RAFT, pd=TUNED_PD)) as session:
             await asyncio.sleep(12)
             return session.cluster
 

@@ -9,11 +9,16 @@ from console.sim.physics.engine.engine import EngineRefusalError
 
 from .worlds import advance, finish_call, list_actions, record_events, simulate_world
 
+MIB = 1 << 20
+GIB = 1 << 30
+TIKV1_STORE_ID = 4
+
 
 def test_kill_emits_kill_die_and_disconnect() -> None:
     """The exit code is 137, and the container loses its name and address and is not restarted."""
     world = simulate_world()
-    events, store = record_events(world), world.find_container("tikv1")
+    events = record_events(world)
+    store = world.find_container("tikv1")
     finish_call(world, world.calls.kill(store))
     assert list_actions(events) == ["container kill 9", "container die 137", "network disconnect"]
     assert (store.status, store.exit_code, store.pid, store.oom_killed) == ("exited", 137, 0, False)
@@ -31,12 +36,11 @@ def test_graceful_stop_exits_with_zero() -> None:
 
 def test_stop_kills_after_the_grace_period() -> None:
     world = simulate_world()
-    node = world.stores[4]
-    world.pd.schedule.pause_scheduler(
-        "evict-stopping-store-scheduler", 600
-    )  # the store keeps its leaders, and so does not end
+    node = world.stores[TIKV1_STORE_ID]
+    # Without this scheduler, the store keeps its leaders and never finishes its shutdown.
+    world.pd.schedule.pause_scheduler("evict-stopping-store-scheduler", seconds=600)
     events = record_events(world)
-    took = finish_call(world, world.calls.stop(node.container, grace=3))
+    elapsed_s = finish_call(world, world.calls.stop(node.container, grace=3))
     assert list_actions(events) == [
         "container kill 15",
         "container kill 9",
@@ -44,13 +48,14 @@ def test_stop_kills_after_the_grace_period() -> None:
         "network disconnect",
         "container stop",
     ]
-    assert 3.0 < took < 4.0
+    assert 3.0 < elapsed_s < 4.0
 
 
 def test_restart_emits_stop_start_and_restart() -> None:
     """The container leaves its network and joins it again in between."""
     world = simulate_world()
-    events, store = record_events(world), world.find_container("tikv1")
+    events = record_events(world)
+    store = world.find_container("tikv1")
     before = store.started_at
     finish_call(world, world.calls.restart(store))
     assert list_actions(events) == [
@@ -80,7 +85,8 @@ def test_restart_of_a_stopped_container_only_starts_it() -> None:
 def test_pause_and_unpause_emit_one_event_each() -> None:
     """Invalid state changes return Docker's status codes: 409 for pause and 500 for unpause."""
     world = simulate_world()
-    store, events = world.find_container("tikv1"), record_events(world)
+    store = world.find_container("tikv1")
+    events = record_events(world)
     finish_call(world, world.calls.pause(store))
     assert store.status == "paused"
     with pytest.raises(EngineRefusalError, match="already paused") as refused:
@@ -112,17 +118,19 @@ def test_stop_unpauses_container_but_kill_does_not() -> None:
 def test_disconnect_of_a_running_container_emits_two_events() -> None:
     """Reconnecting without aliases leaves the service name unresolvable."""
     world = simulate_world()
-    network, store = world.find_network("tikvlab_chaos"), world.find_container("tikv1")
-    address, events = store.address, record_events(world)
+    network = world.find_network("tikvlab_chaos")
+    store = world.find_container("tikv1")
+    address = store.address
+    events = record_events(world)
     finish_call(world, world.network_calls.disconnect(network, store))
     assert list_actions(events) == ["network disconnect"] * 2
     with pytest.raises(EngineRefusalError, match="is not connected to network"):
         world.network_calls.disconnect(network, store)
     finish_call(world, world.network_calls.connect(network, store))
     assert store.address == address
-    asker = world.find_container("pd0")
-    assert world.fabric.resolve_name(asker, "tikv1") is None
-    assert world.fabric.resolve_name(asker, store.name) is store
+    resolver = world.find_container("pd0")
+    assert world.fabric.resolve_name(resolver, "tikv1") is None
+    assert world.fabric.resolve_name(resolver, store.name) is store
     with pytest.raises(EngineRefusalError, match="already exists in network") as refused:
         world.network_calls.connect(network, store)
     assert refused.value.status == 403
@@ -131,7 +139,8 @@ def test_disconnect_of_a_running_container_emits_two_events() -> None:
 def test_disconnect_of_a_stopped_container_emits_one_event() -> None:
     """Starting a container that has no network emits no network event."""
     world = simulate_world()
-    network, store = world.find_network("tikvlab_chaos"), world.find_container("tikv1")
+    network = world.find_network("tikvlab_chaos")
+    store = world.find_container("tikv1")
     finish_call(world, world.calls.kill(store))
     events = record_events(world)
     finish_call(world, world.network_calls.disconnect(network, store))
@@ -142,9 +151,9 @@ def test_disconnect_of_a_stopped_container_emits_one_event() -> None:
 @pytest.mark.parametrize(
     ("changes", "status", "text"),
     [
-        ({"memory": 5 << 20}, 400, "Minimum memory limit allowed is 6MB"),
-        ({"memory": 300 << 20, "memory_swap": 200 << 20}, 400, "Minimum memoryswap limit"),
-        ({"memory": 8 << 30}, 409, "update the memoryswap at the same time"),
+        ({"memory": 5 * MIB}, 400, "Minimum memory limit allowed is 6MB"),
+        ({"memory": 300 * MIB, "memory_swap": 200 * MIB}, 400, "Minimum memoryswap limit"),
+        ({"memory": 8 * GIB}, 409, "update the memoryswap at the same time"),
         ({"cpu_quota": 500}, 400, "CPU cfs quota can not be less than 1ms"),
         ({"nano_cpus": 99_000_000_000}, 400, "Range of CPUs is from 0.01"),
         ({"nano_cpus": 500_000_000, "cpu_quota": 50_000}, 400, "cannot both be set"),
@@ -152,7 +161,7 @@ def test_disconnect_of_a_stopped_container_emits_one_event() -> None:
     ],
 )
 def test_limit_validation_matches_docker(changes: dict[str, int | str], status: int, text: str) -> None:
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     with pytest.raises(EngineRefusalError, match=text) as refused:
         world.calls.update(world.find_container("tikv0"), changes)
     assert refused.value.status == status
@@ -160,7 +169,7 @@ def test_limit_validation_matches_docker(changes: dict[str, int | str], status: 
 
 def test_cpu_quota_conflicts_with_nano_cpus() -> None:
     """Compose's `cpus:` sets NanoCpus, which Docker does not allow together with a quota."""
-    world = simulate_world(1, store_cores=1.5)
+    world = simulate_world(seconds=1, store_cores=1.5)
     with pytest.raises(EngineRefusalError, match="NanoCPUs has already been set") as refused:
         world.calls.update(world.find_container("tikv0"), {"cpu_quota": 10_000})
     assert refused.value.status == 409
@@ -194,7 +203,7 @@ def test_on_failure_policy_stops_at_max_retries() -> None:
 
 def test_container_is_found_by_name_id_or_prefix() -> None:
     """A container that does not exist is 404 with the engine's message."""
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     store = world.find_container("tikv1")
     assert world.engine.find_container(store.id) is store
     assert world.engine.find_container(store.id[:12]) is store

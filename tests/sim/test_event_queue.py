@@ -27,16 +27,17 @@ def test_events_run_in_time_order(moments: list[float]) -> None:
 def test_step_size_does_not_change_the_events(steps: list[float]) -> None:
     """Advancing in many small steps or one large step runs the same events."""
 
-    def run_in_steps(cuts: list[float]) -> list[float]:
-        timeline, seen = SimTimeline(), []
+    def run_in_steps(stop_times: list[float]) -> list[float]:
+        timeline = SimTimeline()
+        seen = []
 
         def repeat() -> None:
             seen.append(round(timeline.now, 6))
             timeline.call_later(0.7, repeat)
 
         timeline.call_later(0.3, repeat)
-        for cut in cuts:
-            timeline.advance(cut)
+        for stop_time in stop_times:
+            timeline.advance(stop_time)
         return seen
 
     total = sum(steps)
@@ -46,7 +47,8 @@ def test_step_size_does_not_change_the_events(steps: list[float]) -> None:
 
 def test_a_cancelled_event_never_happens() -> None:
     """Advancing to a past time also has no effect."""
-    timeline, seen = SimTimeline(), []
+    timeline = SimTimeline()
+    seen = []
     timer = timeline.call_later(1, lambda: seen.append(1))
     timer.cancel()
     timeline.advance(5)
@@ -56,7 +58,8 @@ def test_a_cancelled_event_never_happens() -> None:
 
 def test_operation_finishes_only_once() -> None:
     """A listener added after completion is called immediately."""
-    op, seen = SimOperation(), []
+    op = SimOperation()
+    seen = []
     op.on_done(lambda: seen.append("early"))
     op.finish(3)
     op.finish(4)
@@ -66,10 +69,13 @@ def test_operation_finishes_only_once() -> None:
 
 @pytest.mark.thorough
 @given(st.lists(st.tuples(st.floats(0.1, 10), st.floats(0, 1000)), min_size=1, max_size=20))
-def test_meter_integrates_rate_over_time(stretches: list[tuple[float, float]]) -> None:
+def test_meter_integrates_rate_over_time(periods: list[tuple[float, float]]) -> None:
     """The value is the sum of rate times time, and never falls."""
-    meter, now, expected, last = Meter(), 0.0, 0.0, 0.0
-    for seconds, rate in stretches:
+    meter = Meter()
+    now = 0.0
+    expected = 0.0
+    last = 0.0
+    for seconds, rate in periods:
         meter.set_rate(now, rate)
         now += seconds
         expected += seconds * rate

@@ -12,21 +12,25 @@ from console.sim.wire.reachability import find_port_state
 
 from .worlds import advance, finish_call, simulate_world
 
+GRPC_PORT = 20160
+STATUS_PORT = 20180
+PD_PORT = 2379
 
-def _reach(world: World, a: str, b: str, port: int = 20160) -> ConnectionState:
-    return world.fabric.check_connection(world.find_container(a), world.find_container(b), port)
+
+def _check_connection(world: World, source: str, destination: str, port: int = GRPC_PORT) -> ConnectionState:
+    return world.fabric.check_connection(world.find_container(source), world.find_container(destination), port)
 
 
 def test_all_links_work_in_a_healthy_cluster() -> None:
     """Clients reach stores, and stores reach PD."""
-    world = simulate_world(1)
-    assert _reach(world, "ycsb", "tikv0") is ConnectionState.OK
-    assert _reach(world, "tikv0", "pd1", 2379) is ConnectionState.OK
-    assert _reach(world, "tikv0", "pd1", 9999) is ConnectionState.REFUSED
+    world = simulate_world(seconds=1)
+    assert _check_connection(world, "ycsb", "tikv0") is ConnectionState.OK
+    assert _check_connection(world, "tikv0", "pd1", PD_PORT) is ConnectionState.OK
+    assert _check_connection(world, "tikv0", "pd1", 9999) is ConnectionState.REFUSED  # Nothing listens here.
 
 
 @pytest.mark.parametrize(
-    ("act", "inside", "published", "direct"),
+    ("fault", "from_client", "published", "direct"),
     [
         ("kill", ConnectionState.GONE, PortState.REFUSED, PortState.REFUSED),
         ("pause", ConnectionState.SILENT, PortState.FROZEN, PortState.FROZEN),
@@ -36,84 +40,84 @@ def test_all_links_work_in_a_healthy_cluster() -> None:
     ],
 )
 def test_connection_states_match_measurements(
-    act: str, inside: ConnectionState, published: PortState, direct: PortState
+    fault: str, from_client: ConnectionState, published: PortState, direct: PortState
 ) -> None:
     """Results match docs/facts/diagnosis.md 3.2, except that a killed container's address refuses immediately."""
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     store = world.find_container("tikv1")
-    if act == "kill":
+    if fault == "kill":
         finish_call(world, world.calls.kill(store))
-    elif act == "pause":
+    elif fault == "pause":
         finish_call(world, world.calls.pause(store))
-    elif act == "disconnect":
+    elif fault == "disconnect":
         finish_call(world, world.network_calls.disconnect(world.find_network("tikvlab_chaos"), store))
     else:
-        store.netns.add(Rule("in", "drop" if act == "drop" else "reject"))
-    assert _reach(world, "ycsb", "tikv1") is inside
-    assert find_port_state(world, store, 20180, published=True)[0] is published
-    assert find_port_state(world, store, 20180, published=False)[0] is direct
+        store.netns.add(Rule("in", "drop" if fault == "drop" else "reject"))
+    assert _check_connection(world, "ycsb", "tikv1") is from_client
+    assert find_port_state(world, store, STATUS_PORT, published=True)[0] is published
+    assert find_port_state(world, store, STATUS_PORT, published=False)[0] is direct
 
 
 def test_rule_can_block_one_peer_and_port() -> None:
     """The store loses PD only; its other links work."""
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     store = world.find_container("tikv1")
     for name in world.pd.members:
-        store.netns.add(Rule("out", "drop", peer=world.find_container(name).address, port=2379))
-    assert _reach(world, "tikv1", "pd0", 2379) is ConnectionState.LOST
-    assert _reach(world, "ycsb", "tikv1") is ConnectionState.OK
-    assert _reach(world, "tikv0", "tikv1") is ConnectionState.OK
-    assert find_port_state(world, store, 20180, published=True)[0] is PortState.OPEN
+        store.netns.add(Rule("out", "drop", peer=world.find_container(name).address, port=PD_PORT))
+    assert _check_connection(world, "tikv1", "pd0", PD_PORT) is ConnectionState.LOST
+    assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.OK
+    assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
+    assert find_port_state(world, store, STATUS_PORT, published=True)[0] is PortState.OPEN
 
 
 def test_one_way_loss_breaks_both_directions() -> None:
     """TCP needs acknowledgements (docs/facts/tikv.md 5.1 row 14)."""
-    world = simulate_world(1)
-    a, b = world.find_container("tikv0"), world.find_container("tikv1")
-    b.netns.add(Rule("in", "drop", peer=a.address))
-    assert not world.fabric.is_connected_both_ways(a, b, 20160)
-    assert world.fabric.is_connected_both_ways(b, world.find_container("tikv2"), 20160)
+    world = simulate_world(seconds=1)
+    source, destination = world.find_container("tikv0"), world.find_container("tikv1")
+    destination.netns.add(Rule("in", "drop", peer=source.address))
+    assert not world.fabric.is_connected_both_ways(source, destination, GRPC_PORT)
+    assert world.fabric.is_connected_both_ways(destination, world.find_container("tikv2"), GRPC_PORT)
 
 
 def test_removing_rule_restores_connectivity() -> None:
     """Only the rule that was added can be removed."""
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     store = world.find_container("tikv1")
     rule = Rule("in", "drop", comment="ours")
     store.netns.add(rule)
     assert not store.netns.remove(Rule("in", "drop"))
     assert store.netns.remove(rule)
-    assert _reach(world, "ycsb", "tikv1") is ConnectionState.OK
+    assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.OK
 
 
 def test_broken_dns_affects_only_new_connections() -> None:
     """Open connections keep working (docs/facts/tikv.md 5.4 row 52)."""
-    world = simulate_world(5)
+    world = simulate_world(seconds=5)
     client = world.find_container("ycsb")
-    client.netns.add(Rule("out", "drop", peer="127.0.0.11", port=53))
+    client.netns.add(Rule("out", "drop", peer="127.0.0.11", port=53))  # Docker's DNS server
     advance(world, 5)
-    assert _reach(world, "ycsb", "tikv1") is ConnectionState.OK
+    assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.OK
     finish_call(world, world.calls.restart(world.find_container("tikv1")))
     advance(world, 10)
-    assert _reach(world, "ycsb", "tikv1") is ConnectionState.NO_NAME
-    assert _reach(world, "ycsb", "tikv0") is ConnectionState.OK
+    assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.NO_NAME
+    assert _check_connection(world, "ycsb", "tikv0") is ConnectionState.OK
     client.netns.clear()
-    assert _reach(world, "ycsb", "tikv1") is ConnectionState.OK
+    assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.OK
 
 
 def test_helper_shares_target_network_namespace() -> None:
     """Rules that the helper adds to the namespace act on the target."""
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     target = world.find_container("tikv1")
     helper = world.create_container("helper", next(iter(world.engine.images.values())), {}, target.limits)
     helper.shares_netns_of = target.id
     world.fabric.find_netns(helper).add(Rule("in", "drop"))
-    assert _reach(world, "ycsb", "tikv1") is ConnectionState.LOST
+    assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.LOST
 
 
 def test_rules_combine_along_path() -> None:
     """Delays add up, losses multiply, and the lowest rate counts."""
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     client, store = world.find_container("ycsb"), world.find_container("tikv1")
     client.netns.add(Rule("out", "delay", delay_s=0.01))
     store.netns.add(Rule("out", "delay", delay_s=0.02, jitter_s=0.005))
@@ -121,8 +125,8 @@ def test_rules_combine_along_path() -> None:
     store.netns.add(Rule("out", "drop", probability=0.2))
     store.netns.add(Rule("out", "limit", rate=1000.0))
     store.netns.add(Rule("out", "limit", rate=500.0))
-    path = world.fabric.find_path(client, store, 20160)
+    path = world.fabric.find_path(client, store, GRPC_PORT)
     assert path.up
     assert path.delay == pytest.approx(0.03)
-    assert path.loss == pytest.approx(0.6)
+    assert path.loss == pytest.approx(0.6)  # 1 - 0.5 * 0.8
     assert (path.rate_in, path.rate_out) == (500.0, float("inf"))

@@ -1,4 +1,7 @@
-"""Test the commands, markers and output of the `chx` fault helper in the simulated kernel."""
+"""Test the commands, markers and output of the `chx` fault helper in the simulated kernel.
+
+`chx hold ID SECONDS FAULT ARGS` applies a fault, waits, and reverts it. `show ID` and `undo ID` take the same ID.
+"""
 
 from __future__ import annotations
 
@@ -18,72 +21,75 @@ from console.sim.server import SimServer
 from .wires import wait_until
 from .worlds import advance, finish_call, list_intervals, measure_ops, read_log, simulate_world
 
+HELPER_NAME = "h"
+GRPC_PORT = 20160
+TIKV1_STORE_ID = 4
 HELPER_IMAGE = "chaos-console/nettools:1"
 
 
-def start_helper(world: World, target: str, *words: str, name: str = "h") -> SimContainer:
-    """Start `chx words...` in the namespace of a service."""
+def start_helper(world: World, target: str, *arguments: str, name: str = HELPER_NAME) -> SimContainer:
+    """Start `chx arguments...` in the namespace of a service."""
     limits = type(world.find_container("tikv0").limits)()
     container = world.create_container(name, world.engine.find_image(HELPER_IMAGE), {}, limits)
-    container.command = words
+    container.command = arguments
     container.shares_netns_of = container.volumes_from = world.find_container(target).id
     finish_call(world, world.calls.start(container))
     return container
 
 
-def run_in_helper(world: World, container: SimContainer, *words: str) -> list[str]:
-    """Run `chx words...` in a helper and return its output."""
+def run_in_helper(world: World, container: SimContainer, *arguments: str) -> list[str]:
+    """Run `chx arguments...` in a helper and return its output."""
     out: list[str] = []
-    one = world.execs.create(container, ("chx", *words), stdout=True, stderr=True, tty=False)
-    finish_call(world, world.execs.start(one, lambda _s, text: out.append(text)))
+    execution = world.execs.create(container, ("chx", *arguments), stdout=True, stderr=True, tty=False)
+    finish_call(world, world.execs.start(execution, lambda _s, text: out.append(text)))
     return "".join(out).splitlines()
 
 
-def _reach(world: World, a: str, b: str) -> ConnectionState:
-    return world.fabric.check_connection(world.find_container(a), world.find_container(b), 20160)
+def _check_connection(world: World, a: str, b: str) -> ConnectionState:
+    return world.fabric.check_connection(world.find_container(a), world.find_container(b), GRPC_PORT)
 
 
 def test_drop_rule_is_applied_shown_and_undone() -> None:
     """The rule has a mark, so that exactly this rule can be removed."""
-    world = simulate_world(5)
+    world = simulate_world(seconds=5)
     address = world.find_container("tikv0").address
-    holder = start_helper(world, "tikv1", "hold", "abc123", "300", "drop", "both", address)
-    assert read_log(world, "h") == ["applied"]
-    assert _reach(world, "tikv0", "tikv1") is ConnectionState.LOST
-    assert _reach(world, "tikv2", "tikv1") is ConnectionState.OK
-    shown = run_in_helper(world, holder, "show", "abc123")
+    helper = start_helper(world, "tikv1", "hold", "abc123", "300", "drop", "both", address)
+    assert read_log(world, HELPER_NAME) == ["applied"]
+    assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.LOST
+    assert _check_connection(world, "tikv2", "tikv1") is ConnectionState.OK
+    shown = run_in_helper(world, helper, "show", "abc123")
     assert any("CHX-abc123-I" in x and address in x and "DROP" in x for x in shown)
     assert any('--comment "chx:abc123"' in x for x in shown)
-    assert run_in_helper(world, holder, "marks") == ["abc123"]
-    assert run_in_helper(world, holder, "show", "other1") == []
-    assert run_in_helper(world, holder, "undo", "other1") == []
-    assert _reach(world, "tikv0", "tikv1") is ConnectionState.LOST
-    run_in_helper(world, holder, "undo", "abc123")
-    assert run_in_helper(world, holder, "show", "abc123") == []
-    assert _reach(world, "tikv0", "tikv1") is ConnectionState.OK
+    assert run_in_helper(world, helper, "marks") == ["abc123"]
+    assert run_in_helper(world, helper, "show", "other1") == []
+    assert run_in_helper(world, helper, "undo", "other1") == []
+    assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.LOST
+    run_in_helper(world, helper, "undo", "abc123")
+    assert run_in_helper(world, helper, "show", "abc123") == []
+    assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
 
 
-@pytest.mark.parametrize("how", ["time", "term", "kill"])
-def test_helper_reverts_on_exit_unless_killed(how: str) -> None:
+@pytest.mark.parametrize("ending", ["time", "term", "kill"])
+def test_helper_reverts_on_exit_unless_killed(ending: str) -> None:
     """Rules are removed on expiry or SIGTERM. After SIGKILL, they remain until a sweep."""
-    world = simulate_world(5)
-    holder = start_helper(world, "tikv1", "hold", "abc123", "20", "drop", "both", "all")
-    assert _reach(world, "tikv0", "tikv1") is ConnectionState.LOST
-    if how == "time":
+    world = simulate_world(seconds=5)
+    helper = start_helper(world, "tikv1", "hold", "abc123", "20", "drop", "both", "all")
+    assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.LOST
+    if ending == "time":
         advance(world, 21)
-        assert read_log(world, "h") == ["applied", "undone"]
+        assert read_log(world, HELPER_NAME) == ["applied", "undone"]
     else:
-        finish_call(world, world.calls.stop(holder) if how == "term" else world.calls.kill(holder))
-    assert holder.exit_code == (137 if how == "kill" else 0)
-    assert (_reach(world, "tikv0", "tikv1") is ConnectionState.OK) == (how != "kill")
+        finish_call(world, world.calls.stop(helper) if ending == "term" else world.calls.kill(helper))
+    assert helper.exit_code == (137 if ending == "kill" else 0)
+    assert (_check_connection(world, "tikv0", "tikv1") is ConnectionState.OK) == (ending != "kill")
     sweeper = start_helper(world, "tikv1", "sweep", name="sweeper")
     advance(world, 1)
     assert (sweeper.status, sweeper.exit_code) == ("exited", 0)
-    assert _reach(world, "tikv0", "tikv1") is ConnectionState.OK
+    assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
 
 
 @pytest.mark.parametrize(
-    ("words", "low", "high"),
+    ("arguments", "min_ratio", "max_ratio"),
     [
         (("loss", "in", "30"), 0.0, 0.06),
         (("rate", "1000"), 0.2, 0.6),
@@ -93,59 +99,60 @@ def test_helper_reverts_on_exit_unless_killed(how: str) -> None:
         (("netem", "corrupt", "5%"), 0.1, 0.7),
         (("netem", "duplicate", "5%"), 0.8, 1.01),
     ],
+    ids=["loss", "rate limit", "netem delay", "queue delay", "reorder", "corrupt", "duplicate"],
 )
-def test_traffic_shaping_reduces_throughput(words: tuple[str, ...], low: float, high: float) -> None:
+def test_traffic_shaping_reduces_throughput(arguments: tuple[str, ...], min_ratio: float, max_ratio: float) -> None:
     """Throughput returns to baseline after the undo."""
-    world = simulate_world(30, target=None, noise=0.0, regions=1)
-    before = measure_ops(world, 10, 30)
-    holder = start_helper(world, "tikv0", "hold", "abc123", "300", *words)
+    world = simulate_world(seconds=30, target=None, noise=0.0, regions=1)
+    before = measure_ops(world, start=10, end=30)
+    helper = start_helper(world, "tikv0", "hold", "abc123", "300", *arguments)
     advance(world, 20)
-    assert low <= measure_ops(world, world.now - 10, world.now) / before <= high
-    assert run_in_helper(world, holder, "show", "abc123")
-    run_in_helper(world, holder, "undo", "abc123")
+    assert min_ratio <= measure_ops(world, start=world.now - 10, end=world.now) / before <= max_ratio
+    assert run_in_helper(world, helper, "show", "abc123")
+    run_in_helper(world, helper, "undo", "abc123")
     advance(world, 10)
-    assert measure_ops(world, world.now - 5, world.now) == pytest.approx(before, rel=0.05)
-    assert run_in_helper(world, holder, "show", "abc123") == []
+    assert measure_ops(world, start=world.now - 5, end=world.now) == pytest.approx(before, rel=0.05)
+    assert run_in_helper(world, helper, "show", "abc123") == []
 
 
 def test_delay_ends_when_helper_is_killed() -> None:
     """The kernel lets packets pass if no process reads the queue; the chain stays until a sweep."""
-    world = simulate_world(30, target=None, noise=0.0, regions=1)
-    before = measure_ops(world, 10, 30)
-    holder = start_helper(world, "tikv0", "hold", "abc123", "300", "delay", "20", "0", "0")
-    finish_call(world, world.calls.kill(holder))
+    world = simulate_world(seconds=30, target=None, noise=0.0, regions=1)
+    before = measure_ops(world, start=10, end=30)
+    helper = start_helper(world, "tikv0", "hold", "abc123", "300", "delay", "20", "0", "0")
+    finish_call(world, world.calls.kill(helper))
     advance(world, 10)
-    assert measure_ops(world, world.now - 5, world.now) == pytest.approx(before, rel=0.05)
+    assert measure_ops(world, start=world.now - 5, end=world.now) == pytest.approx(before, rel=0.05)
 
 
 def test_flapping_alternates_partition_and_recovery() -> None:
-    """PD may never say Disconnected (docs/facts/tikv.md 5.1 row 15)."""
-    world = simulate_world(30)
+    """The link changes state about every 5s, and stays up after the 60s fault."""
+    world = simulate_world(seconds=30)
     start_helper(world, "tikv1", "hold", "abc123", "60", "flap", "5", "5")
-    seen = []
+    connected = []
     for _ in range(58):
         advance(world, 1)
-        seen.append(_reach(world, "tikv0", "tikv1") is ConnectionState.OK)
-    turns = sum(a != b for a, b in itertools.pairwise(seen))
-    assert 8 <= turns <= 13
+        connected.append(_check_connection(world, "tikv0", "tikv1") is ConnectionState.OK)
+    transitions = sum(a != b for a, b in itertools.pairwise(connected))
+    assert 8 <= transitions <= 13
     advance(world, 5)
-    assert _reach(world, "tikv0", "tikv1") is ConnectionState.OK
+    assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
 
 
 def test_dns_fault_takes_effect_at_the_next_dial() -> None:
     """Clients notice nothing until they connect again."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     start_helper(world, "ycsb", "hold", "abc123", "300", "dns")
     advance(world, 10)
     assert min(n for t, n in list_intervals(world) if t > 31) > 1000
     finish_call(world, world.calls.restart(world.find_container("tikv1")))
     advance(world, 8)
-    assert _reach(world, "ycsb", "tikv1") is ConnectionState.NO_NAME
+    assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.NO_NAME
 
 
 def test_disk_fill_throttle_and_cpu_burn_apply_and_revert() -> None:
-    world = simulate_world(5)
-    node = world.stores[4]
+    world = simulate_world(seconds=5)
+    node = world.stores[TIKV1_STORE_ID]
     free = node.disk.available
     filler = start_helper(world, "tikv1", "hold", "abc123", "300", "fill", "/fill/.chaos-console-fill-abc123", "5000")
     assert node.disk.available == free - (5000 << 20)
@@ -162,7 +169,8 @@ def test_disk_fill_throttle_and_cpu_burn_apply_and_revert() -> None:
     assert node.disk.write_rate == float("inf")
     finish_call(world, world.calls.update(node.container, {"cpu_quota": 50_000}))
     burner = world.create_container("b", world.engine.find_image(HELPER_IMAGE), {}, type(node.container.limits)())
-    burner.command, burner.cgroup_parent = ("hold", "fed789", "20", "burn", "4"), f"/docker/{node.container.id}"
+    burner.command = ("hold", "fed789", "20", "burn", "4")
+    burner.cgroup_parent = f"/docker/{node.container.id}"
     finish_call(world, world.calls.start(burner))
     cpu = world.usages[node.container.id].meters["cpu"]
     before = cpu.get_value(world.now)
@@ -173,30 +181,30 @@ def test_disk_fill_throttle_and_cpu_burn_apply_and_revert() -> None:
 
 
 @pytest.mark.parametrize(
-    "words",
+    "arguments",
     [(), ("dance",), ("hold", "abc123"), ("hold", "abc123", "x", "dns"), ("hold", "abc123", "5", "nonsense"),
      ("hold", "abc123", "5", "drop", "up", "all"), ("hold", "abc123", "5", "loss", "in", "much"),
      ("hold", "abc123", "5", "netem", "sing", "1"), ("undo",), ("show",), ("off", "file")],
 )  # fmt: skip
-def test_bad_arguments_exit_with_1_and_a_reason(words: tuple[str, ...]) -> None:
+def test_bad_arguments_exit_with_1_and_a_reason(arguments: tuple[str, ...]) -> None:
     """The command leaves no rule behind."""
-    world = simulate_world(2)
-    holder = start_helper(world, "tikv1", *words)
+    world = simulate_world(seconds=2)
+    helper = start_helper(world, "tikv1", *arguments)
     advance(world, 1)
-    assert (holder.status, holder.exit_code) == ("exited", 1)
-    assert read_log(world, "h")[0].startswith("chx: ")
+    assert (helper.status, helper.exit_code) == ("exited", 1)
+    assert read_log(world, HELPER_NAME)[0].startswith("chx: ")
     assert not len(world.find_container("tikv1").netns)
     assert not world.find_container("tikv1").netns.chains
 
 
 def test_rules_end_with_the_targets_process() -> None:
     """A new process has a new namespace."""
-    world = simulate_world(5)
+    world = simulate_world(seconds=5)
     start_helper(world, "tikv1", "hold", "abc123", "300", "drop", "both", "all")
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     finish_call(world, world.calls.start(world.find_container("tikv1")))
     advance(world, 6)
-    assert _reach(world, "tikv0", "tikv1") is ConnectionState.OK
+    assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
 
 
 def test_helper_lifecycle_works_through_the_engine(simulator: Callable[..., SimServer]) -> None:
@@ -205,7 +213,7 @@ def test_helper_lifecycle_works_through_the_engine(simulator: Callable[..., SimS
     client: Any = sdk.DockerClient(base_url=server.addresses.docker_host, version="1.41", timeout=20)
     try:
         target = client.containers.get("tikvlab-tikv1-1")
-        holder = client.containers.create(
+        helper = client.containers.create(
             HELPER_IMAGE,
             ["hold", "abc123", "300", "drop", "both", "all"],
             name="chaos-console-hold-abc123",
@@ -214,15 +222,15 @@ def test_helper_lifecycle_works_through_the_engine(simulator: Callable[..., SimS
             mem_limit="96m",
             volumes_from=[target.id],
         )
-        holder.start()
-        wait_until(lambda: b"applied" in holder.logs(), "applied")
-        code, output = holder.exec_run(["chx", "show", "abc123"])
+        helper.start()
+        wait_until(lambda: b"applied" in helper.logs(), "applied")
+        code, output = helper.exec_run(["chx", "show", "abc123"])
         assert code == 0
         assert b"CHX-abc123-I" in output
-        assert server.call(lambda w: _reach(w, "tikv0", "tikv1")) is ConnectionState.LOST
-        assert holder.exec_run(["chx", "undo", "abc123"])[0] == 0
-        assert server.call(lambda w: _reach(w, "tikv0", "tikv1")) is ConnectionState.OK
-        holder.remove(force=True)
+        assert server.call(lambda w: _check_connection(w, "tikv0", "tikv1")) is ConnectionState.LOST
+        assert helper.exec_run(["chx", "undo", "abc123"])[0] == 0
+        assert server.call(lambda w: _check_connection(w, "tikv0", "tikv1")) is ConnectionState.OK
+        helper.remove(force=True)
         probe = client.containers.run(HELPER_IMAGE, ["probe"], network_mode="none", remove=True)
         assert b"iptables ok" in probe
     finally:
@@ -231,21 +239,23 @@ def test_helper_lifecycle_works_through_the_engine(simulator: Callable[..., SimS
 
 def test_helper_answers_the_queries_of_disk_faults() -> None:
     """They query free space and the cgroup file. Files in a volume are visible to every container that mounts it."""
-    world = simulate_world(5)
-    asker = start_helper(world, "tikv1", "hold", "other1", "300", "burn", "1", name="asker")
+    world = simulate_world(seconds=5)
+    query_helper = start_helper(world, "tikv1", "hold", "other1", "300", "burn", "1", name="asker")
     target = world.find_container("tikv1")
     file = f"/cgroup/blkio/docker/{target.id}/blkio.throttle.write_bps_device"
-    assert int(run_in_helper(world, asker, "free", "/fill")[0]) == world.stores[4].disk.available >> 20
-    assert run_in_helper(world, asker, "cgroup") == ["io ok v1"]
-    assert run_in_helper(world, asker, "device", "/fill", f"/docker/{target.id}") == [f"{file}\t8:16 \t0"]
+    assert (
+        int(run_in_helper(world, query_helper, "free", "/fill")[0]) == world.stores[TIKV1_STORE_ID].disk.available >> 20
+    )
+    assert run_in_helper(world, query_helper, "cgroup") == ["io ok v1"]
+    assert run_in_helper(world, query_helper, "device", "/fill", f"/docker/{target.id}") == [f"{file}\t8:16 \t0"]
     start_helper(world, "tikv1", "hold", "abc123", "300", "write", file, "8:16 524288", "8:16 0", name="w")
-    assert run_in_helper(world, asker, "read", file) == ["8:16 524288"]
-    run_in_helper(world, asker, "off", file, "8:16 0")
-    assert run_in_helper(world, asker, "read", file) == []
+    assert run_in_helper(world, query_helper, "read", file) == ["8:16 524288"]
+    run_in_helper(world, query_helper, "off", file, "8:16 0")
+    assert run_in_helper(world, query_helper, "read", file) == []
     start_helper(world, "tikv1", "hold", "def456", "300", "write", file, "8:16 524288", "8:16 0", name="again")
     finish_call(world, world.calls.kill(target))
     assert file not in world.control_files, "a cgroup is removed with its process"
-    assert world.stores[4].disk.write_rate == float("inf")
+    assert world.stores[TIKV1_STORE_ID].disk.write_rate == float("inf")
     world.write_file(world.find_container("tikv2"), "/data/big", 1 << 20)
     mounting = start_helper(world, "tikv2", "marks", name="mounting")
     mounting.volumes_from, mounting.shares_netns_of = "", ""

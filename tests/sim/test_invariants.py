@@ -17,6 +17,7 @@ from console.sim.physics.world import World
 
 from .worlds import advance, list_intervals
 
+TIKV1_STORE_ID = 4
 SERVICES = ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")
 NETWORK_NAME = "tikvlab_chaos"
 
@@ -40,28 +41,28 @@ WORLD_ACTIONS: dict[str, Callable[[World, str], object]] = {
     "join": _connect,
     "drop": _drop,
     "undrop": lambda w, s: w.find_container(s).netns.clear(),
-    "crash": lambda w, s: w.crash(w.find_container(s), 1),
+    "crash": lambda w, s: w.crash(w.find_container(s), code=1),
     "quota": lambda w, s: w.calls.update(w.find_container(s), {"cpu_quota": 20_000}),
     "resign": lambda w, _s: w.pd.elections.transfer_leadership(),
-    "evict": lambda w, _s: w.pd.schedule.evict_leaders(4),
+    "evict": lambda w, _s: w.pd.schedule.evict_leaders(TIKV1_STORE_ID),
 }
-steps = st.lists(
+ACTION_LISTS = st.lists(
     st.tuples(st.sampled_from(sorted(WORLD_ACTIONS)), st.sampled_from(SERVICES), st.floats(0.0, 15.0)), max_size=14
 )
 
 
 def apply_actions(
-    world: World, doings: list[tuple[str, str, float]], check: Callable[[World], None] = lambda _: None
+    world: World, actions: list[tuple[str, str, float]], check: Callable[[World], None] = lambda _: None
 ) -> None:
     """Apply the actions in order, and ignore those that the engine refuses."""
-    for what, whom, wait in doings:
+    for action, service, wait_s in actions:
         with contextlib.suppress(EngineRefusalError):
-            WORLD_ACTIONS[what](world, whom)
-        advance(world, wait)
+            WORLD_ACTIONS[action](world, service)
+        advance(world, wait_s)
         check(world)
 
 
-def look_often(world: World) -> None:
+def read_counters(world: World) -> None:
     """Read the counters three times."""
     for _ in range(3):
         world.update_counters()
@@ -70,7 +71,7 @@ def look_often(world: World) -> None:
 def check_invariants(world: World) -> None:
     """Check what holds at every moment."""
     for region in world.raft.regions.values():
-        assert region.leader == 0 or region.leader in region.peers
+        assert region.leader == 0 or region.leader in region.peers  # 0 means no leader.
         assert not region.healthy or world.raft.can_commit(region, region.leader)
         assert region.healthy == (region.id not in world.raft.unhealthy)
         assert region.reported_leader == 0 or region.reported_leader in region.peers
@@ -95,7 +96,7 @@ def check_invariants(world: World) -> None:
 def revert_all(world: World) -> None:
     """Revert everything."""
     advance(world, 8)
-    world.pd.schedule.stop_eviction(4)
+    world.pd.schedule.stop_eviction(TIKV1_STORE_ID)
     for name in SERVICES:
         container = world.find_container(name)
         container.netns.clear()
@@ -109,14 +110,14 @@ def revert_all(world: World) -> None:
 
 @pytest.mark.thorough
 @settings(max_examples=20)
-@given(steps, st.integers(0, 1000), st.sampled_from([None, 2000]))
+@given(ACTION_LISTS, st.integers(0, 1000), st.sampled_from([None, 2000]))
 def test_every_cluster_heals_when_all_is_reverted(
-    doings: list[tuple[str, str, float]], seed: int, target: int | None
+    actions: list[tuple[str, str, float]], seed: int, target: int | None
 ) -> None:
-    """The invariants hold all the time, and two minutes after the last revert the cluster is as it was."""
+    """The invariants hold after every action, and the cluster is healthy 150s after the last revert."""
     world = World(ClusterSpec(seed=seed, target=target))
     world.advance(20)
-    apply_actions(world, doings, check_invariants)
+    apply_actions(world, actions, check_invariants)
     revert_all(world)
     advance(world, 150)
     check_invariants(world)
@@ -124,7 +125,7 @@ def test_every_cluster_heals_when_all_is_reverted(
     assert not world.routes.lost_regions
     assert world.pd.serving_leader is not None
     assert {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()} == {"Up"}
-    assert sorted(world.raft.leaders[s] for s in world.stores) in ([4, 4, 4], [3, 4, 5])
+    assert sorted(world.raft.leaders[s] for s in world.stores) in ([4, 4, 4], [3, 4, 5])  # 12 regions, balanced
     assert not world.pd.stores.find_regions("pending-peer")
     assert min(n for _, n in list_intervals(world)[-5:]) > 500
     assert all(not t.region for t in (world.workload.threads.threads if world.workload.threads else []))
@@ -132,23 +133,23 @@ def test_every_cluster_heals_when_all_is_reverted(
 
 @pytest.mark.thorough
 @settings(max_examples=15)
-@given(steps, st.integers(0, 1000))
-def test_same_seed_and_actions_give_the_same_world(doings: list[tuple[str, str, float]], seed: int) -> None:
+@given(ACTION_LISTS, st.integers(0, 1000))
+def test_same_seed_and_actions_give_the_same_world(actions: list[tuple[str, str, float]], seed: int) -> None:
     """Events and log lines are identical, regardless of intermediate reads."""
 
-    def describe_run(look: bool) -> list[str]:
+    def describe_run(with_reads: bool) -> list[str]:
         world = World(ClusterSpec(seed=seed))
         world.advance(10)
-        apply_actions(world, doings, look_often if look else lambda _: None)
+        apply_actions(world, actions, read_counters if with_reads else lambda _: None)
         advance(world, 20)
         events = [f"{e.at_ns} {e.kind} {e.action} {dict(e.attributes)}" for e in world.engine.bus.list_past_events()]
         # a read splits sums of floats, so that only the last digit of a rate may differ
         text = [re.sub(r"(OPS|Avg\(us\)|\d+th\(us\)): [\d.]+", "", x.text) for x in world.load.container.log]
         return events + text
 
-    quiet = describe_run(look=False)
-    assert describe_run(look=False) == quiet
-    assert describe_run(look=True) == quiet
+    baseline = describe_run(with_reads=False)
+    assert describe_run(with_reads=False) == baseline
+    assert describe_run(with_reads=True) == baseline
 
 
 def test_another_seed_gives_another_world() -> None:

@@ -16,21 +16,23 @@ from console.sim.wire.listener import PortListener, PortState
 
 from .wires import call_engine, probe_port, split_url, wait_until
 
-linux = pytest.mark.skipif(
+GRPC_PORT = 20160
+STATUS_PORT = 20180
+linux_only = pytest.mark.skipif(
     sys.platform != "linux", reason="only Linux binds all of 127/8 and drops SYNs to a full queue"
 )
 
 
 def _find_addresses(sim: SimServer) -> tuple[tuple[str, int], tuple[str, int]]:
     """Return the published status port of tikv1 and its own address."""
-    return split_url(sim.addresses.status["tikv1"]), (sim.addresses.direct["tikv1"], 20180)
+    return split_url(sim.addresses.status["tikv1"]), (sim.addresses.direct["tikv1"], STATUS_PORT)
 
 
 def _set_rule(sim: SimServer, rule: Rule | None) -> None:
     sim.call(lambda w: w.find_container("tikv1").netns.add(rule) if rule else w.find_container("tikv1").netns.clear())
 
 
-@linux
+@linux_only
 @pytest.mark.parametrize(
     ("fault", "published", "direct"),
     [
@@ -46,21 +48,21 @@ def test_each_fault_affects_both_addresses_and_is_reverted(
     sim: SimServer, fault: str, published: str, direct: str
 ) -> None:
     """New connections behave as measured, except that a killed container's own address refuses here."""
-    faces = _find_addresses(sim)
-    assert [probe_port(*f) for f in faces] == ["ok", "ok"]
+    addresses = _find_addresses(sim)
+    assert [probe_port(*f) for f in addresses] == ["ok", "ok"]
     if fault in ("drop", "reject"):
         _set_rule(sim, Rule("in", "drop" if fault == "drop" else "reject"))
     else:
         call_engine(sim, fault, "tikv1")
-    assert [probe_port(*f) for f in faces] == [published, direct]
+    assert [probe_port(*f) for f in addresses] == [published, direct]
     if fault in ("drop", "reject"):
         _set_rule(sim, None)
     else:
         call_engine(sim, {"kill": "start", "stop": "start", "pause": "unpause", "cut": "join"}[fault], "tikv1")
-    wait_until(lambda: [probe_port(*f) for f in faces] == ["ok", "ok"], "recovery")
+    wait_until(lambda: [probe_port(*f) for f in addresses] == ["ok", "ok"], "recovery")
 
 
-@linux
+@linux_only
 @pytest.mark.parametrize(("fault", "published", "direct"), [
     ("kill", "ended", "ended"), ("pause", "held", "held"), ("cut", "ended", "held"),
 ])  # fmt: skip
@@ -83,28 +85,28 @@ def test_idle_connections_distinguish_kill_from_partition(
     assert seen == [published, direct]
 
 
-@linux
+@linux_only
 def test_grpc_port_accepts_connections_until_paused(sim: SimServer) -> None:
     """Port 20160 on the container's own address; `pause_grpc` closes it while the status port answers."""
     address = sim.addresses.direct["tikv1"]
-    with socket.create_connection((address, 20160), timeout=5) as held:
+    with socket.create_connection((address, GRPC_PORT), timeout=5) as held:
         held.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         assert held.recv(10)[3] == 4  # a SETTINGS frame of HTTP/2
     host, port = split_url(sim.addresses.status["tikv1"])
     with socket.create_connection((host, port), timeout=5) as status:
         status.sendall(b"PUT /pause_grpc HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
         assert status.recv(64).startswith(b"HTTP/1.1 200")
-    assert probe_port(address, 20160) == "refused"
+    assert probe_port(address, GRPC_PORT) == "refused"
     assert probe_port(host, port) == "ok"
 
 
 def test_paused_process_responds_after_unpause(sim: SimServer) -> None:
     """During the pause, the kernel queues the connections."""
-    face = split_url(sim.addresses.status["tikv1"])
+    address = split_url(sim.addresses.status["tikv1"])
     call_engine(sim, "pause", "tikv1")
     waiting = []
     for _ in range(5):
-        connection = socket.create_connection(face, timeout=5)
+        connection = socket.create_connection(address, timeout=5)
         connection.sendall(b"GET /status HTTP/1.1\r\nHost: x\r\n\r\n")
         connection.settimeout(10)
         waiting.append(connection)
@@ -116,12 +118,12 @@ def test_paused_process_responds_after_unpause(sim: SimServer) -> None:
 
 def test_booting_store_does_not_answer_yet(sim: SimServer) -> None:
     """The proxy of the published port accepts and closes; later the store answers."""
-    face = split_url(sim.addresses.status["tikv1"])
+    address = split_url(sim.addresses.status["tikv1"])
     call_engine(sim, "restart", "tikv1")
     seen = set()
 
     def is_answering() -> bool:
-        seen.add(probe_port(*face))
+        seen.add(probe_port(*address))
         return "ok" in seen
 
     wait_until(is_answering, "the status port")
@@ -129,7 +131,7 @@ def test_booting_store_does_not_answer_yet(sim: SimServer) -> None:
 
 
 def test_shaped_link_delays_responses(sim: SimServer) -> None:
-    """At 10x speed, a simulated 50ms delay takes at least 5ms."""
+    """At 10x speed, a simulated 2s delay takes at least 0.2s."""
     import time
 
     _set_rule(sim, Rule("out", "delay", delay_s=2.0))
@@ -139,35 +141,39 @@ def test_shaped_link_delays_responses(sim: SimServer) -> None:
 
 
 @pytest.mark.skipif(os.name != "posix" or os.getuid() != 0, reason="only root can be somebody else")
-@pytest.mark.parametrize(("user", "stays", "answered"), [(0, True, True), (65534, True, False), (65534, False, False)])
-async def test_another_user_cannot_send_commands(user: int, stays: bool, answered: bool) -> None:
+@pytest.mark.parametrize(
+    ("user", "waits_for_reply", "is_accepted"),
+    [(0, True, True), (65534, True, False), (65534, False, False)],
+    ids=["same user", "another user", "another user who disconnects early"],
+)
+async def test_another_user_cannot_send_commands(user: int, waits_for_reply: bool, is_accepted: bool) -> None:
     """It cannot avoid the check of its user by closing the connection early."""
-    heard: list[bytes] = []
+    received: list[bytes] = []
 
-    class Orders(asyncio.Protocol):
+    class CommandProtocol(asyncio.Protocol):
         def connection_made(self, transport: asyncio.BaseTransport) -> None:
             self.transport = transport
 
         def data_received(self, data: bytes) -> None:
-            heard.append(data)
+            received.append(data)
             self.transport.close()
 
-    door = PortListener(Orders, "127.0.0.1")
-    door.set_state(PortState.OPEN)
-    order = f"""import os, socket, contextlib
+    listener = PortListener(CommandProtocol, "127.0.0.1")
+    listener.set_state(PortState.OPEN)
+    client_script = f"""import os, socket, contextlib
 'a'.encode('idna')  # loaded while it may be
 os.setuid({user})
-with socket.create_connection(('127.0.0.1', {door.port}), 5) as orders, contextlib.suppress(ConnectionError):
+with socket.create_connection(('127.0.0.1', {listener.port}), 5) as orders, contextlib.suppress(ConnectionError):
     orders.sendall(b'kill')
-    {stays} and orders.recv(1)
+    {waits_for_reply} and orders.recv(1)
 """
-    # If no client stays, the call blocks, so that the loop accepts only after the other process has ended.
-    run = [sys.executable, "-c", order]
-    if stays:
-        process = await asyncio.create_subprocess_exec(*run, stderr=asyncio.subprocess.DEVNULL)
+    # If the client does not wait, the call blocks, so that the loop accepts only after the other process has ended.
+    command = [sys.executable, "-c", client_script]
+    if waits_for_reply:
+        process = await asyncio.create_subprocess_exec(*command, stderr=asyncio.subprocess.DEVNULL)
         assert await process.wait() == 0
     else:
-        subprocess.run(run, check=True)  # noqa: ASYNC221
+        subprocess.run(command, check=True)  # noqa: ASYNC221
         await asyncio.sleep(0.05)  # time for data that would wrongly be accepted
-    door.close()
-    assert heard == ([b"kill"] if answered else [])
+    listener.close()
+    assert received == ([b"kill"] if is_accepted else [])

@@ -48,13 +48,14 @@ def model(simulator: Callable[..., SimServer]) -> SimServer:
 
 
 async def _ask_model(server: SimServer, scenario: str, wait_s: float = 10.0) -> Any:
+    """Request a scripted scenario, and return the streamed text chunks and the final message."""
     import anthropic
 
     headers = {"x-scenario": scenario}
-    asker = anthropic.AsyncAnthropic(
+    client = anthropic.AsyncAnthropic(
         api_key="k", base_url=server.addresses.anthropic, max_retries=0, timeout=wait_s, default_headers=headers
     )
-    async with asker, asker.messages.stream(**MODEL_REQUEST) as stream:
+    async with client, client.messages.stream(**MODEL_REQUEST) as stream:
         texts = [e.text async for e in stream if e.type == "text"]
         return texts, stream.current_message_snapshot
 
@@ -72,7 +73,6 @@ async def test_response_streams_in_chunks_with_narrative_first(model: SimServer)
 
 
 async def test_thinking_comes_before_the_text(model: SimServer) -> None:
-    """Thinking is a block of its own with a signature."""
     texts, message = await _ask_model(model, "thinking")
     assert [b.type for b in message.content] == ["thinking", "text"]
     assert json.loads("".join(texts))
@@ -95,7 +95,6 @@ async def test_truncated_stream_has_no_stop_reason(model: SimServer) -> None:
 
 
 async def test_error_event_in_mid_stream_raises_a_status_error(model: SimServer) -> None:
-    """The SDK raises it as a status error with code 200."""
     import anthropic
 
     with pytest.raises(anthropic.APIStatusError, match="Overloaded"):
@@ -114,7 +113,7 @@ async def test_broken_or_silent_connection_raises(model: SimServer, scenario: st
 
 
 @pytest.mark.parametrize(
-    ("scenario", "kind"),
+    ("scenario", "error_type"),
     [
         ("401", "AuthenticationError"),
         ("429", "RateLimitError"),
@@ -122,10 +121,12 @@ async def test_broken_or_silent_connection_raises(model: SimServer, scenario: st
         ("529", "APIStatusError"),
     ],
 )
-async def test_refusal_before_the_stream_raises_its_error_type(model: SimServer, scenario: str, kind: str) -> None:
+async def test_refusal_before_the_stream_raises_its_error_type(
+    model: SimServer, scenario: str, error_type: str
+) -> None:
     import anthropic
 
-    with pytest.raises(getattr(anthropic, kind)):
+    with pytest.raises(getattr(anthropic, error_type)):
         await _ask_model(model, scenario)
 
 
@@ -135,8 +136,8 @@ async def test_queued_scenarios_run_in_order(model: SimServer) -> None:
     import anthropic
 
     model.model.queue_scenarios(["429", "529"])
-    for kind in (anthropic.RateLimitError, anthropic.APIStatusError):
-        with pytest.raises(kind):
+    for error_type in (anthropic.RateLimitError, anthropic.APIStatusError):
+        with pytest.raises(error_type):
             await _ask_model(model, "no-such-scenario")
     await _ask_model(model, "")
     assert [r.scenario for r in model.model.requests] == ["429", "529", "good"]
@@ -159,8 +160,8 @@ async def test_a_cancelled_request_is_noticed(simulator: Callable[..., SimServer
 def test_non_streaming_token_count_and_invalid_requests(model: SimServer) -> None:
     url = model.addresses.anthropic
     with create_client(base_url=url) as http:
-        whole = http.post("/v1/messages", json={**MODEL_REQUEST}).json()
-        assert json.loads(whole["content"][0]["text"])["component"] == "tikv2"
+        message = http.post("/v1/messages", json={**MODEL_REQUEST}).json()
+        assert json.loads(message["content"][0]["text"])["component"] == "tikv2"
         assert http.post("/v1/messages/count_tokens", json=MODEL_REQUEST).json()["input_tokens"] > 10
         assert http.get("/v1/messages").status_code == 404
         for body in (b"", b"{", b"[]", b"{}"):

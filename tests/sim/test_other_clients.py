@@ -18,10 +18,10 @@ def count_answered(world: World) -> float:
 
 def test_store_counts_the_requests_of_all_clients() -> None:
     """The cluster's client sends 3,000 operations/s, and a guest as many as its last `target` says."""
-    world = simulate_world(30, noise=0.0)
-    alone = count_answered(world)
+    world = simulate_world(seconds=30, noise=0.0)
+    initial_count = count_answered(world)
     advance(world, 10)
-    assert (count_answered(world) - alone) / 10 == pytest.approx(3000, rel=0.02)
+    assert (count_answered(world) - initial_count) / 10 == pytest.approx(3000, rel=0.02)
     guest = world.create_container(
         "guest", world.engine.find_image("pingcap/go-ycsb"), {}, type(world.find_container("tikv0").limits)()
     )

@@ -16,6 +16,9 @@ from console.sim.physics.world import World
 
 from .worlds import advance, finish_call, simulate_world
 
+LEADERS_PER_STORE = 4  # 12 regions on 3 stores
+TIKV1_STORE_ID = 4
+
 
 def _get_leader(world: World) -> str:
     assert world.pd.elections.leader
@@ -33,56 +36,58 @@ def _list_followers(world: World) -> list[str]:
 # -- elections -------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("call", "low", "high"), [("kill", 3.2, 3.7), ("pause", 3.6, 4.1)])
-def test_etcd_election_precedes_pd_election(call: str, low: float, high: float) -> None:
+@pytest.mark.parametrize(("call", "earliest_s", "latest_s"), [("kill", 3.2, 3.7), ("pause", 3.6, 4.1)])
+def test_etcd_election_precedes_pd_election(call: str, earliest_s: float, latest_s: float) -> None:
     """The raft term changes after 3.3 s (killed) or 3.9 s (frozen); the PD leader some eight seconds later."""
     world = simulate_world()
-    old, term = _get_leader(world), world.pd.elections.term
-    finish_call(world, getattr(world.calls, call)(world.find_container(old)))
-    fault = world.now - 0.25
+    old_leader = _get_leader(world)
+    term = world.pd.elections.term
+    finish_call(world, getattr(world.calls, call)(world.find_container(old_leader)))
+    fault_at = world.now - 0.25
     while world.pd.elections.term == term:
         advance(world, 0.05)
-    assert low - 0.3 <= world.now - fault <= high + 0.3
-    survivors = [world.pd.members[n] for n in world.pd.members if n != old]
-    assert {m.leader for m in survivors} == {old}
+    assert earliest_s - 0.3 <= world.now - fault_at <= latest_s + 0.3
+    survivors = [world.pd.members[n] for n in world.pd.members if n != old_leader]
+    assert {m.leader for m in survivors} == {old_leader}
     advance(world, 10)
-    assert {m.leader for m in survivors} == {_get_leader(world)} != {old}
+    assert {m.leader for m in survivors} == {_get_leader(world)} != {old_leader}
 
 
 def test_unpaused_leader_learns_of_its_successor() -> None:
     """Two members claim leadership for at most 0.2s (docs/facts/tikv.md 2.3)."""
     world = simulate_world()
-    old = world.pd.members[_get_leader(world)]
-    finish_call(world, world.calls.pause(old.container))
+    old_leader = world.pd.members[_get_leader(world)]
+    finish_call(world, world.calls.pause(old_leader.container))
     advance(world, 20)
-    assert _get_leader(world) != old.name
-    finish_call(world, world.calls.unpause(old.container))
+    assert _get_leader(world) != old_leader.name
+    finish_call(world, world.calls.unpause(old_leader.container))
     advance(world, 0.25)
-    assert old.leader == _get_leader(world) != old.name
+    assert old_leader.leader == _get_leader(world) != old_leader.name
 
 
 def test_a_short_pause_changes_nothing() -> None:
     """After two seconds leader and term are the same."""
     world = simulate_world()
-    old, term = _get_leader(world), world.pd.elections.term
-    finish_call(world, world.calls.pause(world.find_container(old)))
+    old_leader = _get_leader(world)
+    term = world.pd.elections.term
+    finish_call(world, world.calls.pause(world.find_container(old_leader)))
     advance(world, 2)
-    finish_call(world, world.calls.unpause(world.find_container(old)))
+    finish_call(world, world.calls.unpause(world.find_container(old_leader)))
     advance(world, 15)
-    assert (_get_leader(world), world.pd.elections.term) == (old, term)
+    assert (_get_leader(world), world.pd.elections.term) == (old_leader, term)
 
 
 def test_resign_and_transfer_move_the_leader() -> None:
     """Both take half a second; a transfer goes to the named member, and is refused if no other member lives."""
     world = simulate_world()
-    old = _get_leader(world)
+    old_leader = _get_leader(world)
     assert world.pd.elections.transfer_leadership()
     assert world.pd.serving_leader is None
     advance(world, 0.7)
-    assert _get_leader(world) != old
-    assert world.pd.elections.transfer_leadership(old)
+    assert _get_leader(world) != old_leader
+    assert world.pd.elections.transfer_leadership(old_leader)
     advance(world, 0.7)
-    assert _get_leader(world) == old
+    assert _get_leader(world) == old_leader
     for name in _list_followers(world):
         finish_call(world, world.calls.kill(world.find_container(name)))
     assert not world.pd.elections.transfer_leadership()
@@ -90,7 +95,7 @@ def test_resign_and_transfer_move_the_leader() -> None:
 
 def test_quorum_loss_stops_leadership_and_heartbeats() -> None:
     """The survivor forgets its leader and stores turn Disconnected, until another member returns."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     survivor = world.pd.members[_get_leader(world)]
     for name in _list_followers(world):
         world.calls.kill(world.find_container(name))
@@ -99,26 +104,26 @@ def test_quorum_loss_stops_leadership_and_heartbeats() -> None:
     advance(world, 25)
     assert _get_leading_member(world) is None
     assert {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()} == {"Disconnected"}
-    back = next(n for n in world.pd.members if not world.find_container(n).alive)
-    finish_call(world, world.calls.start(world.find_container(back)))
+    restarted = next(n for n in world.pd.members if not world.find_container(n).alive)
+    finish_call(world, world.calls.start(world.find_container(restarted)))
     advance(world, 20)
     assert world.pd.serving_leader is not None
     assert {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()} == {"Up"}
 
 
 def test_partitioned_leader_steps_down_and_is_replaced() -> None:
-    """Only port 2380 is cut: /health stays green, members name different leaders (docs/facts/tikv.md 5.2 row 37)."""
-    world = simulate_world(30)
-    old = world.pd.members[_get_leader(world)]
+    """Only etcd's peer port, 2380, is blocked (docs/facts/tikv.md 5.2 row 37)."""
+    world = simulate_world(seconds=30)
+    old_leader = world.pd.members[_get_leader(world)]
     for name in _list_followers(world):
-        old.container.netns.add(Rule("in", "drop", peer=world.find_container(name).address, port=2380))
+        old_leader.container.netns.add(Rule("in", "drop", peer=world.find_container(name).address, port=2380))
     advance(world, 6)
-    assert old.leader is None
+    assert old_leader.leader is None
     advance(world, 8)
-    assert _get_leader(world) != old.name
-    old.container.netns.clear()
+    assert _get_leader(world) != old_leader.name
+    old_leader.container.netns.clear()
     advance(world, 1)
-    assert old.leader == _get_leader(world)
+    assert old_leader.leader == _get_leader(world)
 
 
 # -- stores ----------------------------------------------------------------------------------------------------------
@@ -126,7 +131,7 @@ def test_partitioned_leader_steps_down_and_is_replaced() -> None:
 
 def test_heartbeats_are_staggered_and_ten_seconds_apart() -> None:
     """The age of a heartbeat never exceeds ten seconds."""
-    world = simulate_world(60)
+    world = simulate_world(seconds=60)
     beats: dict[int, set[float]] = {s: set() for s in world.stores}
     for _ in range(400):
         advance(world, 0.1)
@@ -142,7 +147,7 @@ def test_heartbeats_are_staggered_and_ten_seconds_apart() -> None:
 
 def test_small_down_time_makes_healthy_stores_flap() -> None:
     """With max-store-down-time 5 s they are Up and Down, never Disconnected (docs/facts/tikv.md 5.3 row 44)."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     world.pd.config.update_values({"schedule.max-store-down-time": "5s"})
     seen = set()
     for _ in range(100):
@@ -154,15 +159,15 @@ def test_small_down_time_makes_healthy_stores_flap() -> None:
 @pytest.mark.thorough
 def test_a_dead_store_is_down_only_after_thirty_minutes() -> None:
     """Its peers are down peers after ten minutes; with three stores none counts as missing."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 590)
     assert not world.pd.stores.find_regions("down-peer")
     advance(world, 30)
     assert len(world.pd.stores.find_regions("down-peer") or []) == 12
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[4]) == "Disconnected"
+    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Disconnected"
     advance(world, 1200)
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[4]) == "Down"
+    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Down"
     assert not world.pd.stores.find_regions("miss-peer")
     assert world.pd.repair.unplaced_count > 0
 
@@ -172,61 +177,61 @@ def test_a_dead_store_is_down_only_after_thirty_minutes() -> None:
 
 def test_eviction_moves_leaders_away_until_removed() -> None:
     """The evict-leader-scheduler does it (docs/facts/tikv.md 5.3 row 42)."""
-    world = simulate_world(30)
-    world.pd.schedule.evict_leaders(4)
+    world = simulate_world(seconds=30)
+    world.pd.schedule.evict_leaders(TIKV1_STORE_ID)
     advance(world, 5)
-    assert world.raft.leaders[4] == 0
-    assert world.pd.schedule.stop_eviction(4)
+    assert world.raft.leaders[TIKV1_STORE_ID] == 0
+    assert world.pd.schedule.stop_eviction(TIKV1_STORE_ID)
     assert "evict-leader-scheduler" not in world.pd.schedule.schedulers
     advance(world, 15)
-    assert world.raft.leaders[4] == 4
+    assert world.raft.leaders[TIKV1_STORE_ID] == LEADERS_PER_STORE
 
 
 def test_leaders_rebalance_to_restarted_store() -> None:
     """The balance-leader scheduler moves them."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 40)
     finish_call(world, world.calls.start(world.find_container("tikv1")))
     advance(world, 30)
-    assert [world.raft.leaders[s] for s in world.stores] == [4, 4, 4]
+    assert [world.raft.leaders[s] for s in world.stores] == [LEADERS_PER_STORE] * 3
 
 
 @pytest.mark.parametrize("how", ["limit", "ttl", "pause", "halt"])
 def test_scheduling_can_be_stopped(how: str) -> None:
     """Covers a permanent or temporary limit of 0, a scheduler pause and `halt-scheduling`."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     if how == "limit":
         world.pd.config.update_values({"schedule.leader-schedule-limit": 0})
     elif how == "ttl":
-        world.pd.config.update_temporarily({"schedule.leader-schedule-limit": 0}, 60, world.now)
+        world.pd.config.update_temporarily({"schedule.leader-schedule-limit": 0}, seconds=60, now=world.now)
         assert world.pd.config.parts["schedule"]["leader-schedule-limit"] == 4
     elif how == "pause":
-        world.pd.schedule.pause_scheduler("all", 60)
+        world.pd.schedule.pause_scheduler("all", seconds=60)
     else:
         world.pd.config.update_values({"schedule.halt-scheduling": True})
-    world.pd.schedule.evict_leaders(4)
+    world.pd.schedule.evict_leaders(TIKV1_STORE_ID)
     if how == "pause":
-        world.pd.schedule.pause_scheduler("evict-leader-scheduler", 60)
+        world.pd.schedule.pause_scheduler("evict-leader-scheduler", seconds=60)
     advance(world, 20)
-    assert world.raft.leaders[4] == 4
+    assert world.raft.leaders[TIKV1_STORE_ID] == LEADERS_PER_STORE
     advance(world, 60)
-    assert world.raft.leaders[4] == (0 if how in ("ttl", "pause") else 4)
+    assert world.raft.leaders[TIKV1_STORE_ID] == (0 if how in ("ttl", "pause") else LEADERS_PER_STORE)
 
 
 @pytest.mark.thorough
 def test_a_slow_disk_is_scored_reported_and_evicted() -> None:
     """The score exceeds 80 after 21 s of slowness; at 100 exactly one store is evicted (docs/facts/tikv.md 2.5)."""
-    world = simulate_world(30)
-    node = world.stores[4]
+    world = simulate_world(seconds=30)
+    node = world.stores[TIKV1_STORE_ID]
     node.set_disk(delay_s=0.4)
     advance(world, 17)
     assert node.slow_score.value < 80
     advance(world, 6)
     assert node.slow_score.value >= 80
     advance(world, 15)
-    assert world.pd.stores.metas[4].slow_score == 100
-    assert world.raft.leaders[4] == 0
+    assert world.pd.stores.metas[TIKV1_STORE_ID].slow_score == 100
+    assert world.raft.leaders[TIKV1_STORE_ID] == 0
     node.set_disk(delay_s=0.0)
     advance(world, 400)
     assert node.slow_score.value == 1
@@ -235,20 +240,20 @@ def test_a_slow_disk_is_scored_reported_and_evicted() -> None:
 @pytest.mark.thorough
 def test_lost_replicas_are_repaired_with_four_stores() -> None:
     """Once peers are down and max-store-down-time is over, every region has its three peers on other stores."""
-    world = simulate_world(30, stores=4, regions=8)
+    world = simulate_world(seconds=30, stores=4, regions=8)
     world.pd.config.update_values({"schedule.max-store-down-time": "1m"})
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 590)
-    assert world.pd.stores.region_counts[4] > 0
+    assert world.pd.stores.region_counts[TIKV1_STORE_ID] > 0
     advance(world, 120)
-    assert world.pd.stores.region_counts[4] == 0
-    assert all(len(r.peers) == 3 and 4 not in r.peers for r in world.raft.regions.values())
+    assert world.pd.stores.region_counts[TIKV1_STORE_ID] == 0
+    assert all(len(r.peers) == 3 and TIKV1_STORE_ID not in r.peers for r in world.raft.regions.values())
 
 
 def test_offline_store_becomes_tombstone() -> None:
     """The store is Offline, and a Tombstone once it has no region left."""
-    world = simulate_world(30, stores=4, regions=8)
-    meta = world.pd.stores.metas[4]
+    world = simulate_world(seconds=30, stores=4, regions=8)
+    meta = world.pd.stores.metas[TIKV1_STORE_ID]
     with world.kernel.change():
         meta.state, meta.node_state = StoreState.OFFLINE, NodeState.REMOVING
     assert world.pd.stores.find_regions("offline-peer")
@@ -262,7 +267,7 @@ def test_offline_store_becomes_tombstone() -> None:
 
 def test_config_accepts_all_key_styles_and_keeps_types() -> None:
     """Keys may be dotted, bare or nested; switches are strings, and durations are printed as Go does."""
-    config = PdConfig(3)
+    config = PdConfig(replicas=3)
     config.update_values({"schedule.max-store-down-time": "1m", "leader-schedule-limit": 8})
     config.update_values({"schedule": {"enable-make-up-replica": False}, "replication.max-replicas": 5})
     part = config.parts["schedule"]
@@ -286,7 +291,7 @@ def test_config_accepts_all_key_styles_and_keeps_types() -> None:
 )
 def test_bad_configuration_changes_nothing(changes: dict[str, object]) -> None:
     """One bad value refuses the whole change."""
-    config = PdConfig(3)
+    config = PdConfig(replicas=3)
     before = repr(config.parts)
     with pytest.raises(ConfigError):
         config.update_values(changes)
@@ -296,7 +301,7 @@ def test_bad_configuration_changes_nothing(changes: dict[str, object]) -> None:
 def test_ttl_is_rejected_for_non_limit_setting() -> None:
     """`ttlSecond` is for limits only."""
     with pytest.raises(ConfigError, match="unsupported ttl config"):
-        PdConfig(3).update_temporarily({"schedule.max-store-down-time": "1m"}, 10, 0)
+        PdConfig(replicas=3).update_temporarily({"schedule.max-store-down-time": "1m"}, seconds=10, now=0)
 
 
 @given(st.integers(0, 10**7))

@@ -1,4 +1,7 @@
-"""Test the simulated PD HTTP API against responses recorded from PD v8.5.5, and its failure modes."""
+"""Test the simulated PD HTTP API against responses recorded from PD v8.5.5, and its failure modes.
+
+The simulated cluster has 12 regions and runs at 10x speed. tikv0, tikv1 and tikv2 have the store IDs 1, 4 and 5.
+"""
 
 from __future__ import annotations
 
@@ -56,8 +59,8 @@ def _decode_whole(body: str) -> Any:
 
 
 @pytest.fixture(scope="module")
-def still() -> Any:
-    """An undisturbed simulator for questions; its stores lose their labels, which the recorded ones did not have."""
+def shared_sim() -> Any:
+    """A fault-free simulator for the whole module. Its stores have no labels, like the recorded ones."""
     with SimServer(seed=3, speed=10.0, warmup=30.0, stores=3) as server:
         for store in (1, 4, 5):
             create_client().request(
@@ -66,66 +69,68 @@ def still() -> Any:
         yield server
 
 
-@parametrize_first_quick("asked", [a for a in RECORDED_ANSWERS if a != "GET /pd/api/v1/foo"])
-def test_response_shapes_match_real_pd(still: SimServer, asked: str) -> None:
+@parametrize_first_quick("endpoint", [a for a in RECORDED_ANSWERS if a != "GET /pd/api/v1/foo"])
+def test_response_shapes_match_real_pd(shared_sim: SimServer, endpoint: str) -> None:
     """Status, content type, keys with their order, and types of values are equal."""
-    status, kind, body = RECORDED_ANSWERS[asked]
-    path = asked.split(" ", 1)[1]
-    answer = create_client().get(_find_url(still) + path)
-    assert answer.status_code == status
-    if kind:
-        assert answer.headers["content-type"].lower() == kind.lower()
+    status, content_type, body = RECORDED_ANSWERS[endpoint]
+    path = endpoint.split(" ", 1)[1]
+    response = create_client().get(_find_url(shared_sim) + path)
+    assert response.status_code == status
+    if content_type:
+        assert response.headers["content-type"].lower() == content_type.lower()
     real = _decode_whole(body)
-    if real is None or asked in _UNCOMPARED:
+    if real is None or endpoint in _UNCOMPARED:
         return
-    ours = answer.json()
+    simulated = response.json()
     if isinstance(real, str):
-        assert ours == real
-    elif "/config" in asked and not asked.endswith("rules"):
-        assert {k: v for k, v in reduce_to_shape(ours).items() if k in real and k != "log"} == {
-            k: v for k, v in reduce_to_shape(real).items() if k in ours and k != "log"
+        assert simulated == real
+    elif "/config" in endpoint and not endpoint.endswith("rules"):
+        assert {k: v for k, v in reduce_to_shape(simulated).items() if k in real and k != "log"} == {
+            k: v for k, v in reduce_to_shape(real).items() if k in simulated and k != "log"
         }
-    elif "/regions" in asked and isinstance(ours, dict):
-        assert set(ours) == set(real)
+    elif "/regions" in endpoint and isinstance(simulated, dict):
+        assert set(simulated) == set(real)
     else:
-        assert reduce_to_shape(ours) == reduce_to_shape(real)
+        assert reduce_to_shape(simulated) == reduce_to_shape(real)
 
 
-@pytest.mark.parametrize("asked", ["/stores", "/store/1", "/members", "/regions/key?limit=1", "/hotspot/regions/read"])
-def test_long_responses_match_real_key_order(still: SimServer, asked: str) -> None:
+@pytest.mark.parametrize(
+    "endpoint", ["/stores", "/store/1", "/members", "/regions/key?limit=1", "/hotspot/regions/read"]
+)
+def test_long_responses_match_real_key_order(shared_sim: SimServer, endpoint: str) -> None:
     """The recorded responses are truncated, so only their keys are compared."""
     import re
 
-    path = f"{API_PREFIX}{asked}"
+    path = f"{API_PREFIX}{endpoint}"
     _, _, body = RECORDED_ANSWERS[f"GET {path}"]
     real = re.findall(r'"([a-z_]+)":', body)
-    ours = re.findall(r'"([a-z_]+)":', create_client().get(_find_url(still) + path).text)
+    simulated = re.findall(r'"([a-z_]+)":', create_client().get(_find_url(shared_sim) + path).text)
     first = list(dict.fromkeys(real))
-    assert [k for k in dict.fromkeys(ours) if k in first] == [k for k in first if k in ours]
-    missing = set(first) - set(ours)
+    assert [k for k in dict.fromkeys(simulated) if k in first] == [k for k in first if k in simulated]
+    missing = set(first) - set(simulated)
     assert not missing
 
 
-def test_response_sizes_match_real_pd(still: SimServer) -> None:
+def test_response_sizes_match_real_pd(shared_sim: SimServer) -> None:
     """Indentation and line breaks match Go's JSON encoder."""
-    url = _find_url(still)
+    url = _find_url(shared_sim)
     for path, size in (("/stores/check?state=disconnected", 33), ("/regions/count", 37), ("/schedulers", 165),
                        ("/region/id/5", 182), ("/regions/check/miss-peer", 24), ("/config/replicate", 188),
                        ("/checker/rule", 22), ("/store/99", 47)):  # fmt: skip
         assert len(create_client().get(f"{url}{API_PREFIX}{path}").content) == size, path
 
 
-def test_store_order_varies_between_requests(still: SimServer) -> None:
+def test_store_order_varies_between_requests(shared_sim: SimServer) -> None:
     """PD iterates over a Go map."""
-    url = f"{_find_url(still)}{API_PREFIX}/stores"
+    url = f"{_find_url(shared_sim)}{API_PREFIX}/stores"
     with create_client() as http:
         orders = {tuple(s["store"]["id"] for s in http.get(url).json()["stores"]) for _ in range(40)}
     assert len(orders) > 1
 
 
-def test_store_and_region_statistics_are_consistent(still: SimServer) -> None:
+def test_store_and_region_statistics_are_consistent(shared_sim: SimServer) -> None:
     """The heartbeat is in nanoseconds, the uptime that of the last heartbeat, and the counts add up."""
-    with create_client(base_url=_find_url(still) + API_PREFIX) as http:
+    with create_client(base_url=_find_url(shared_sim) + API_PREFIX) as http:
         stores = {s["store"]["id"]: s for s in http.get("/stores").json()["stores"]}
         stats = http.get("/stats/region").json()
         count = http.get("/regions/count").json()["count"]
@@ -143,9 +148,9 @@ def test_store_and_region_statistics_are_consistent(still: SimServer) -> None:
     assert {s: by_leader.count(s) for s in stores} == {s: v["status"]["leader_count"] for s, v in stores.items()}
 
 
-def test_regions_are_found_by_key_and_paged(still: SimServer) -> None:
+def test_regions_are_found_by_key_and_paged(shared_sim: SimServer) -> None:
     """Keys are hexadecimal and ranges half-open; the last end_key begins the next page."""
-    with create_client(base_url=_find_url(still) + API_PREFIX) as http:
+    with create_client(base_url=_find_url(shared_sim) + API_PREFIX) as http:
         seen, key = [], ""
         while True:
             page = http.get("/regions/key", params={"key": key, "limit": 5, "format": "hex"}).json()
@@ -161,20 +166,22 @@ def test_regions_are_found_by_key_and_paged(still: SimServer) -> None:
         assert {r["leader"]["store_id"] for r in of_store["regions"]} == {1}
 
 
-def test_every_member_serves_etcd_status(still: SimServer) -> None:
+def test_every_member_serves_etcd_status(shared_sim: SimServer) -> None:
     """Numbers are text, and the leader is a member id."""
-    ids = {m["member_id"] for m in create_client().get(f"{_find_url(still)}{API_PREFIX}/members").json()["members"]}
-    for url in still.addresses.pd.values():
-        answer = create_client().post(f"{url}/v3/maintenance/status", json={}).json()
-        assert int(answer["leader"]) in ids
-        assert int(answer["raftTerm"]) >= 2
-        assert int(answer["header"]["member_id"]) in ids
+    ids = {
+        m["member_id"] for m in create_client().get(f"{_find_url(shared_sim)}{API_PREFIX}/members").json()["members"]
+    }
+    for url in shared_sim.addresses.pd.values():
+        response = create_client().post(f"{url}/v3/maintenance/status", json={}).json()
+        assert int(response["leader"]) in ids
+        assert int(response["raftTerm"]) >= 2
+        assert int(response["header"]["member_id"]) in ids
 
 
-def test_metrics_have_documented_names(still: SimServer) -> None:
+def test_metrics_have_documented_names(shared_sim: SimServer) -> None:
     """Only the leader has the leader's series."""
-    leader = create_client().get(f"{_find_url(still)}/metrics").text
-    follower = create_client().get(f"{_find_url(still, _find_follower(still))}/metrics").text
+    leader = create_client().get(f"{_find_url(shared_sim)}/metrics").text
+    follower = create_client().get(f"{_find_url(shared_sim, _find_follower(shared_sim))}/metrics").text
     for name in ("pd_cluster_status{", "pd_scheduler_store_status{", "pd_regions_status{", "service_member_role{",
                  "etcd_server_has_leader 1", 'pd_server_etcd_state{type="term"}', "pd_config_status{",
                  'pd_cluster_status{type="store_up_count",engine="tikv",store=""} 3'):  # fmt: skip
@@ -183,7 +190,7 @@ def test_metrics_have_documented_names(still: SimServer) -> None:
     assert 'service_member_role{service="PD"} 0' in follower
 
 
-# -- orders ----------------------------------------------------------------------------------------------------------
+# -- commands --------------------------------------------------------------------------------------------------------
 
 
 def test_scheduler_and_checker_commands_work(sim: SimServer) -> None:
@@ -234,14 +241,18 @@ def test_operators_are_listed_and_recorded(sim: SimServer) -> None:
 
 
 def test_leader_resigns_and_transfers(sim: SimServer) -> None:
-    old, to = _find_leader(sim), _find_follower(sim)
+    old_leader, successor = _find_leader(sim), _find_follower(sim)
     with create_client() as http:
         assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/resign").status_code == 200
-        wait_until(lambda: _find_leader(sim) not in ("", old), "a new leader")
-        now = _find_leader(sim)
-        to = next(n for n in sim.addresses.pd if n not in (now, old)) if now != to else old
-        assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/transfer/{to}").status_code == 200
-        wait_until(lambda: _find_leader(sim) == to, "the transfer")
+        wait_until(lambda: _find_leader(sim) not in ("", old_leader), "a new leader")
+        current_leader = _find_leader(sim)
+        successor = (
+            next(n for n in sim.addresses.pd if n not in (current_leader, old_leader))
+            if current_leader != successor
+            else old_leader
+        )
+        assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/transfer/{successor}").status_code == 200
+        wait_until(lambda: _find_leader(sim) == successor, "the transfer")
         assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/transfer/nobody").status_code == 500
 
 
@@ -255,11 +266,11 @@ def test_store_removal_is_refused_if_too_few_would_be_left(sim: SimServer) -> No
 
 
 @pytest.mark.parametrize("path", ["/pd/api/v1/foo", "/pd/api/v1/regions/check/nothing", "/foo", "/pd/api/v2/foo"])
-def test_unknown_path_returns_go_default_404(still: SimServer, path: str) -> None:
+def test_unknown_path_returns_go_default_404(shared_sim: SimServer, path: str) -> None:
     """The answer is plain text."""
-    answer = create_client().get(_find_url(still) + path)
-    assert (answer.status_code, answer.text) == (404, "404 page not found\n")
-    assert answer.headers["content-type"] == "text/plain; charset=utf-8"
+    response = create_client().get(_find_url(shared_sim) + path)
+    assert (response.status_code, response.text) == (404, "404 page not found\n")
+    assert response.headers["content-type"] == "text/plain; charset=utf-8"
 
 
 @pytest.mark.parametrize(
@@ -267,18 +278,18 @@ def test_unknown_path_returns_go_default_404(still: SimServer, path: str) -> Non
     ["/store/x", "/regions/store/x", "/region/id/x", "/regions/key?limit=x", "/regions/key?format=hex&key=zz",
      "/stores?state=9", "/schedulers?status=x"],
 )  # fmt: skip
-def test_malformed_request_gets_400(still: SimServer, path: str) -> None:
+def test_malformed_request_gets_400(shared_sim: SimServer, path: str) -> None:
     """The status is never 500."""
-    assert create_client().get(f"{_find_url(still)}{API_PREFIX}{path}").status_code == 400
+    assert create_client().get(f"{_find_url(shared_sim)}{API_PREFIX}{path}").status_code == 400
 
 
-def test_wrong_method_gets_405_and_huge_body_413(still: SimServer) -> None:
-    url = _find_url(still) + API_PREFIX
+def test_wrong_method_gets_405_and_huge_body_413(shared_sim: SimServer) -> None:
+    url = _find_url(shared_sim) + API_PREFIX
     assert create_client().put(f"{url}/stores").status_code == 405
     assert create_client().post(f"{url}/config", content=b"x" * (2 << 20)).status_code == 413
 
 
-# -- how asking fails ------------------------------------------------------------------------------------------------
+# -- request failures ------------------------------------------------------------------------------------------------
 
 
 def test_followers_forward_requests_to_the_leader(sim: SimServer) -> None:
@@ -287,54 +298,56 @@ def test_followers_forward_requests_to_the_leader(sim: SimServer) -> None:
     with create_client(headers={}) as http:
         assert len({json.dumps(sorted(http.get(f"{u}{API_PREFIX}/stats/region").json().items())) for u in urls}) == 1
         follower = sim.addresses.pd[_find_follower(sim)]
-        allow = {"PD-Allow-follower-handle": "true"}
-        assert http.get(f"{follower}{API_PREFIX}/leader", headers=allow).json()["name"] == _find_leader(sim)
-        alone = http.get(f"{follower}{API_PREFIX}/stores", headers=allow)
-        assert (alone.status_code, alone.json()) == (
+        handle_locally = {"PD-Allow-follower-handle": "true"}
+        assert http.get(f"{follower}{API_PREFIX}/leader", headers=handle_locally).json()["name"] == _find_leader(sim)
+        local = http.get(f"{follower}{API_PREFIX}/stores", headers=handle_locally)
+        assert (local.status_code, local.json()) == (
             500,
             "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped, please start TiKV first",
         )
-        panic = http.get(f"{follower}{API_PREFIX}/hotspot/stores", headers=allow)
+        panic = http.get(f"{follower}{API_PREFIX}/hotspot/stores", headers=handle_locally)
         assert panic.status_code == 500
         assert "nil pointer" in panic.text
 
 
 def test_killed_leader_causes_500_until_election(sim: SimServer) -> None:
     """Followers say `redirect failed`, /health names the dead member, and members keep it in their list."""
-    old, follower = _find_leader(sim), _find_follower(sim)
+    old_leader, follower = _find_leader(sim), _find_follower(sim)
     url = sim.addresses.pd[follower] + API_PREFIX
-    call_engine(sim, "kill", old)
+    call_engine(sim, "kill", old_leader)
     with create_client() as http:
         failed = http.get(f"{url}/stores")
         assert (failed.status_code, failed.text) == (500, "[PD:apiutil:ErrRedirect]redirect failed\n")
-        assert {m["name"]: m["health"] for m in http.get(f"{url}/health").json()}[old] is False
+        assert {m["name"]: m["health"] for m in http.get(f"{url}/health").json()}[old_leader] is False
         wait_until(lambda: http.get(f"{url}/stores").status_code == 200, "a new leader")
         members = http.get(f"{url}/members").json()
-        assert members["leader"]["name"] != old
+        assert members["leader"]["name"] != old_leader
         assert {m["name"] for m in members["members"]} == set(sim.addresses.pd)
         with pytest.raises(httpx.ConnectError):
-            http.get(f"{sim.addresses.pd[old]}{API_PREFIX}/ping")
+            http.get(f"{sim.addresses.pd[old_leader]}{API_PREFIX}/ping")
 
 
 @pytest.mark.thorough
 def test_paused_leader_makes_forwarded_requests_hang(sim: SimServer) -> None:
     """Forwarding has no timeout and /health takes 3s. Followers still serve local requests."""
-    old, follower = _find_leader(sim), _find_follower(sim)
+    old_leader, follower = _find_leader(sim), _find_follower(sim)
     url = sim.addresses.pd[follower] + API_PREFIX
-    call_engine(sim, "pause", old)
+    call_engine(sim, "pause", old_leader)
     with create_client() as http:
         with pytest.raises(httpx.ReadTimeout):
             http.get(f"{url}/stores", timeout=0.3)
         assert http.get(f"{url}/ping", timeout=5).status_code == 200
-        assert http.get(f"{url}/leader", headers={"PD-Allow-follower-handle": "1"}).json()["name"] == old
+        assert http.get(f"{url}/leader", headers={"PD-Allow-follower-handle": "1"}).json()["name"] == old_leader
         began = time.monotonic()
         health = {m["name"]: m["health"] for m in http.get(f"{url}/health").json()}
-        assert health[old] is False
+        assert health[old_leader] is False
         assert time.monotonic() - began >= 0.25  # three seconds at ten times the speed
-        wait_until(lambda: http.get(f"{url}/leader", headers={"PD-Allow-follower-handle": "1"}).json()["name"] != old)
+        wait_until(
+            lambda: http.get(f"{url}/leader", headers={"PD-Allow-follower-handle": "1"}).json()["name"] != old_leader
+        )
         assert http.get(f"{url}/stores").status_code == 200
         with pytest.raises(httpx.ReadTimeout):
-            http.get(f"{sim.addresses.pd[old]}{API_PREFIX}/ping", timeout=0.3)
+            http.get(f"{sim.addresses.pd[old_leader]}{API_PREFIX}/ping", timeout=0.3)
 
 
 def test_quorum_loss_returns_503_after_three_seconds(sim: SimServer) -> None:
@@ -344,9 +357,9 @@ def test_quorum_loss_returns_503_after_three_seconds(sim: SimServer) -> None:
         if name != survivor:
             call_engine(sim, "kill", name)
     url = sim.addresses.pd[survivor] + API_PREFIX
-    allow = {"PD-Allow-follower-handle": "true"}
+    handle_locally = {"PD-Allow-follower-handle": "true"}
     with create_client() as http:
-        wait_until(lambda: http.get(f"{url}/leader", headers=allow).json() is None, "the step down")
+        wait_until(lambda: http.get(f"{url}/leader", headers=handle_locally).json() is None, "the step down")
         began = time.monotonic()
         failed = http.get(f"{url}/leader")
         assert (failed.status_code, failed.text) == (503, "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader\n")
@@ -361,7 +374,7 @@ def test_concurrent_requests_survive_member_changes(sim: SimServer) -> None:
     seen: set[Any] = set()
     stop = threading.Event()
 
-    def ask(url: str) -> None:
+    def poll_stores(url: str) -> None:
         with create_client(timeout=1.0) as http:
             while not stop.is_set():
                 try:
@@ -369,7 +382,7 @@ def test_concurrent_requests_survive_member_changes(sim: SimServer) -> None:
                 except httpx.HTTPError as error:
                     seen.add(type(error).__name__)
 
-    threads = [threading.Thread(target=ask, args=(u,)) for u in sim.addresses.pd.values() for _ in range(2)]
+    threads = [threading.Thread(target=poll_stores, args=(u,)) for u in sim.addresses.pd.values() for _ in range(2)]
     for thread in threads:
         thread.start()
     for verb in ("pause", "unpause", "kill", "start"):
@@ -382,16 +395,16 @@ def test_concurrent_requests_survive_member_changes(sim: SimServer) -> None:
     assert seen <= {200, 500, 503, "ReadTimeout", "ConnectError", "ReadError", "RemoteProtocolError", "ConnectTimeout"}
 
 
-def test_placement_rule_and_label_api_matches_pd(still: SimServer) -> None:
+def test_placement_rule_and_label_api_matches_pd(shared_sim: SimServer) -> None:
     """A rule that no store fits is refused; one that too few stores fit is accepted and shows as missing peers."""
-    api = f"{_find_url(still)}/pd/api/v1"
+    api = f"{_find_url(shared_sim)}/pd/api/v1"
     with httpx.Client(trust_env=False) as http:
         rule = {"group_id": "mine", "id": "one", "role": "voter", "count": 1}
-        nowhere = {**rule, "label_constraints": [{"key": "disk", "op": "in", "values": ["ssd"]}]}
-        refused = http.post(f"{api}/config/rule", json=nowhere)
+        ssd_rule = {**rule, "label_constraints": [{"key": "disk", "op": "in", "values": ["ssd"]}]}
+        refused = http.post(f"{api}/config/rule", json=ssd_rule)
         assert (refused.status_code, "can not match any store" in refused.text) == (400, True)
         assert http.post(f"{api}/store/4/label", json={"disk": "ssd"}).json() == "The store's label is updated."
-        assert http.post(f"{api}/config/rule", json=nowhere).status_code == 200
+        assert http.post(f"{api}/config/rule", json=ssd_rule).status_code == 200
         assert http.get(f"{api}/config/rules/group/mine").json()[0]["id"] == "one"
         assert http.get(f"{api}/regions/check/miss-peer").json()["count"] > 0
         assert http.delete(f"{api}/config/rule/mine/one").json() == "Delete rule successfully."

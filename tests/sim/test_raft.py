@@ -6,26 +6,36 @@ from console.sim.physics.network.netns import Rule
 
 from .worlds import advance, finish_call, list_intervals, simulate_world
 
+GRPC_PORT = 20160
+STATUS_PORT = 20180
+TIKV0_STORE_ID = 1
+TIKV1_STORE_ID = 4
+TIKV2_STORE_ID = 5
+NO_LEADER = 0
+LEADERS_PER_STORE = 4  # 12 regions on 3 stores
+
 
 def test_leaders_start_evenly_spread() -> None:
     """The regions are split beforehand, so that every store matters."""
-    world = simulate_world(1, stores=3, regions=12)
+    world = simulate_world(seconds=1, stores=3, regions=12)
     assert [world.raft.leaders[s] for s in world.stores] == [4, 4, 4]
     assert not world.raft.unhealthy
 
 
 def test_regions_of_a_dead_store_move_one_by_one() -> None:
     """Each region takes its own 8-20 s (docs/facts/tikv.md 2.2, 7.4)."""
-    world = simulate_world(30, regions=30)
-    moved: list[float] = []
+    world = simulate_world(seconds=30, regions=30)
+    move_times: list[float] = []
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
-    fault = world.now
-    world.raft.on_leader.append(lambda region, old: moved.append(world.now - fault) if old == 4 else None)
+    fault_at = world.now
+    world.raft.on_leader.append(
+        lambda region, old: move_times.append(world.now - fault_at) if old == TIKV1_STORE_ID else None
+    )
     advance(world, 25)
-    assert len(moved) == 10
-    assert 7.5 <= min(moved) < max(moved) <= 20.0
-    assert len({round(t, 2) for t in moved}) > 5
-    assert world.raft.leaders[4] == 0
+    assert len(move_times) == 10
+    assert 7.5 <= min(move_times) < max(move_times) <= 20.0
+    assert len({round(t, 2) for t in move_times}) > 5
+    assert world.raft.leaders[TIKV1_STORE_ID] == 0
 
 
 def test_short_pause_keeps_leaders() -> None:
@@ -36,7 +46,7 @@ def test_short_pause_keeps_leaders() -> None:
     advance(world, 5)
     finish_call(world, world.calls.unpause(store))
     advance(world, 20)
-    assert world.raft.leaders[4] == 4
+    assert world.raft.leaders[TIKV1_STORE_ID] == LEADERS_PER_STORE
     assert not world.raft.unhealthy
 
 
@@ -44,15 +54,15 @@ def test_hibernated_region_elects_later_after_pause_than_kill() -> None:
     """The election timeout starts after the 13s keepalive, or immediately if the connection closes."""
 
     def measure_first_move(call: str) -> float:
-        world = simulate_world(30, regions=9)
+        world = simulate_world(seconds=30, regions=9)
         for region in world.raft.regions.values():
-            region.weight = 0.0
-        moved: list[float] = []
-        world.raft.on_leader.append(lambda _r, _o: moved.append(world.now))
+            region.weight = 0.0  # A region without traffic hibernates.
+        move_times: list[float] = []
+        world.raft.on_leader.append(lambda _r, _o: move_times.append(world.now))
         finish_call(world, getattr(world.calls, call)(world.find_container("tikv1")))
-        fault = world.now
+        fault_at = world.now
         advance(world, 40)
-        return min(moved) - fault
+        return min(move_times) - fault_at
 
     assert measure_first_move("pause") > 22.5
     assert 9.5 < measure_first_move("kill") < 21
@@ -60,11 +70,11 @@ def test_hibernated_region_elects_later_after_pause_than_kill() -> None:
 
 def test_quorum_loss_leaves_all_regions_leaderless() -> None:
     """The surviving store steps down and clients stall until the other stores restart."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     for name in ("tikv0", "tikv2"):
         world.calls.kill(world.find_container(name))
     advance(world, 35)
-    assert all(r.leader == 0 for r in world.raft.regions.values())
+    assert all(r.leader == NO_LEADER for r in world.raft.regions.values())
     assert [n for _, n in list_intervals(world)][-5:] == [0] * 5
     for name in ("tikv0", "tikv2"):
         world.calls.start(world.find_container(name))
@@ -75,57 +85,57 @@ def test_quorum_loss_leaves_all_regions_leaderless() -> None:
 def test_a_partitioned_minority_leader_is_replaced() -> None:
     """It is cut from its peers only: PD hears it, its leaders move, its peers are pending (docs/facts/tikv.md 5.1 row
     12)."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     store = world.find_container("tikv1")
     for other in ("tikv0", "tikv2"):
-        store.netns.add(Rule("in", "drop", peer=world.find_container(other).address, port=20160))
+        store.netns.add(Rule("in", "drop", peer=world.find_container(other).address, port=GRPC_PORT))
     advance(world, 25)
-    meta = world.pd.stores.metas[4]
-    assert world.raft.leaders[4] == 0
+    meta = world.pd.stores.metas[TIKV1_STORE_ID]
+    assert world.raft.leaders[TIKV1_STORE_ID] == 0
     assert world.pd.stores.get_state_name(meta) == "Up"
-    assert world.pd.stores.leader_counts[4] == 0
+    assert world.pd.stores.leader_counts[TIKV1_STORE_ID] == 0
     assert len(world.pd.stores.find_regions("pending-peer") or []) == 4
 
 
 def test_grpc_paused_store_is_up_and_leads_nothing() -> None:
     """After PUT /pause_grpc the process lives and its service is dead (docs/facts/tikv.md 5.1 row 8)."""
-    world = simulate_world(30)
-    node = world.stores[4]
+    world = simulate_world(seconds=30)
+    node = world.stores[TIKV1_STORE_ID]
     with world.kernel.change():
         node.grpc_paused = True
-    assert node.is_listening(20180)
-    assert not node.is_listening(20160)
+    assert node.is_listening(STATUS_PORT)
+    assert not node.is_listening(GRPC_PORT)
     advance(world, 30)
-    assert world.raft.leaders[4] == 0
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[4]) == "Up"
+    assert world.raft.leaders[TIKV1_STORE_ID] == 0
+    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Up"
 
 
 def test_store_isolated_from_pd_keeps_its_leaders() -> None:
     """Its heartbeat ages until Disconnected; leaders and throughput do not change (docs/facts/tikv.md 2.3)."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     store = world.find_container("tikv1")
     for name in world.pd.members:
         store.netns.add(Rule("out", "drop", peer=world.find_container(name).address))
-    cut = world.now
+    partitioned_at = world.now
     advance(world, 21)
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[4]) == "Disconnected"
-    assert world.pd.stores.leader_counts[4] == 4
-    assert min(n for t, n in list_intervals(world) if t > cut) > 2000
+    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Disconnected"
+    assert world.pd.stores.leader_counts[TIKV1_STORE_ID] == LEADERS_PER_STORE
+    assert min(n for t, n in list_intervals(world) if t > partitioned_at) > 2000
     store.netns.clear()
     advance(world, 11)
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[4]) == "Up"
+    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Up"
 
 
 def test_transfer_requires_live_follower() -> None:
     """No leader is transferred to a store that is down."""
-    world = simulate_world(5)
+    world = simulate_world(seconds=5)
     world.pd.schedule.pause_scheduler("all", 600)
-    region = next(r for r in world.raft.regions.values() if r.leader == 4)
+    region = next(r for r in world.raft.regions.values() if r.leader == TIKV1_STORE_ID)
     outcome: list[bool] = []
-    world.raft.transfer_leader(region, 5, outcome.append)
+    world.raft.transfer_leader(region, TIKV2_STORE_ID, outcome.append)
     advance(world, 1)
-    assert (region.leader, outcome) == (5, [True])
+    assert (region.leader, outcome) == (TIKV2_STORE_ID, [True])
     finish_call(world, world.calls.kill(world.find_container("tikv0")))
-    world.raft.transfer_leader(region, 1, outcome.append)
+    world.raft.transfer_leader(region, TIKV0_STORE_ID, outcome.append)
     advance(world, 1)
-    assert (region.leader, outcome) == (5, [True, False])
+    assert (region.leader, outcome) == (TIKV2_STORE_ID, [True, False])

@@ -13,15 +13,20 @@ from console.util.structs import replace
 
 from .worlds import advance, simulate_world
 
-KEY, FIRST_REGION, LEADER, FOLLOWER = b"key", 1000, 1, 4  # the stores tikv0 and tikv1
+FULL_SEVERITY = 1.0
+KEY = b"key"
+FIRST_REGION = 1000
+LEADER = 1  # tikv0's store ID
+FOLLOWER = 4  # tikv1's store ID
 
 
 def send(world: World, store: int, value: bytes | None = None, /, **fields: Any) -> list[RawResponse]:
-    """Read the key, or write this value. Returns a list that gets the answer."""
-    region, answers = world.raft.regions[FIRST_REGION], list[RawResponse]()
+    """Write `value`, or read the key if there is none. The returned list is empty until the store responds."""
+    region = world.raft.regions[FIRST_REGION]
+    responses = list[RawResponse]()
     request = RawRequest(region.id, region.version, store, KEY, KEY + b"\0", {KEY: value} if value else None)
-    world.raw.serve(store, replace(request, **fields), answers.append)
-    return answers
+    world.raw.serve(store, replace(request, **fields), responses.append)
+    return responses
 
 
 @pytest.mark.parametrize(
@@ -35,29 +40,29 @@ def send(world: World, store: int, value: bytes | None = None, /, **fields: Any)
     ],
 )
 def test_a_refused_write_is_not_applied(store: int, fields: dict[str, Any], error: RegionError) -> None:
-    world = simulate_world(1)
-    (answer,) = send(world, store, b"1", **fields)
-    assert (answer.error, advance(world, 1).raw.committed) == (error, {})
-    assert (answer.leader is not None and answer.leader[0] == LEADER) is (error is RegionError.NOT_LEADER)
+    world = simulate_world(seconds=1)
+    (response,) = send(world, store, b"1", **fields)
+    assert (response.error, advance(world, 1).raw.committed) == (error, {})
+    assert (response.leader is not None and response.leader[0] == LEADER) is (error is RegionError.NOT_LEADER)
 
 
 @pytest.mark.parametrize("is_sent_before_the_cut", [True, False])
 def test_a_write_of_a_leader_that_is_replaced_may_or_may_not_be_applied(is_sent_before_the_cut: bool) -> None:
-    world = simulate_world(1)
-    answers = send(world, LEADER, b"1") if is_sent_before_the_cut else []
-    ACT_BY_NAME["isolate-peers"](world, [world.find_container("tikv0")], 1.0)
-    answers = answers if is_sent_before_the_cut else send(world, LEADER, b"1")
+    world = simulate_world(seconds=1)
+    responses = send(world, LEADER, b"1") if is_sent_before_the_cut else []
+    ACT_BY_NAME["isolate-peers"](world, [world.find_container("tikv0")], FULL_SEVERITY)
+    responses = responses if is_sent_before_the_cut else send(world, LEADER, b"1")
     advance(world, 5)
-    assert (answers, world.raw.committed) == ([], {})
+    assert (responses, world.raw.committed) == ([], {})
     advance(world, 20)
-    assert answers == [RawResponse(RegionError.STALE_COMMAND)]
+    assert responses == [RawResponse(RegionError.STALE_COMMAND)]
     assert (KEY in world.raw.committed) is is_sent_before_the_cut
 
 
 def test_isolated_follower_serves_stale_data() -> None:
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     send(world, LEADER, b"1")
-    revert = ACT_BY_NAME["isolate-peers"](advance(world, 5), [world.find_container("tikv1")], 1.0)
+    revert = ACT_BY_NAME["isolate-peers"](advance(world, 5), [world.find_container("tikv1")], FULL_SEVERITY)
     for value in (b"2", b"3"):
         send(advance(world, 1), LEADER, value)
     assert send(advance(world, 5), FOLLOWER, is_stale=True)[0].found == {KEY: b"1"}
@@ -67,7 +72,7 @@ def test_isolated_follower_serves_stale_data() -> None:
 
 
 def test_split_keeps_keys_and_invalidates_routes() -> None:
-    world = simulate_world(1)
+    world = simulate_world(seconds=1)
     send(world, LEADER, b"1")
     version = advance(world, 1).raft.regions[FIRST_REGION].version
     (left,) = world.pd.split_regions([b"l", b"l"])

@@ -25,18 +25,18 @@ from .wires import create_client, probe_port, split_url, wait_until
 def test_close_releases_ports_directory_and_thread() -> None:
     """Closing twice is harmless, and later calls are refused."""
     server = SimServer(seed=1, speed=5.0, warmup=5.0)
-    where = server.start()
-    folder = Path(where.docker_host.removeprefix("unix://")).parent
-    held = socket.create_connection(split_url(where.status["tikv0"]), timeout=5)
+    addresses = server.start()
+    folder = Path(addresses.docker_host.removeprefix("unix://")).parent
+    open_connection = socket.create_connection(split_url(addresses.status["tikv0"]), timeout=5)
     assert folder.is_dir()
     server.close()
     server.close()
     assert not folder.exists()
-    for url in (*where.pd.values(), *where.status.values(), where.anthropic):
+    for url in (*addresses.pd.values(), *addresses.status.values(), addresses.anthropic):
         assert probe_port(*split_url(url)) == "refused"
-    held.settimeout(5)
-    assert held.recv(1) == b""
-    held.close()
+    open_connection.settimeout(5)
+    assert open_connection.recv(1) == b""
+    open_connection.close()
     assert not [t for t in threading.enumerate() if t.name == "simulator" and t.is_alive()]
     with pytest.raises(RuntimeError, match="not running"):
         server.call(lambda w: w.now)
@@ -46,7 +46,7 @@ def test_several_servers_share_no_address(simulator: Callable[..., SimServer]) -
     """They share no port, path or address."""
     servers = [simulator(seed=i) for i in range(4)]
     urls = [u for s in servers for u in (*s.addresses.pd.values(), *s.addresses.status.values())]
-    assert len(set(urls)) == len(urls) == 24
+    assert len(set(urls)) == len(urls) == 24  # 4 simulators with 3 PD members and 3 stores each
     assert len({s.addresses.docker_host for s in servers}) == 4
     assert len({tuple(s.addresses.direct.values()) for s in servers}) == 4 or not servers[0].addresses.direct
 
@@ -55,7 +55,8 @@ def test_time_runs_at_the_configured_speed(monkeypatch: pytest.MonkeyPatch) -> N
     real_time = SimpleNamespace(monotonic=lambda: 50.0)
     monkeypatch.setattr("console.sim.wire.clock.time", real_time)
     world = World()
-    clock, start = SimClock(world, speed=100.0), world.now
+    clock = SimClock(world, speed=100.0)
+    start = world.now
     real_time.monotonic = lambda: 50.03
     assert clock.sync() - start == pytest.approx(3.0)
 
@@ -96,7 +97,7 @@ def test_a_big_cluster_is_served(simulator: Callable[..., SimServer]) -> None:
 
 def test_server_survives_client_disconnects(sim: SimServer) -> None:
     """Connections are opened and dropped in every state of a request."""
-    faces = [
+    addresses = [
         split_url(u) for u in (*sim.addresses.pd.values(), *sim.addresses.status.values(), sim.addresses.anthropic)
     ]
     for data in (
@@ -106,15 +107,15 @@ def test_server_survives_client_disconnects(sim: SimServer) -> None:
         b"POST /v1/messages HTTP/1.1\r\nContent-Length: 10\r\n\r\nab",
         b"\x00\xff",
     ):
-        for face in faces:
-            with socket.create_connection(face, timeout=5) as connection:
+        for address in addresses:
+            with socket.create_connection(address, timeout=5) as connection:
                 connection.sendall(data)
     assert all(probe_port(*split_url(u)) == "ok" for u in sim.addresses.status.values())
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_command_serves_until_it_is_signalled(number: int) -> None:
+@pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_command_serves_until_it_is_signalled(signal_number: int) -> None:
     """The command prints NAME=VALUE lines, ends with 0 and leaves nothing behind."""
     process = subprocess.Popen(
         [sys.executable, "-m", "console.cli.sim", "--seed", "5", "--speed", "5", "--stores", "4", "--project", "mylab"],
@@ -137,7 +138,7 @@ def test_command_serves_until_it_is_signalled(number: int) -> None:
         assert probe_port(*split_url(values["TIKV3_STATUS_URL"])) == "ok"
         folder = Path(values["DOCKER_HOST"].removeprefix("unix://")).parent
         assert folder.is_dir()
-        process.send_signal(number)
+        process.send_signal(signal_number)
         assert process.wait(15) == 0
         assert not folder.exists()
         assert process.stderr

@@ -16,6 +16,11 @@ from console.sim.physics.sql.errors import SqlError
 from console.sim.physics.world import World
 from console.sim.server import SimServer
 
+ER_NO_SUCH_TABLE = "1146"
+ER_LOCK_WAIT_TIMEOUT = "1205"
+ER_NOT_SUPPORTED = "1235"
+ER_PD_TIMEOUT = "9001"
+ER_WRITE_CONFLICT = "9007"
 INSERT = "INSERT INTO shop.orders VALUES (%s, %s)"
 SELECT = "SELECT v FROM shop.orders WHERE k = %s"
 MAX_WAIT_S = 120
@@ -34,6 +39,8 @@ def finish(world: World, work):
 
 
 class Client:
+    """A SQL connection through the load balancer. `container` is the TiDB server that it reached."""
+
     def __init__(self, world: World, host: str = "haproxy") -> None:
         self.world = world
         self.session = finish(world, world.sql.connect(host))
@@ -69,7 +76,7 @@ def test_write_needs_a_timestamp(world: World) -> None:
     client = Client(world)
     for member in world.pd.members.values():
         world.crash(member.container)
-    with pytest.raises(SqlError, match="9001"):
+    with pytest.raises(SqlError, match=ER_PD_TIMEOUT):
         client.execute(INSERT, 1, "book")
 
 
@@ -78,7 +85,7 @@ def test_open_transaction_blocks_writers_until_it_commits(world: World) -> None:
     holder.execute("BEGIN")
     holder.execute(INSERT, 1, "first")
     assert waiter.execute(SELECT, 1) == []
-    with pytest.raises(SqlError, match="1205"):
+    with pytest.raises(SqlError, match=ER_LOCK_WAIT_TIMEOUT):
         waiter.execute(INSERT, 1, "second")
     holder.execute("COMMIT")
     waiter.execute(INSERT, 1, "second")
@@ -91,13 +98,15 @@ def test_locks_of_a_frozen_server_expire_and_its_commit_fails(world: World) -> N
     holder.execute(INSERT, 1, "first")
     world.calls.pause(holder.container)
     waiter.execute(INSERT, 1, "second")
-    assert world.now == pytest.approx(20, abs=1)
+    assert world.now == pytest.approx(20, abs=1)  # The lock TTL is 20s.
     world.calls.unpause(holder.container)
-    with pytest.raises(SqlError, match="9007"):
+    with pytest.raises(SqlError, match=ER_WRITE_CONFLICT):
         holder.execute("COMMIT")
 
 
-@pytest.mark.parametrize(("statement", "code"), [("SELECT 1 AS one FROM shop.missing", "1146"), ("ANALYZE t", "1235")])
+@pytest.mark.parametrize(
+    ("statement", "code"), [("SELECT 1 AS one FROM shop.missing", ER_NO_SUCH_TABLE), ("ANALYZE t", ER_NOT_SUPPORTED)]
+)
 def test_errors_have_mysql_codes(world: World, statement: str, code: str) -> None:
     with pytest.raises(SqlError, match=code):
         Client(world).execute(statement)

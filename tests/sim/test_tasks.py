@@ -32,6 +32,7 @@ def list_simulator_commands(page: str) -> list[list[str]]:
 
 
 def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
+    """Compare the verdict, recovery time and client impact with the runs in real_failovers.csv."""
     runs = [row for row in REAL_FAILOVERS if row["scenario"] == scenario["name"].replace("host-", "zone-")]
     if scenario["name"] in HUNG_TIDB_SCENARIOS:
         runs = [row for row in runs if row["health_check"] == health_check]
@@ -111,7 +112,7 @@ def test_app_test_tells_the_sql_apps_apart(app: str, results: list[str], capsys)
     code = run([word.replace("sql-no-timeout", app) for word in command])
     output = capsys.readouterr().out
     assert re.findall(r"^tidb-\w+ .* (\w+)$", output, re.MULTILINE) == results
-    assert (code, "on the simulator" in output) == ("FAIL" in results, True)
+    assert (code, "on the simulator" in output) == ("FAIL" in results, True)  # A failure exits with 1.
 
 
 @pytest.mark.thorough
@@ -121,7 +122,7 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     code = run([*command, "--json", "--html", str(tmp_path / "tune.html")])
     output = capsys.readouterr()
     result = json.loads(output.out)
-    assert (code, result["verdict"], result["simulated"]) == (0, "improved", True), output.err
+    assert (code, result["verdict"], result["simulated"]) == (ExitCode.OK, "improved", True), output.err
     assert re.findall(r"run \d of 6: (\w+), about ", output.err) == ["candidate", "baseline"] * 3
     assert result["candidate"]["settings"] == [
         "raftstore.raft-base-tick-interval=200ms",
@@ -136,7 +137,7 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
 
 @pytest.mark.thorough
 def test_demo_runs_over_sql(capsys) -> None:
-    assert run([*list_simulator_commands("demo.md")[0], "--auto", "--plain"]) == 0
+    assert run([*list_simulator_commands("demo.md")[0], "--auto", "--plain"]) == ExitCode.OK
     output = capsys.readouterr().out
     assert "over SQL via haproxy" in output
     assert "rules: kill on tikv" in output

@@ -11,16 +11,19 @@ from console.sim.server import SimServer
 
 from .wires import call_engine, create_client, wait_until
 
+TIKV1_STORE_ID = 4  # In metric labels, tikv0 is store 1 and tikv2 is store 5.
+
 
 def _read_metrics(sim: SimServer, store: str = "tikv1") -> dict[str, float]:
+    """Return the value of each series, keyed by its name and labels."""
     text = create_client().get(sim.addresses.status[store] + "/metrics").text
     return {m[1]: float(m[2]) for m in re.finditer(r"^([a-z_]\S*) (\S+)$", text, re.MULTILINE)}
 
 
 def test_metrics_page_has_the_documented_names(sim: SimServer) -> None:
     """These are the metrics in docs/facts/tikv.md 3.2 that the simulator models."""
-    found = set(_read_metrics(sim))
-    names = {n.split("{")[0] for n in found}
+    series = set(_read_metrics(sim))
+    names = {n.split("{")[0] for n in series}
     for name in (
         "tikv_raftstore_region_count",
         "tikv_raftstore_leader_missing",
@@ -43,8 +46,8 @@ def test_metrics_page_has_the_documented_names(sim: SimServer) -> None:
         "tikv_server_info",
     ):
         assert name in names, name
-    assert 'tikv_raftstore_region_count{type="leader"}' in found
-    assert 'tikv_raftstore_inspect_network_duration_seconds_count{source="4",target="1"}' in found
+    assert 'tikv_raftstore_region_count{type="leader"}' in series
+    assert 'tikv_raftstore_inspect_network_duration_seconds_count{source="4",target="1"}' in series
 
 
 def test_histograms_are_cumulative_and_complete(sim: SimServer) -> None:
@@ -56,40 +59,44 @@ def test_histograms_are_cumulative_and_complete(sim: SimServer) -> None:
     assert buckets[-1][0] == "+Inf"
     total = re.search(r'^tikv_grpc_msg_duration_seconds_count\{type="raw_get".*?\} (\d+)$', text, re.M)
     assert total
-    assert int(total[1]) == counts[-1] > 1000
+    assert int(total[1]) == counts[-1] > 1000  # The workload ran during the warm-up.
 
 
 @pytest.mark.thorough
 def test_metrics_update_and_counters_reset_on_restart(sim: SimServer) -> None:
-    """region_count changes every ten seconds only; a restart resets the counters and sets a new start time."""
-    count = 'tikv_grpc_msg_duration_seconds_count{type="raw_put",priority="medium"}'
-    first = _read_metrics(sim)
-    wait_until(lambda: _read_metrics(sim)[count] > first[count] + 500, "work")
-    sim.call(lambda w: w.pd.schedule.evict_leaders(4))
-    wait_until(lambda: sim.call(lambda w: w.raft.leaders[4]) == 0, "eviction")
+    """An eviction empties the leader gauge. A restart resets the counters and sets a new start time."""
+    put_count = 'tikv_grpc_msg_duration_seconds_count{type="raw_put",priority="medium"}'
+    before = _read_metrics(sim)
+    wait_until(lambda: _read_metrics(sim)[put_count] > before[put_count] + 500, "work")
+    sim.call(lambda w: w.pd.schedule.evict_leaders(TIKV1_STORE_ID))
+    wait_until(lambda: sim.call(lambda w: w.raft.leaders[TIKV1_STORE_ID]) == 0, "eviction")
     wait_until(lambda: _read_metrics(sim)['tikv_raftstore_region_count{type="leader"}'] == 0, "the gauge")
     call_engine(sim, "restart", "tikv1")
 
-    def is_fresh() -> bool:
+    def has_restarted() -> bool:
         try:
-            now = _read_metrics(sim)
+            metrics = _read_metrics(sim)
         except httpx.HTTPError:
             return False
-        return now[count] < first[count] and now["process_start_time_seconds"] > first["process_start_time_seconds"]
+        return (
+            metrics[put_count] < before[put_count]
+            and metrics["process_start_time_seconds"] > before["process_start_time_seconds"]
+        )
 
-    wait_until(is_fresh, "a fresh process")
+    wait_until(has_restarted, "a fresh process")
 
 
 def test_partition_appears_in_network_inspection_metrics(sim: SimServer) -> None:
     """Only late inspections are counted, so the count stays 0 between healthy stores."""
-    cut = 'tikv_raftstore_inspect_network_duration_seconds_{}{{source="1",target="4"}}'
-    kept = cut.replace('"4"', '"5"').format("count")
-    assert _read_metrics(sim, "tikv0")[kept] == 0
-    call_engine(sim, "cut", "tikv1")
-    wait_until(lambda: _read_metrics(sim, "tikv0")[cut.format("count")] > 20, "late tests")
-    now = _read_metrics(sim, "tikv0")
-    assert now[cut.format("sum")] / now[cut.format("count")] > 1
-    assert now[kept] == 0
+    link_to_tikv1 = 'tikv_raftstore_inspect_network_duration_seconds_{}{{source="1",target="4"}}'
+    count_to_tikv2 = link_to_tikv1.replace('"4"', '"5"').format("count")
+    assert _read_metrics(sim, "tikv0")[count_to_tikv2] == 0
+    call_engine(sim, "cut", "tikv1")  # Disconnect it from the network.
+    wait_until(lambda: _read_metrics(sim, "tikv0")[link_to_tikv1.format("count")] > 20, "late tests")
+    metrics = _read_metrics(sim, "tikv0")
+    # The mean duration exceeds 1s.
+    assert metrics[link_to_tikv1.format("sum")] / metrics[link_to_tikv1.format("count")] > 1
+    assert metrics[count_to_tikv2] == 0
 
 
 def test_status_port_serves_configuration_and_regions(sim: SimServer) -> None:
@@ -100,9 +107,9 @@ def test_status_port_serves_configuration_and_regions(sim: SimServer) -> None:
         assert http.post("/config?persist=false", json={"raftstore.x": "y"}).status_code == 200
         assert http.get("/config").json()["raftstore"]["x"] == "y"
         assert http.post("/config", content=b"{").status_code == 500
-        led = sim.call(lambda w: next(r for r in w.raft.regions.values() if r.leader == 4).id)
-        view = http.get(f"/region/{led}").json()
-        assert view["raft_status"]["soft_state"]["raft_state"] == "Leader"
+        region_id = sim.call(lambda w: next(r for r in w.raft.regions.values() if r.leader == TIKV1_STORE_ID).id)
+        region = http.get(f"/region/{region_id}").json()
+        assert region["raft_status"]["soft_state"]["raft_state"] == "Leader"
         for path in ("/region/99999", "/region/x", "/fail/anything", "/nothing"):
             missing = http.get(path)
             assert (missing.status_code, missing.text) == (404, "path not found\n")

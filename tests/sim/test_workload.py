@@ -14,6 +14,8 @@ from console.sim.physics.network.netns import Rule
 
 from .worlds import advance, finish_call, list_intervals, measure_ops, read_log, read_p99, simulate_world
 
+TIKV0_STORE_ID = 1
+TIKV1_STORE_ID = 4
 SUMMARY_LINE = re.compile(
     r"^(READ|UPDATE|TOTAL|READ_ERROR|UPDATE_ERROR)\s*- Takes\(s\): \d+\.\d, Count: \d+, OPS: \d+\.\d, Avg\(us\): \d+, "
     r"Min\(us\): \d+, Max\(us\): \d+, 50th\(us\): \d+, 90th\(us\): \d+, 95th\(us\): \d+, 99th\(us\): \d+, "
@@ -26,21 +28,21 @@ SUMMARY_LINE = re.compile(
 
 def test_output_matches_go_ycsb_format() -> None:
     """After the header and properties, each second has one sorted, cumulative line per operation."""
-    world = simulate_world(20.5, target=3000)
+    world = simulate_world(seconds=20.5, target=3000)
     text = read_log(world, "ycsb")
     assert text[0].startswith("Using request distribution 'uniform' a keyrange of [0 20000]")
     assert "***************** properties *****************" in text
     assert '"target"="3000"' in text
     results = text[text.index("**********************************************") + 1 :]
-    assert len(results) == 60
+    assert len(results) == 60  # 3 lines per second
     assert all(SUMMARY_LINE.match(line) for line in results), results
     assert [line.split()[0] for line in results[:3]] == ["READ", "TOTAL", "UPDATE"]
     assert results[0].startswith("READ   - Takes(s): 1.0, Count: 1")
 
 
 def test_columns_are_cumulative() -> None:
-    """Counts only grow, Max never falls, and OPS sinks slowly without operations (docs/facts/tikv.md 0.1)."""
-    world = simulate_world(60)
+    """Counts only grow, and OPS falls slowly during a stall (docs/facts/tikv.md 0.1)."""
+    world = simulate_world(seconds=60)
     finish_call(world, world.calls.pause(world.find_container("tikv1")))
     advance(world, 12)
     totals = [re.findall(r"[\d.]+", x) for x in read_log(world, "ycsb") if x.startswith("TOTAL")]
@@ -55,34 +57,34 @@ def test_columns_are_cumulative() -> None:
 def test_keys_cluster_in_one_region() -> None:
     """FNV-1a hardly changes the top digits: records 0..999 all begin with user628 (docs/facts/tikv.md 0.3)."""
     assert all(build_key(i).startswith("usertable:user628") for i in range(1000))
-    cuts = find_split_keys(20_000, 12)
-    assert len(cuts) == 11
-    assert cuts == sorted(set(cuts))
-    assert all(c.startswith(b"usertable:user6") for c in cuts)
-    assert len(find_split_keys(10, 400)) == 399
-    assert find_split_keys(100, 1) == []
+    split_keys = find_split_keys(records=20_000, regions=12)
+    assert len(split_keys) == 11
+    assert split_keys == sorted(set(split_keys))
+    assert all(c.startswith(b"usertable:user6") for c in split_keys)
+    assert len(find_split_keys(records=10, regions=400)) == 399
+    assert find_split_keys(records=100, regions=1) == []
 
 
 @pytest.mark.parametrize(
-    ("us", "seen"), [(1726, 1726), (2205, 2205), (3718, 3719), (86600, 86655), (30031000, 30031871)]
+    ("us", "rounded_us"), [(1726, 1726), (2205, 2205), (3718, 3719), (86600, 86655), (30031000, 30031871)]
 )
-def test_percentiles_round_up_to_hdr_buckets(us: int, seen: int) -> None:
+def test_percentiles_round_up_to_hdr_buckets(us: int, rounded_us: int) -> None:
     """The recordings' values can occur: 86655, 3719, 30031871."""
-    assert round_up_to_hdr(us) == seen
+    assert round_up_to_hdr(us) == rounded_us
 
 
 def test_histogram_preserves_its_distribution() -> None:
-    """Median, mean and tails of a log-normal distribution, single values, and merged counts are right."""
+    """Check the median, mean and tails of a log-normal distribution, and one outlier."""
     from random import Random
 
     histogram = Histogram()
-    histogram.add(1_000_000, 700, 0.75, Random(1))
-    p50, p90, p99_, p999 = histogram.get_percentiles([50, 90, 99, 99.9])
+    histogram.add(1_000_000, median_us=700, sigma=0.75, chance=Random(1))
+    p50, p90, p99, p999 = histogram.get_percentiles([50, 90, 99, 99.9])
     assert p50 == pytest.approx(700, rel=0.03)
-    assert p90 == pytest.approx(700 * 2.615, rel=0.04)
-    assert p99_ == pytest.approx(700 * 5.73, rel=0.05)
-    assert p50 < p90 < p99_ < p999 <= histogram.largest * 1.001
-    assert histogram.total_us / histogram.count == pytest.approx(700 * 1.325, rel=0.02)
+    assert p90 == pytest.approx(700 * 2.615, rel=0.04)  # median * exp(z * sigma), with z = 1.28
+    assert p99 == pytest.approx(700 * 5.73, rel=0.05)  # z = 2.33
+    assert p50 < p90 < p99 < p999 <= histogram.largest * 1.001
+    assert histogram.total_us / histogram.count == pytest.approx(700 * 1.325, rel=0.02)  # median * exp(sigma² / 2)
     histogram.add_one(40_000_000)
     assert round_up_to_hdr(histogram.largest) >= 40_000_000
     assert histogram.get_percentiles([100])[0] >= 39_000_000
@@ -96,28 +98,27 @@ def test_histogram_preserves_its_distribution() -> None:
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_noise_matches_recordings(seed: int) -> None:
     """The 1 s counts vary by 15-27 % at full speed and by 1-6 % with a target (docs/facts/tikv.md 7.6)."""
-    full = [n for _, n in list_intervals(simulate_world(400, seed=seed, target=None))]
-    aimed = [n for _, n in list_intervals(simulate_world(400, seed=seed, target=300))]
-    assert 0.14 <= statistics.pstdev(full) / statistics.mean(full) <= 0.27
-    assert 6000 <= statistics.mean(full) <= 11000
-    assert 0.005 <= statistics.pstdev(aimed) / statistics.mean(aimed) <= 0.06
-    assert statistics.mean(aimed) == pytest.approx(300, abs=1)
+    unthrottled = [n for _, n in list_intervals(simulate_world(seconds=400, seed=seed, target=None))]
+    throttled = [n for _, n in list_intervals(simulate_world(seconds=400, seed=seed, target=300))]
+    assert 0.14 <= statistics.pstdev(unthrottled) / statistics.mean(unthrottled) <= 0.27
+    assert 6000 <= statistics.mean(unthrottled) <= 11000
+    assert 0.005 <= statistics.pstdev(throttled) / statistics.mean(throttled) <= 0.06
+    assert statistics.mean(throttled) == pytest.approx(300, abs=1)
 
 
 def test_throughput_is_constant_without_noise() -> None:
-    counts = [n for _, n in list_intervals(simulate_world(60, noise=0.0))]
+    counts = [n for _, n in list_intervals(simulate_world(seconds=60, noise=0.0))]
     assert max(counts) - min(counts) <= 20  # an interval can end up to 3 ms late
 
 
 def test_throughput_saturates_with_more_threads() -> None:
     """In an overload throughput stays flat and latency grows in proportion (docs/facts/tikv.md 5.4 row 49)."""
-    calm, hot = (
-        simulate_world(60, target=None, threads=8, noise=0.0),
-        simulate_world(60, target=None, threads=400, noise=0.0),
-    )
-    a, b = measure_ops(calm, 20, 60), measure_ops(hot, 20, 60)
-    assert a < b < 1.7 * a
-    assert read_p99(hot) > 15 * read_p99(calm)
+    normal = simulate_world(seconds=60, target=None, threads=8, noise=0.0)
+    overloaded = simulate_world(seconds=60, target=None, threads=400, noise=0.0)
+    normal_ops = measure_ops(normal, start=20, end=60)
+    overloaded_ops = measure_ops(overloaded, start=20, end=60)
+    assert normal_ops < overloaded_ops < 1.7 * normal_ops
+    assert read_p99(overloaded) > 15 * read_p99(normal)
 
 
 # -- faults ----------------------------------------------------------------------------------------------------------
@@ -125,48 +126,48 @@ def test_throughput_saturates_with_more_threads() -> None:
 
 def test_one_dead_store_stalls_all_threads() -> None:
     """The loop is closed, so all threads end up waiting for the dead store (docs/facts/tikv.md 0.2)."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
-    fault = world.now
+    fault_at = world.now
     advance(world, 30)
-    assert measure_ops(world, fault + 2, fault + 8) == 0
+    assert measure_ops(world, start=fault_at + 2, end=fault_at + 8) == 0
 
 
 def test_client_catches_up_after_stall() -> None:
     """With a target, throughput exceeds it until the missed operations are done (docs/facts/tikv.md 0.2)."""
-    world = simulate_world(30, target=2000)
-    began = sum(n for _, n in list_intervals(world))
+    world = simulate_world(seconds=30, target=2000)
+    ops_before = sum(n for _, n in list_intervals(world))
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 70)
     counts = [n for _, n in list_intervals(world)]
     assert max(counts) > 4000
     assert counts[-5:] == pytest.approx([2000] * 5, rel=0.2)
-    assert sum(counts) - began == pytest.approx(2000 * 70.4, rel=0.02)
+    assert sum(counts) - ops_before == pytest.approx(2000 * 70.4, rel=0.02)
 
 
 def test_killing_follower_only_store_has_no_impact() -> None:
     """With one region and one leader, killing another store has no effect (docs/facts/tikv.md 0.3)."""
-    world = simulate_world(30, regions=1)
-    fault = world.now
+    world = simulate_world(seconds=30, regions=1)
+    fault_at = world.now
     finish_call(world, world.calls.kill(world.find_container("tikv2")))
     advance(world, 20)
-    assert min(n for t, n in list_intervals(world) if t > fault) > 2000
+    assert min(n for t, n in list_intervals(world) if t > fault_at) > 2000
 
 
 def test_reads_fail_after_forty_seconds_and_updates_count_as_done() -> None:
     """The first READ_ERROR comes after 40.3..41 s; updates that waited as long count as done (docs/facts/tikv.md 0.4,
     4.4)."""
-    world = simulate_world(30)
-    fault = world.now
+    world = simulate_world(seconds=30)
+    fault_at = world.now
     for name in ("tikv0", "tikv2"):
         world.calls.kill(world.find_container(name))
     advance(world, 60)
     errors = [line for line in world.load.container.log if line.text.startswith("READ_ERROR")]
     assert errors
-    first = errors[0].at_ns / 1e9 - world.spec.epoch - fault
+    first = errors[0].at_ns / 1e9 - world.spec.epoch - fault_at
     assert 40.3 <= first <= 42.3
     assert "Takes(s): 0." in errors[0].text
-    text = read_log(world, "ycsb", fault)
+    text = read_log(world, "ycsb", fault_at)
     assert any("maxSleep 40000ms is exceeded" in x and "region ID" in x for x in text)
     assert any(x.startswith("operation err:") for x in text)
     maximum = [int(m[1]) for x in text if x.startswith("UPDATE") and (m := re.search(r"Max\(us\): (\d+)", x))]
@@ -174,59 +175,59 @@ def test_reads_fail_after_forty_seconds_and_updates_count_as_done() -> None:
 
 
 def test_restarted_client_stops_logging_old_errors() -> None:
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 5)
     finish_call(world, world.calls.restart(world.find_container("ycsb"), 1))
     advance(world, 5)
     finish_call(world, world.calls.start(world.find_container("tikv1")))
     advance(world, 20)
-    back = world.now
+    recovered_at = world.now
     advance(world, 60)
-    assert not [x for x in read_log(world, "ycsb", back) if "tikv1" in x]
+    assert not [x for x in read_log(world, "ycsb", recovered_at) if "tikv1" in x]
 
 
 def test_client_logs_killed_store_first_and_paused_store_after_14s() -> None:
     """It also reports the return of a store (docs/facts/tikv.md 0.5)."""
-    world = simulate_world(30)
-    fault = world.now
+    world = simulate_world(seconds=30)
+    fault_at = world.now
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 10)
-    text = read_log(world, "ycsb", fault)
+    text = read_log(world, "ycsb", fault_at)
     assert any("check health error" in x and "[store=tikv1:20160]" in x and "connection refused" in x for x in text)
     assert any("need be refill" in x and "connection reset by peer" in x for x in text)
     assert any("no such host" in x for x in text)
     finish_call(world, world.calls.start(world.find_container("tikv1")))
     advance(world, 6)
-    assert any('store became reachable"] [storeID=4]' in x for x in read_log(world, "ycsb", fault))
-    fault = world.now
+    assert any('store became reachable"] [storeID=4]' in x for x in read_log(world, "ycsb", fault_at))
+    fault_at = world.now
     finish_call(world, world.calls.pause(world.find_container("tikv2")))
-    world.advance(fault + 13.9)
-    assert not [x for x in read_log(world, "ycsb", fault) if "tikv2" in x]
+    world.advance(fault_at + 13.9)
+    assert not [x for x in read_log(world, "ycsb", fault_at) if "tikv2" in x]
     advance(world, 1.5)
-    text = [x for x in read_log(world, "ycsb", fault) if "tikv2" in x]
+    text = [x for x in read_log(world, "ycsb", fault_at) if "tikv2" in x]
     assert any("DeadlineExceeded" in x for x in text)
     assert any("keepalive ping failed" in x for x in text)
 
 
 def test_paused_client_logs_nothing_and_then_resumes() -> None:
     """A missing line differs from one without new operations (docs/facts/tikv.md 5.4 row 50)."""
-    world = simulate_world(30, target=1000)
+    world = simulate_world(seconds=30, target=1000)
     client = world.find_container("ycsb")
     finish_call(world, world.calls.pause(client))
-    fault = world.now
+    fault_at = world.now
     advance(world, 20)
-    assert not read_log(world, "ycsb", fault + 0.1)
+    assert not read_log(world, "ycsb", fault_at + 0.1)
     finish_call(world, world.calls.unpause(client))
     advance(world, 1.5)
-    assert read_log(world, "ycsb", fault + 19)
+    assert read_log(world, "ycsb", fault_at + 19)
     advance(world, 20)
-    assert measure_ops(world, world.now - 5, world.now) == pytest.approx(1000, rel=0.2)
+    assert measure_ops(world, start=world.now - 5, end=world.now) == pytest.approx(1000, rel=0.2)
 
 
 def test_a_restarted_client_counts_from_zero() -> None:
     """Without PD, the restarted client logs connection errors until PD returns."""
-    world = simulate_world(30)
+    world = simulate_world(seconds=30)
     finish_call(world, world.calls.stop(world.find_container("ycsb")))
     text = read_log(world, "ycsb")
     assert any(x.startswith("Got signal [terminated]") for x in text)
@@ -248,24 +249,24 @@ def test_a_restarted_client_counts_from_zero() -> None:
 
 def test_cpu_quota_reduces_throughput_as_recorded() -> None:
     """The store that leads everything gets 10 % of a core: 7,700 to 2,850 ops/s (tests/records/cpu_quota_leader)."""
-    world = simulate_world(30, target=None, noise=0.0, regions=1)
-    before = measure_ops(world, 10, 30)
+    world = simulate_world(seconds=30, target=None, noise=0.0, regions=1)
+    before = measure_ops(world, start=10, end=30)
     store = world.find_container("tikv0")
     finish_call(world, world.calls.update(store, {"cpu_quota": 10_000, "cpu_period": 100_000}))
     advance(world, 30)
-    during = measure_ops(world, world.now - 20, world.now)
-    assert 0.63 * 0.75 <= 1 - during / before <= 0.8
+    during = measure_ops(world, start=world.now - 20, end=world.now)
+    assert 0.63 * 0.75 <= 1 - during / before <= 0.8  # The recorded drop is 63%.
     assert during == pytest.approx(2850, rel=0.25)
     meters = world.usages[store.id].meters
     assert meters["throttled"].rate == pytest.approx(10, abs=0.1)
     finish_call(world, world.calls.update(store, {"cpu_quota": -1}))
     advance(world, 10)
-    assert measure_ops(world, world.now - 5, world.now) == pytest.approx(before, rel=0.05)
+    assert measure_ops(world, start=world.now - 5, end=world.now) == pytest.approx(before, rel=0.05)
     assert meters["throttled"].rate == 0
 
 
 @pytest.mark.parametrize(
-    ("rule", "low", "high"),
+    ("rule", "min_ratio", "max_ratio"),
     [
         (Rule("in", "drop", probability=0.3), 0.01, 0.06),  # docs/facts/tikv.md 4.4: -98 %
         (Rule("out", "limit", rate=125_000), 0.2, 0.6),  # 1 Mbit/s: -50 %
@@ -273,33 +274,33 @@ def test_cpu_quota_reduces_throughput_as_recorded() -> None:
         (Rule("in", "drop", probability=0.01), 0.3, 0.9),
     ],
 )
-def test_network_faults_reduce_throughput_as_measured(rule: Rule, low: float, high: float) -> None:
+def test_network_faults_reduce_throughput_as_measured(rule: Rule, min_ratio: float, max_ratio: float) -> None:
     """Packet loss, a bandwidth cap or latency is applied to the store with all leaders. It stays Up."""
-    world = simulate_world(30, target=None, noise=0.0, regions=1)
-    before = measure_ops(world, 10, 30)
+    world = simulate_world(seconds=30, target=None, noise=0.0, regions=1)
+    before = measure_ops(world, start=10, end=30)
     world.find_container("tikv0").netns.add(rule)
     advance(world, 20)
-    assert low <= measure_ops(world, world.now - 10, world.now) / before <= high
+    assert min_ratio <= measure_ops(world, start=world.now - 10, end=world.now) / before <= max_ratio
     assert not world.raft.unhealthy
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[1]) == "Up"
+    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV0_STORE_ID]) == "Up"
 
 
 def test_hot_region_concentrates_load_on_one_store() -> None:
     """Weights give the distribution of requests."""
-    world = simulate_world(30, target=None, noise=0.0)
-    hot = next(r for r in world.raft.regions.values() if r.leader == 4)
+    world = simulate_world(seconds=30, target=None, noise=0.0)
+    hot = next(r for r in world.raft.regions.values() if r.leader == TIKV1_STORE_ID)
     for region in world.raft.regions.values():
         region.weight = 0.9 if region is hot else 0.1 / 11
     world.routes._store_by_region.clear()  # makes the next refresh count all weights again
     world.routes.refresh()
     advance(world, 5)
     served = world.workload.served_ops
-    assert served[4] > 0.9 * sum(served.values())
+    assert served[TIKV1_STORE_ID] > 0.9 * sum(served.values())
 
 
 def test_second_client_competes_for_capacity_until_stopped() -> None:
-    """A second go-ycsb slows all clients, and no store is down; a hot key shows at one store."""
-    world = simulate_world(30, noise=0.0)
+    """A second go-ycsb slows the first one. With a single key, it loads a single store."""
+    world = simulate_world(seconds=30, noise=0.0)
     image = world.engine.find_image("pingcap/go-ycsb")
 
     def start_guest(*arguments: str) -> object:
@@ -308,15 +309,15 @@ def test_second_client_competes_for_capacity_until_stopped() -> None:
         finish_call(world, world.calls.start(container))
         return container
 
-    loud = start_guest("-p", "threadcount=128")
+    heavy_client = start_guest("-p", "threadcount=128")
     advance(world, 10)
-    assert measure_ops(world, world.now - 5, world.now) < 1500
+    assert measure_ops(world, start=world.now - 5, end=world.now) < 1500
     assert read_p99(world) > 0
-    finish_call(world, world.calls.stop(loud))  # type: ignore[arg-type]
-    assert loud.exit_code == 0  # type: ignore[attr-defined]
+    finish_call(world, world.calls.stop(heavy_client))  # type: ignore[arg-type]
+    assert heavy_client.exit_code == 0  # type: ignore[attr-defined]
     advance(world, 30)
-    assert measure_ops(world, world.now - 3, world.now) == pytest.approx(3000, rel=0.05)
-    world.engine.remove_container(loud)  # type: ignore[arg-type]
+    assert measure_ops(world, start=world.now - 3, end=world.now) == pytest.approx(3000, rel=0.05)
+    world.engine.remove_container(heavy_client)  # type: ignore[arg-type]
     start_guest("--threads", "8", "--target", "4000", "-p", "recordcount=1")
     advance(world, 5)
     served = world.workload.served_ops

@@ -21,15 +21,15 @@ ROW_COUNT = 12
 
 
 @contextmanager
-def open_by_hand(home: Path) -> Iterator[sqlite3.Connection]:
+def open_with_sqlite(home: Path) -> Iterator[sqlite3.Connection]:
     """Open the database as the sqlite3 command line does."""
     with closing(sqlite3.connect(home / DATABASE_FILE)) as connection, connection:
         yield connection
 
 
-def build_sql_harm(*statements: str) -> Callable[[Path], None]:
+def build_sql_tampering(*statements: str) -> Callable[[Path], None]:
     def run_statements(home: Path) -> None:
-        with open_by_hand(home) as connection:
+        with open_with_sqlite(home) as connection:
             for statement in statements:
                 connection.execute(statement)
 
@@ -44,7 +44,7 @@ def build_plain_row(seq: int, data: str, previous: str) -> tuple[object, ...]:
 
 def recompute_hashes(home: Path) -> None:
     """Change a row and recompute every hash after it."""
-    with open_by_hand(home) as connection:
+    with open_with_sqlite(home) as connection:
         (previous,) = connection.execute("SELECT hash FROM audit WHERE seq = 4").fetchone()
         for seq in range(5, ROW_COUNT + 1):
             row = build_plain_row(seq, "{}", previous)
@@ -54,7 +54,7 @@ def recompute_hashes(home: Path) -> None:
 
 def replace_log(home: Path) -> None:
     """Replace the log by another of the same length that is consistent in itself."""
-    with open_by_hand(home) as connection:
+    with open_with_sqlite(home) as connection:
         connection.execute("DELETE FROM audit")
         previous = GENESIS_HASH
         for seq in range(1, ROW_COUNT + 1):
@@ -65,7 +65,7 @@ def replace_log(home: Path) -> None:
 
 def forge_row(home: Path) -> None:
     """Add a row whose hash is right except for the key."""
-    with open_by_hand(home) as connection:
+    with open_with_sqlite(home) as connection:
         (previous,) = connection.execute("SELECT hash FROM audit WHERE seq = ?", (ROW_COUNT,)).fetchone()
         connection.execute(
             "INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?)", build_plain_row(ROW_COUNT + 1, "{}", previous)
@@ -80,21 +80,22 @@ def delete_database(home: Path) -> None:
 def restore_old_head(home: Path) -> None:
     """Reset the log and its head to an earlier state; the records still know the later one."""
     old = (home / ANCHORS_FILE).read_text().splitlines(keepends=True)[0]
-    build_sql_harm("DELETE FROM audit WHERE seq > 1")(home)
+    build_sql_tampering("DELETE FROM audit WHERE seq > 1")(home)
     (home / HEAD_FILE).write_text(old)
 
 
-HARMS: dict[str, tuple[Callable[[Path], object], str]] = {
-    "edited": (build_sql_harm("UPDATE audit SET data = '{}' WHERE seq = 3"), "row 3 was modified"),
-    "actor": (build_sql_harm("UPDATE audit SET actor = 'bob' WHERE seq = 3"), "row 3 was modified"),
-    "removed": (build_sql_harm("DELETE FROM audit WHERE seq = 2"), "row 2 is missing"),
+# Each value is (a function that tampers with the data directory, the start of the expected error).
+TAMPERINGS: dict[str, tuple[Callable[[Path], object], str]] = {
+    "edited": (build_sql_tampering("UPDATE audit SET data = '{}' WHERE seq = 3"), "row 3 was modified"),
+    "actor": (build_sql_tampering("UPDATE audit SET actor = 'bob' WHERE seq = 3"), "row 3 was modified"),
+    "removed": (build_sql_tampering("DELETE FROM audit WHERE seq = 2"), "row 2 is missing"),
     "truncated": (
-        build_sql_harm(f"DELETE FROM audit WHERE seq = {ROW_COUNT}"),
+        build_sql_tampering(f"DELETE FROM audit WHERE seq = {ROW_COUNT}"),
         "expected 12 rows, found 11: the last one",
     ),
-    "emptied": (build_sql_harm("DELETE FROM audit"), "expected 12 rows, found 0"),
+    "emptied": (build_sql_tampering("DELETE FROM audit"), "expected 12 rows, found 0"),
     "reordered": (
-        build_sql_harm(
+        build_sql_tampering(
             "UPDATE audit SET seq = 99 WHERE seq = 4",
             "UPDATE audit SET seq = 4 WHERE seq = 5",
             "UPDATE audit SET seq = 5 WHERE seq = 99",
@@ -104,13 +105,13 @@ HARMS: dict[str, tuple[Callable[[Path], object], str]] = {
     "recomputed": (recompute_hashes, "row 5 was modified"),
     "replaced": (replace_log, "row 1 was modified"),
     "forged": (forge_row, "row 13 was modified or forged"),
-    "dropped": (build_sql_harm("DROP TABLE audit"), "failed to read the log"),
+    "dropped": (build_sql_tampering("DROP TABLE audit"), "failed to read the log"),
     "another table": (
-        build_sql_harm("DROP TABLE audit", "CREATE TABLE audit (seq, hash BLOB)"),
+        build_sql_tampering("DROP TABLE audit", "CREATE TABLE audit (seq, hash BLOB)"),
         "failed to read the log",
     ),
     "odd values": (
-        build_sql_harm(
+        build_sql_tampering(
             "DROP TABLE audit",
             "CREATE TABLE audit (seq, at_wall, actor, action, data, previous, hash)",
             "INSERT INTO audit VALUES (1, x'ff', NULL, 1e999, x'00', 0, x'ff')",
@@ -128,7 +129,7 @@ HARMS: dict[str, tuple[Callable[[Path], object], str]] = {
 
 
 @pytest.fixture(autouse=True)
-def _often(monkeypatch: pytest.MonkeyPatch) -> None:
+def _frequent_anchors(monkeypatch: pytest.MonkeyPatch) -> None:
     """Write anchors to the records after a few rows instead of hundreds."""
     monkeypatch.setattr(audit_anchor, "ANCHOR_EVERY_ROWS", 10)
 
@@ -143,24 +144,25 @@ async def write_rows(home: Path, rows: int) -> None:
             await audit.append(db, "ann", "inject", {"n": n})
 
 
-async def find_fault(home: Path) -> str | None:
+async def find_tampering(home: Path) -> str | None:
+    """Return the verification error, or None if the log is intact."""
     async with open_database(home) as db:
         return (await audit.verify(db)).fault
 
 
-@pytest.mark.parametrize("harm", HARMS)
-async def test_any_tampering_is_found_despite_later_rows(tmp_path: Path, harm: str) -> None:
+@pytest.mark.parametrize("tampering", TAMPERINGS)
+async def test_any_tampering_is_found_despite_later_rows(tmp_path: Path, tampering: str) -> None:
     await write_rows(tmp_path, ROW_COUNT)
-    assert await find_fault(tmp_path) is None
-    do, said = HARMS[harm]
-    do(tmp_path)
-    found = await find_fault(tmp_path)
+    assert await find_tampering(tmp_path) is None
+    tamper, expected_message = TAMPERINGS[tampering]
+    tamper(tmp_path)
+    found = await find_tampering(tmp_path)
     assert found is not None
-    assert found.startswith(said)
+    assert found.startswith(expected_message)
     assert "\n" not in found
     with suppress(StorageError):  # raised by a log that cannot be written
         await write_rows(tmp_path, 2)
-    assert await find_fault(tmp_path) is not None
+    assert await find_tampering(tmp_path) is not None
 
 
 async def test_crash_between_row_and_head_is_not_tampering(tmp_path: Path) -> None:
@@ -168,20 +170,20 @@ async def test_crash_between_row_and_head_is_not_tampering(tmp_path: Path) -> No
     before = (tmp_path / HEAD_FILE).read_text()
     await write_rows(tmp_path, 1)
     (tmp_path / HEAD_FILE).write_text(before)
-    assert await find_fault(tmp_path) is None
+    assert await find_tampering(tmp_path) is None
     await write_rows(tmp_path, 1)
-    assert await find_fault(tmp_path) is None
+    assert await find_tampering(tmp_path) is None
 
 
 async def test_log_written_before_key_existed_still_verifies(tmp_path: Path) -> None:
     async with open_database(tmp_path):
         pass
-    with open_by_hand(tmp_path) as connection:
+    with open_with_sqlite(tmp_path) as connection:
         connection.execute("INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?)", build_plain_row(1, "{}", GENESIS_HASH))
-    assert await find_fault(tmp_path) is None
+    assert await find_tampering(tmp_path) is None
     await write_rows(tmp_path, 2)
     async with open_database(tmp_path) as db:
-        assert await audit.verify(db) == audit.AuditCheck(3, None, 1)
+        assert await audit.verify(db) == audit.AuditCheck(rows=3, fault=None, unsealed=1)
 
 
 async def test_backup_without_key_reports_missing_key(tmp_path: Path) -> None:
@@ -189,7 +191,7 @@ async def test_backup_without_key_reports_missing_key(tmp_path: Path) -> None:
     (tmp_path / "restored").mkdir()
     async with open_database(tmp_path / "home") as db:
         await back_up(db, tmp_path / "restored" / DATABASE_FILE)
-    assert (await find_fault(tmp_path / "restored") or "").startswith("audit.key is missing")
+    assert (await find_tampering(tmp_path / "restored") or "").startswith("audit.key is missing")
 
 
 async def test_two_processes_write_one_chain(tmp_path: Path) -> None:
@@ -201,31 +203,31 @@ async def test_two_processes_write_one_chain(tmp_path: Path) -> None:
     await two.close()
 
 
-@pytest.mark.parametrize("harm", ["truncated", "removed", "dropped", "deleted", "key gone"])
-async def test_accepted_loss_is_recorded_and_the_log_continues(tmp_path: Path, harm: str) -> None:
+@pytest.mark.parametrize("tampering", ["truncated", "removed", "dropped", "deleted", "key gone"])
+async def test_accepted_loss_is_recorded_and_the_log_continues(tmp_path: Path, tampering: str) -> None:
     await write_rows(tmp_path, ROW_COUNT)
-    HARMS[harm][0](tmp_path)
+    TAMPERINGS[tampering][0](tmp_path)
     async with open_database(tmp_path) as db:
         lost = (await audit.accept_loss(db, "ann", "the disk died")).fault
         assert lost is not None
-        (last,) = await audit.read_rows(db, 1)
+        (last,) = await audit.read_rows(db, limit=1)
     assert json.loads(last.data)["fault"] == lost
     await write_rows(tmp_path, 2)
-    assert await find_fault(tmp_path) is None
+    assert await find_tampering(tmp_path) is None
     assert [p for p in list_files(tmp_path) if "accepted-" in p.name], "the previous file is preserved"
-    build_sql_harm("UPDATE audit SET data = '{}' WHERE seq = (SELECT max(seq) FROM audit)")(tmp_path)
-    assert await find_fault(tmp_path) is not None
+    build_sql_tampering("UPDATE audit SET data = '{}' WHERE seq = (SELECT max(seq) FROM audit)")(tmp_path)
+    assert await find_tampering(tmp_path) is not None
 
 
 async def test_rows_of_one_intent_share_a_correlation_id(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
-        with use_correlation_id() as word:
+        with use_correlation_id() as correlation_id:
             await audit.append(db, "ann", "inject", {})
             with use_correlation_id():
                 await audit.append(db, "ann", "revert", {})
         await audit.append(db, "ann", "load", {})
-        said = [json.loads(r.data).get("correlation") for r in await audit.read_rows(db)]
-    assert said == [word, word, None]
+        stored_ids = [json.loads(r.data).get("correlation") for r in await audit.read_rows(db)]
+    assert stored_ids == [correlation_id, correlation_id, None]
 
 
 async def test_key_is_owner_only_and_stored_nowhere_else(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from console.cli.main import run as command
+from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Target
 from console.storage import Database, StorageError, audit
 from console.storage.backup import EXPORTED_TABLES, back_up, export_tables
@@ -63,16 +64,17 @@ async def test_export_has_all_tables_and_no_secret(tmp_path: Path) -> None:
 
 
 def test_backup_command_writes_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    copy, data = tmp_path / "copy.db", tmp_path / "all.json"
-    assert command(["backup", str(copy)]) == 0
-    assert command(["backup", str(copy)]) == 2
+    copy = tmp_path / "copy.db"
+    export_file = tmp_path / "all.json"
+    assert command(["backup", str(copy)]) == ExitCode.OK
+    assert command(["backup", str(copy)]) == ExitCode.USAGE
     assert "refusing to overwrite" in capsys.readouterr().err
-    assert command(["backup"]) == 0
+    assert command(["backup"]) == ExitCode.OK
     assert "backups/console-" in capsys.readouterr().out
-    assert command(["export", "--out", str(data)]) == 0
-    assert stat.S_IMODE(os.stat(data).st_mode) == 0o600
-    assert set(EXPORTED_TABLES) < set(json.loads(data.read_text()))
-    assert command(["export", "--out", str(data)]) == 2
+    assert command(["export", "--out", str(export_file)]) == ExitCode.OK
+    assert stat.S_IMODE(os.stat(export_file).st_mode) == 0o600
+    assert set(EXPORTED_TABLES) < set(json.loads(export_file.read_text()))
+    assert command(["export", "--out", str(export_file)]) == ExitCode.USAGE
     capsys.readouterr()
-    assert command(["export"]) == 0
+    assert command(["export"]) == ExitCode.OK
     assert json.loads(capsys.readouterr().out)["runs"] == []

@@ -12,7 +12,11 @@ def test_saved_checklist_is_read_back(tmp_path):
     assert read_checklist(path) == FAILED
 
 
-@pytest.mark.parametrize("content", [b"", b"\xff\xfe", b'{"id": 1}', b'{"x":' + b"[" * 100_000], ids=len)
+@pytest.mark.parametrize(
+    "content",
+    [b"", b"\xff\xfe", b'{"id": 1}', b'{"x":' + b"[" * 100_000],
+    ids=["empty", "not UTF-8", "wrong shape", "nested too deeply"],
+)
 def test_damaged_file_is_listed_as_unreadable(tmp_path, content):
     path = tmp_path / "test.json"
     path.write_bytes(content)

@@ -20,9 +20,12 @@ from console.storage.salvage import Salvaged, Value, insert_rows, read_schema, s
 
 from .builders import build_injection
 
-PAGE_SIZE, INJECTION_COUNT = 4096, 60
+PAGE_SIZE = 4096
+HEADER_SIZE = 100
+INJECTION_COUNT = 60
+LIVE_COUNT = INJECTION_COUNT // 2 + 1  # every second injection, and the large one
 RANDOM = random.Random(7)
-Impact = Callable[[bytearray], None]
+Corruption = Callable[[bytearray], None]
 
 
 async def create_journal(folder: Path) -> bytearray:
@@ -33,16 +36,16 @@ async def create_journal(folder: Path) -> bytearray:
     await set_disarmed(db, "lab/1", disarmed=True, reason="it's \u00fcber", actor="ann")
     await audit.append(db, "ann", "note", {"why": "x"})
     for number in range(INJECTION_COUNT):
-        made = build_injection(f"i{number:02}", params={"percent": 10.5, "n": 3}, began_wall=float(number))
-        await journal.begin(made)
+        injection = build_injection(f"i{number:02}", params={"percent": 10.5, "n": 3}, began_wall=float(number))
+        await journal.begin(injection)
         if number % 2:
-            await journal.transition(made, InjectionEvent.RECOVERED, "back")
+            await journal.transition(injection, InjectionEvent.RECOVERED, "back")
     await journal.begin(build_injection("large", params={"x" * 9000: 1.0}, began_wall=99.0))  # takes pages of its own
     await db.close()
     return bytearray((folder / DATABASE_FILE).read_bytes())
 
 
-def build_overwrite(start: int, length: int) -> Impact:
+def build_overwrite(start: int, length: int) -> Corruption:
     def overwrite(image: bytearray) -> None:
         image[start : start + length] = RANDOM.randbytes(length)
 
@@ -57,8 +60,8 @@ def clear_beginning(image: bytearray) -> None:
     image[: 2 * PAGE_SIZE] = bytes(2 * PAGE_SIZE)
 
 
-HARMS = {
-    "header": build_overwrite(0, 100),
+CORRUPTIONS = {
+    "header": build_overwrite(0, HEADER_SIZE),
     "schema": build_overwrite(0, PAGE_SIZE),
     "beginning": clear_beginning,
     "a page in the middle": build_overwrite(9 * PAGE_SIZE, PAGE_SIZE),
@@ -77,47 +80,49 @@ async def test_page_reader_gives_the_same_rows_as_sqlite(tmp_path: Path) -> None
     db = await Database.open_in(tmp_path)
     by_sqlite = normalize_rows(await export_tables(db))
     await db.close()
-    anew = tmp_path / "anew.db"
-    (await Database.open(anew)).path.stat()
-    with sqlite3.connect(anew) as connection:
+    rebuilt = tmp_path / "anew.db"
+    (await Database.open(rebuilt)).path.stat()
+    with sqlite3.connect(rebuilt) as connection:
         insert_rows(connection, salvage_rows(image))
-    db = await Database.open(anew)
+    db = await Database.open(rebuilt)
     assert normalize_rows(await export_tables(db)) == by_sqlite
     await db.close()
 
 
 def test_tables_have_distinct_column_signatures() -> None:
     """A row is recognized by the number and types of its values; a column that may be missing allows both numbers."""
-    forms: dict[tuple[str, ...], str] = {}
+    table_by_signature: dict[tuple[str, ...], str] = {}
     for name, columns in read_schema().items():
         for length in range(1, len(columns) + 1):
             if any(c.default is None for c in columns[length:]):
                 continue
-            form = tuple("REAL" if c.type == "INTEGER" and not c.is_row_number else c.type for c in columns[:length])
-            assert form not in forms, f"{name} and {forms[form]}"
-            forms[form] = name
+            signature = tuple(
+                "REAL" if c.type == "INTEGER" and not c.is_row_number else c.type for c in columns[:length]
+            )
+            assert signature not in table_by_signature, f"{name} and {table_by_signature[signature]}"
+            table_by_signature[signature] = name
 
 
-@pytest.mark.parametrize("harm", HARMS.values(), ids=HARMS)
-async def test_readable_rows_survive_the_damage(tmp_path: Path, harm: Impact) -> None:
+@pytest.mark.parametrize("corrupt", CORRUPTIONS.values(), ids=CORRUPTIONS)
+async def test_readable_rows_survive_the_damage(tmp_path: Path, corrupt: Corruption) -> None:
     image = await create_journal(tmp_path)
-    harm(image)
+    corrupt(image)
     (tmp_path / DATABASE_FILE).write_bytes(image)
-    looked_at = await Database.open_in(tmp_path, repair=False)
-    read = {i.id for i in await Journal(looked_at, "lab/1").list_live()}
-    (damage,) = await list_unacknowledged_damages(looked_at)
-    assert "it is damaged" in looked_at.unwritable
-    await looked_at.close()
+    unrepaired = await Database.open_in(tmp_path, repair=False)
+    salvaged_ids = {i.id for i in await Journal(unrepaired, "lab/1").list_live()}
+    (damage,) = await list_unacknowledged_damages(unrepaired)
+    assert "it is damaged" in unrepaired.unwritable
+    await unrepaired.close()
     assert (tmp_path / DATABASE_FILE).read_bytes() == bytes(image), "reading does not modify the file"
-    assert len(read) >= INJECTION_COUNT // 4
+    assert len(salvaged_ids) >= INJECTION_COUNT // 4
     db = await Database.open_in(tmp_path)
-    assert {i.id for i in await Journal(db, "lab/1").list_live()} == read
+    assert {i.id for i in await Journal(db, "lab/1").list_live()} == salvaged_ids
     (damage,) = await list_unacknowledged_damages(db)
     assert (tmp_path / damage.file).read_bytes() == bytes(image)
     live = {f"i{n:02}" for n in range(0, INJECTION_COUNT, 2)} | {"large"}
-    lost = {i for i in live - read if i in str(damage)}
-    assert read <= live
-    assert lost or len(read) == len(live) or harm is cut_end, "a lost row is reported if its ID is readable"
+    lost = {i for i in live - salvaged_ids if i in str(damage)}
+    assert salvaged_ids <= live
+    assert lost or len(salvaged_ids) == len(live) or corrupt is cut_end, "a lost row is reported if its ID is readable"
     await db.close()
 
 
@@ -146,10 +151,11 @@ async def test_damage_is_reported_until_acknowledged(tmp_path: Path) -> None:
 async def test_interrupted_rebuild_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int) -> None:
     """A process dies while it replaces the file: the next one continues, and nothing is lost."""
     image = await create_journal(tmp_path)
-    image[:100] = bytes(100)
+    image[:HEADER_SIZE] = bytes(HEADER_SIZE)
     (tmp_path / DATABASE_FILE).write_bytes(image)
     (tmp_path / f"{DATABASE_FILE}-wal").write_bytes(b"no log")
-    replace, count = Path.replace, iter(range(100))
+    replace = Path.replace
+    count = iter(range(100))
 
     def die_at_step(self: Path, target: Path) -> Path:
         if next(count) == step:
@@ -163,11 +169,11 @@ async def test_interrupted_rebuild_loses_nothing(tmp_path: Path, monkeypatch: py
             pytest.fail("it has fewer steps")
         except KeyboardInterrupt:
             pass
-    looked_at = await Database.open_in(tmp_path, repair=False)
-    assert len(await Journal(looked_at, "lab/1").list_live()) == INJECTION_COUNT // 2 + 1
-    await looked_at.close()
+    unrepaired = await Database.open_in(tmp_path, repair=False)
+    assert len(await Journal(unrepaired, "lab/1").list_live()) == LIVE_COUNT
+    await unrepaired.close()
     db = await Database.open_in(tmp_path)
-    assert len(await Journal(db, "lab/1").list_live()) == INJECTION_COUNT // 2 + 1
+    assert len(await Journal(db, "lab/1").list_live()) == LIVE_COUNT
     assert len(await list_unacknowledged_damages(db)) == 1
     assert db.unwritable == ""
     await db.close()
@@ -181,15 +187,15 @@ async def test_file_is_not_replaced_while_another_console_has_it_open(
 
     monkeypatch.setattr(opening, "BUSY_TIMEOUT_S", 0.2)
     await create_journal(tmp_path)
-    living = await Database.open_in(tmp_path)
+    other_console = await Database.open_in(tmp_path)
     damaged = bytearray((tmp_path / DATABASE_FILE).read_bytes())
-    damaged[:100] = bytes(100)
+    damaged[:HEADER_SIZE] = bytes(HEADER_SIZE)
     with (tmp_path / DATABASE_FILE).open("r+b") as file:
         file.write(damaged)
     db = await Database.open_in(tmp_path)
     assert "it is damaged" in db.unwritable
-    assert len(await Journal(db, "lab/1").list_live()) == INJECTION_COUNT // 2 + 1
-    await living.close()
+    assert len(await Journal(db, "lab/1").list_live()) == LIVE_COUNT
+    await other_console.close()
     assert await db.attach()
     assert db.unwritable == ""
     await db.close()
@@ -200,7 +206,7 @@ def test_live_copy_of_a_row_wins(tmp_path: Path) -> None:
     row: list[Value] = ["a", "lab", "kill", "[]", "{}", "reverted", 1.0, 2.0, "o", "b", 3.0, "{}", "", "[]", 0.0]
     for order in (1, -1):
         rows: list[tuple[Value, ...]] = [tuple(row), (*row[:5], "verified", *row[6:])][::order]
-        with open_copy(tmp_path / "none.db") as made:
-            insert_rows(made, Salvaged({"injections": rows}))
-            assert [r[0] for r in made.execute("SELECT state FROM injections")] == ["verified"]
-        made.close()
+        with open_copy(tmp_path / "none.db") as connection:
+            insert_rows(connection, Salvaged({"injections": rows}))
+            assert [r[0] for r in connection.execute("SELECT state FROM injections")] == ["verified"]
+        connection.close()

@@ -16,6 +16,7 @@ from tests.support.builders import build_exit_incident
         (True, 210.0, False, ["opened", "injected"]),
         (False, 102.0, False, ["opened"]),
     ],
+    ids=["reverted", "a console watches the ticket", "seen after the revert", "still active"],
 )
 async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last_seen, is_watched, history):
     async def list_faults(db, until):
@@ -29,7 +30,7 @@ async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last
             snapshot = build_exit_incident(store, began_wall=101.0, now_wall=last_seen)
             await tickets.record_incident(db, "ann", snapshot)
         if is_watched:
-            await leases.acquire_lease(db, "lab", f"{leases.TICKET_LEASE_PREFIX}1", "ann", 0.0)
+            await leases.acquire_lease(db, "lab", f"{leases.TICKET_LEASE_PREFIX}1", holder="ann", seconds=0.0)
         for _ in range(2):
             await fault_times.end_reverted_tickets(db)
         assert [e.what for e in await tickets.list_entries(db, "T1")] == history
@@ -38,11 +39,12 @@ async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last
 
 def test_injected_load_explains_the_ticket_of_any_store():
     load, pause = (
-        FaultTime("i1", kind, "lab", frozenset({"ycsb"}), 100, 200) for kind in ("hot-keys", "client-paused")
+        FaultTime("i1", kind, "lab", frozenset({"ycsb"}), began_wall=100, ended_wall=200)
+        for kind in ("hot-keys", "client-paused")
     )
-    assert load.explains("lab", "tikv1", 110)
-    assert not load.explains("lab", "tikv1", 300)
-    assert not pause.explains("lab", "tikv1", 110)
+    assert load.explains("lab", "tikv1", began_wall=110)
+    assert not load.explains("lab", "tikv1", began_wall=300)
+    assert not pause.explains("lab", "tikv1", began_wall=110)
 
 
 async def test_drill_resolves_only_its_own_tickets(tmp_path):

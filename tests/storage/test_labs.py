@@ -21,7 +21,8 @@ from console.storage.labs import (
     set_disarmed,
 )
 
-FIRST_LAB, SECOND_LAB = KnownLab("e1/one", "unix:///one.sock", "one"), KnownLab("e2/two", "ssh://two", "two")
+FIRST_LAB = KnownLab("e1/one", "unix:///one.sock", "one")
+SECOND_LAB = KnownLab("e2/two", "ssh://two", "two")
 
 
 @pytest.fixture
@@ -34,7 +35,7 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 
 async def begin_injection(db: Database, lab: KnownLab, state: InjectionState = InjectionState.VERIFIED) -> None:
-    target = Target("tikv1", "c", "n", "s")
+    target = Target("tikv1", container_id="c", container_name="n", started_at="s")
     injection = Injection(f"x-{lab.project}", lab.id, "kill", (target,), state=state, undo={"container": "c"})
     await Journal(db, lab.id).begin(injection)
 
@@ -74,26 +75,27 @@ async def test_damaged_row_needs_an_operator_and_hides_no_other(
 ) -> None:
     """The injection can be reverted as long as its `undo` is readable."""
     await begin_injection(db, FIRST_LAB)
-    target = Target("tikv2", "d", "n", "s")
+    target = Target("tikv2", container_id="d", container_name="n", started_at="s")
     await Journal(db, FIRST_LAB.id).begin(
         Injection("y", FIRST_LAB.id, "kill", (target,), undo={"container": "d"}, began_wall=1.0)
     )
     await db.execute(f"UPDATE injections SET {column} = ? WHERE id = 'x-one'", (text,))
-    damaged, well = await Journal(db, FIRST_LAB.id).list_live()
-    assert (damaged.id, bool(damaged.undo), well.id, well.note) == ("x-one", revertible, "y", "")
+    damaged, intact = await Journal(db, FIRST_LAB.id).list_live()
+    assert (damaged.id, bool(damaged.undo), intact.id, intact.note) == ("x-one", revertible, "y", "")
     assert damaged.note.startswith(f"its row in the journal is damaged ({column}: ")
     assert damaged.state.stuck or column in ("targets", "params")
 
 
 async def test_failed_audit_write_is_reported(db: Database) -> None:
     """A failed audit write must not block a revert."""
-    trail, said = AuditTrail(db, "tester"), list[str]()
-    trail.failed = said.append
+    trail = AuditTrail(db, "tester")
+    errors = list[str]()
+    trail.failed = errors.append
     assert await trail.append("inject", {"kind": "kill"})
     await db.close()
     assert not await trail.append("revert", {"kind": "kill"})
-    assert len(said) == 1
-    assert str(db.path) in said[0]
+    assert len(errors) == 1
+    assert str(db.path) in errors[0]
 
 
 async def test_failed_audit_write_is_logged_without_a_listener(db: Database, caplog: pytest.LogCaptureFixture) -> None:
@@ -110,4 +112,4 @@ async def test_audit_rows_form_one_chain_without_secrets(db: Database) -> None:
     assert (await verify(db)).fault is None
     assert [r.actor for r in rows] == ["tester"] * 3
     assert not [r for r in rows if "verysecretindeed" in r.data]
-    assert [r.seq for r in await read_rows(db, 2)] == [2, 3]
+    assert [r.seq for r in await read_rows(db, limit=2)] == [2, 3]

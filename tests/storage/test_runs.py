@@ -23,13 +23,14 @@ def load_experiment(path: Path) -> Experiment:
 
 async def test_run_with_a_former_title_is_matched(tmp_path: Path) -> None:
     single, double = (load_experiment(library.find_experiment(name)) for name in ("domain-n-1", "domain-n-2"))
+    # Only the title, the target count (1), the verdict and the rollback result matter.
     row = ("r1", FORMER_TITLE, "", "", "", 1, "HYPOTHESIS_CONFIRMED", "COMPLETE", "", "", "", 0.0, 1.0, None, None)
     db = await Database.open(tmp_path / "console.db")
     try:
         await db.transact(lambda c: c.execute(f"INSERT INTO runs VALUES ({', '.join('?' * 17)})", (*row, "", "{}")))
-        assert await runs.is_confirmed(db, double.widens, 1)
-        assert await runs.is_confirmed(db, FORMER_TITLE, 1)
-        assert not await runs.is_confirmed(db, double.title, 1)
+        assert await runs.is_confirmed(db, double.widens, max_targets=1)
+        assert await runs.is_confirmed(db, FORMER_TITLE, max_targets=1)
+        assert not await runs.is_confirmed(db, double.title, max_targets=1)
         assert [run.experiment for run in await runs.list_runs(db)] == [single.title]
     finally:
         await db.close()

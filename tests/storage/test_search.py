@@ -27,6 +27,7 @@ from .builders import EXIT_SIGHTING
 
 @pytest.fixture
 async def db(tmp_path: Path) -> AsyncIterator[Database]:
+    """A database with ticket T1 (tikv1 was killed and exited), a note on it, and audit rows 1 to 3."""
     db = await Database.open_in(tmp_path)
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.apply_act(db, "ann", "T1", TicketAct.NOTE, "The Übertragung was full of duplicates")
@@ -37,6 +38,7 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 
 async def find_names(db: Database, question: str) -> list[tuple[str, str]]:
+    """Return the source and ID of each search result."""
     return [(f.where.value, f.name) for f in await search_texts(db, question)]
 
 
@@ -64,14 +66,14 @@ async def test_query_text_is_never_an_operator_or_an_error(db: Database, typed: 
     assert await search_texts(db, typed) == []
 
 
-@pytest.mark.parametrize("harm", ["DROP TABLE search_audit", "DROP TRIGGER search_audit_insert"])
-async def test_missing_index_is_rebuilt(db: Database, tmp_path: Path, harm: str) -> None:
+@pytest.mark.parametrize("statement", ["DROP TABLE search_audit", "DROP TRIGGER search_audit_insert"])
+async def test_missing_index_is_rebuilt(db: Database, tmp_path: Path, statement: str) -> None:
     with closing(sqlite3.connect(tmp_path / DATABASE_FILE)) as connection:
-        connection.execute(harm)
-    again = await Database.open_in(tmp_path)
-    await audit.append(again, "ann", "arm", {"reason": "another disk"})
-    assert len(await find_names(again, "disk")) == 4
-    await again.close()
+        connection.execute(statement)
+    reopened = await Database.open_in(tmp_path)
+    await audit.append(reopened, "ann", "arm", {"reason": "another disk"})
+    assert len(await find_names(reopened, "disk")) == 4
+    await reopened.close()
 
 
 async def test_missing_table_is_a_one_line_error(db: Database) -> None:
@@ -91,23 +93,23 @@ async def test_faults_and_scenarios_are_found_without_a_database() -> None:
 
 async def test_audit_log_is_hidden_during_secret_fault(db: Database) -> None:
     found = await TextSearch(db, secret=True).find("disk tikv1")
-    (left,) = [f for f in found if f.where is FoundIn.AUDIT]
-    assert await TextSearch(db, secret=True).read_result(left) == ("hidden while a game master fault is active",)
+    (hidden,) = [f for f in found if f.where is FoundIn.AUDIT]
+    assert await TextSearch(db, secret=True).read_result(hidden) == ("hidden while a game master fault is active",)
 
 
 async def test_migration_indexes_existing_runs(tmp_path: Path) -> None:
-    old = 4  # the last schema without an index
+    old_version = 4  # the last schema without an index
     (tmp_path / "old").mkdir()
     with closing(sqlite3.connect(tmp_path / "old" / DATABASE_FILE)) as connection, connection:
-        for step in MIGRATION_STEPS[:old]:
+        for step in MIGRATION_STEPS[:old_version]:
             connection.executescript(step)
         values = ["r1", "The leader goes", *["x"] * 3, 1, "HYPOTHESIS_REJECTED", "COMPLETE", "latency rose", *["x"] * 2]
-        marks = ", ".join("?" * 17)
-        connection.execute(f"INSERT INTO runs VALUES ({marks})", [*values, 1.0, 2.0, None, None, "x", "{}"])
-        connection.execute(f"PRAGMA user_version={old}")
-    again = await Database.open_in(tmp_path / "old")
-    assert await find_names(again, "latency rejected") == [("report", "r1")]
-    await again.close()
+        placeholders = ", ".join("?" * 17)
+        connection.execute(f"INSERT INTO runs VALUES ({placeholders})", [*values, 1.0, 2.0, None, None, "x", "{}"])
+        connection.execute(f"PRAGMA user_version={old_version}")
+    reopened = await Database.open_in(tmp_path / "old")
+    assert await find_names(reopened, "latency rejected") == [("report", "r1")]
+    await reopened.close()
 
 
 async def test_read_result_returns_full_text(db: Database) -> None:

@@ -39,6 +39,8 @@ from tests.faults.journal_file import list_steps
 
 from .builders import build_injection
 
+UNUSED_PID = 2**22 - 3  # just below Linux's maximum
+
 
 @pytest.fixture
 async def db(tmp_path: Path):  # type: ignore[no-untyped-def]
@@ -49,19 +51,19 @@ async def db(tmp_path: Path):  # type: ignore[no-untyped-def]
 
 async def test_every_transition_is_stored(db: Database) -> None:
     journal = Journal(db, "lab/1")
-    i = build_injection()
-    await journal.begin(i)
+    injection = build_injection()
+    await journal.begin(injection)
     for event in (
         InjectionEvent.CALL_BEGAN,
         InjectionEvent.CALL_ANSWERED,
         InjectionEvent.EFFECT_FOUND,
         InjectionEvent.REVERT_BEGAN,
     ):
-        i = await journal.transition(i, event)
+        injection = await journal.transition(injection, event)
         assert [x.state for x in await journal.list_live()] == [event.after]
-    i = await journal.transition(i, InjectionEvent.RECOVERED, "back", verified=("running",))
+    injection = await journal.transition(injection, InjectionEvent.RECOVERED, "back", verified=("running",))
     assert await journal.list_live() == []
-    assert await journal.get("a1") == i
+    assert await journal.get("a1") == injection
     assert list_steps(db.path, "a1") == [
         "intent", "applying", "applied", "verified", "reverting", "reverted",
     ]  # fmt: skip
@@ -69,7 +71,8 @@ async def test_every_transition_is_stored(db: Database) -> None:
 
 async def test_stale_revert_does_not_reopen_reverted_injection(db: Database) -> None:
     """A process with stale state can neither restart the revert nor mark the fault as stuck."""
-    journal, stale = Journal(db, "lab/1"), build_injection(state=InjectionState.VERIFIED)
+    journal = Journal(db, "lab/1")
+    stale = build_injection(state=InjectionState.VERIFIED)
     await journal.begin(stale)
     reverted = await journal.transition(stale, InjectionEvent.RECOVERED)
     for event in (InjectionEvent.REVERT_BEGAN, InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_POSTPONED):
@@ -132,9 +135,9 @@ async def test_labs_do_not_see_each_other(db: Database) -> None:
 async def test_parallel_transitions_do_not_mix(db: Database) -> None:
     journal = Journal(db, "lab/1")
     many = [build_injection(f"i{n}") for n in range(20)]
-    await asyncio.gather(*(journal.begin(i) for i in many))
-    await asyncio.gather(*(journal.transition(i, InjectionEvent.CALL_BEGAN) for i in many))
-    assert {i.state for i in await journal.list_live()} == {InjectionState.APPLYING}
+    await asyncio.gather(*(journal.begin(injection) for injection in many))
+    await asyncio.gather(*(journal.transition(injection, InjectionEvent.CALL_BEGAN) for injection in many))
+    assert {injection.state for injection in await journal.list_live()} == {InjectionState.APPLYING}
     assert len(await journal.list_live()) == 20
 
 
@@ -155,14 +158,14 @@ async def test_unwritable_file_is_a_one_line_error(tmp_path: Path) -> None:
         await Database.open(tmp_path / "dir")
 
 
-@pytest.mark.parametrize("old", [3, 6])
-async def test_migration_from_released_schema_keeps_data(tmp_path: Path, old: int) -> None:
+@pytest.mark.parametrize("old_version", [3, 6])
+async def test_migration_from_released_schema_keeps_data(tmp_path: Path, old_version: int) -> None:
     path = tmp_path / "console.db"
     with contextlib.closing(sqlite3.connect(path)) as connection, connection:
-        for step in MIGRATION_STEPS[:old]:
+        for step in MIGRATION_STEPS[:old_version]:
             connection.executescript(step)
-        connection.execute(f"PRAGMA user_version={old}")
-        connection.execute("INSERT INTO lever VALUES ('lab/1', 1, 'a demo', 'ann', 7.0)")
+        connection.execute(f"PRAGMA user_version={old_version}")
+        connection.execute("INSERT INTO lever VALUES ('lab/1', 1, 'a demo', 'ann', 7.0)")  # the arming state
     db = await Database.open(path)
     assert (await db.fetch_rows("PRAGMA user_version"))[0][0] == len(MIGRATION_STEPS)
     assert [tuple(r) for r in await db.fetch_rows("SELECT * FROM lever")] == [("lab/1", 1, "a demo", "ann", 7.0)]
@@ -191,30 +194,35 @@ async def test_failed_transaction_is_rolled_back(db: Database) -> None:
 async def test_arming_state_is_persisted(db: Database) -> None:
     assert not (await read_arming(db, "lab/1")).disarmed
     await set_disarmed(db, "lab/1", disarmed=True, reason="kill switch", actor="ann")
-    lever = await read_arming(db, "lab/1")
-    assert (lever.disarmed, lever.reason, lever.who) == (True, "kill switch", "ann")
+    arming = await read_arming(db, "lab/1")
+    assert (arming.disarmed, arming.reason, arming.who) == (True, "kill switch", "ann")
     assert not (await read_arming(db, "lab/2")).disarmed
     await set_disarmed(db, "lab/1", disarmed=False, reason="checked", actor="bob")
     assert not (await read_arming(db, "lab/1")).disarmed
 
 
 async def test_lab_lease_is_exclusive(db: Database) -> None:
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "one", 5) is None
-    other = await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5)
+    """`acquire_lease` returns None on success, or else the current holder."""
+    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="one", seconds=5) is None
+    other = await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="two", seconds=5)
     assert other is not None
     assert other.name == "one"
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "one", 5) is None, "the holder can renew its lease"
+    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="one", seconds=5) is None, (
+        "the holder can renew its lease"
+    )
     await release_lease(db, "lab/1", CONSOLE_LEASE, "two")
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5) is not None, "only the holder can release it"
+    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="two", seconds=5) is not None, (
+        "only the holder can release it"
+    )
     await release_lease(db, "lab/1", CONSOLE_LEASE, "one")
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5) is None
+    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="two", seconds=5) is None
 
 
 async def test_expired_or_orphaned_lease_can_be_acquired(db: Database) -> None:
-    await acquire_lease(db, "lab/1", CONSOLE_LEASE, "one", -1)
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5) is None
-    await db.execute("UPDATE leases SET pid=?, expires=?", (2**22 - 3, read_boot_clock() + 100))
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "three", 5) is None
+    await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="one", seconds=-1)
+    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="two", seconds=5) is None
+    await db.execute("UPDATE leases SET pid=?, expires=?", (UNUSED_PID, read_boot_clock() + 100))
+    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="three", seconds=5) is None
     await db.execute("UPDATE leases SET boot='another boot'")
     held = await find_holder(db, "lab/1", CONSOLE_LEASE)
     assert held is not None
@@ -234,7 +242,7 @@ async def test_injections_of_an_ended_simulation_are_closed(db: Database) -> Non
     await remember_lab(db, "real/lab", "unix:///var/run/docker.sock", "lab")
     await Journal(db, lab).begin(build_injection("e1", lab))
     await Journal(db, "real/lab").begin(build_injection("r1", "real/lab"))
-    await acquire_lease(db, lab, CONSOLE_LEASE, "mine", 60)
+    await acquire_lease(db, lab, CONSOLE_LEASE, holder="mine", seconds=60)
     assert await close_ended_simulations(db) == 0, "a living console's simulation is left alone"
     await release_lease(db, lab, CONSOLE_LEASE, "mine")
     assert await close_ended_simulations(db) == 1
@@ -250,11 +258,11 @@ async def test_reader_process_loses_no_write_of_another(tmp_path: Path) -> None:
     path = tmp_path / "console.db"
     first = await Database.open(path)
     second = await Database.open(path)
-    look = "import asyncio, sys\nfrom pathlib import Path\nfrom console.storage import Database\n"
-    look += (
+    script = "import asyncio, sys\nfrom pathlib import Path\nfrom console.storage import Database\n"
+    script += (
         "async def main():\n    db = await Database.open(Path(sys.argv[1]))\n    await db.close()\nasyncio.run(main())"
     )
-    await asyncio.to_thread(subprocess.run, [sys.executable, "-c", look, str(path)], check=True)
+    await asyncio.to_thread(subprocess.run, [sys.executable, "-c", script, str(path)], check=True)
     assert path.with_name("console.db-wal").exists(), "the log was taken away under a living process"
     await first.execute("INSERT INTO labs VALUES ('lab', 'unix:///x', 'p', 1.0)")
     await first.close()
@@ -270,6 +278,8 @@ async def test_revert_erases_secret_from_database_files(tmp_path: Path) -> None:
     injection = replace(build_injection(), undo={UNTIL_REVERTED: ["--password=hunter2"]})
     await journal.begin(injection)
     await journal.transition(injection, InjectionEvent.WITHDRAWN)
-    holding = [file.name for file in (tmp_path / "own").glob("console.db*") if b"hunter2" in file.read_bytes()]
+    files_with_secret = [
+        file.name for file in (tmp_path / "own").glob("console.db*") if b"hunter2" in file.read_bytes()
+    ]
     await db.close()
-    assert not holding
+    assert not files_with_secret

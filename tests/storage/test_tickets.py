@@ -1,4 +1,7 @@
-"""Test ticket deduplication across consoles and recurrences, and operator actions on tickets."""
+"""Test ticket deduplication across consoles and recurrences, and operator actions on tickets.
+
+`EXIT_SIGHTING` is an incident in which tikv1 exited at the time 1000.
+"""
 
 from __future__ import annotations
 
@@ -30,24 +33,24 @@ async def test_incident_seen_by_two_consoles_gets_one_ticket(tmp_path: Path) -> 
     first, second = await Database.open_in(tmp_path), await Database.open_in(tmp_path)
     assert await tickets.record_incident(first, "ann", EXIT_SIGHTING) == "T1"
     assert await tickets.record_incident(second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4)) == "T1"
-    await tickets.record_end(first, "ann", "T1", 1010.0, "well")
+    await tickets.record_end(first, "ann", "T1", at_wall=1010.0, reason="well")
     await first.close()
-    await tickets.record_end(second, "bob", "T1", 1011.0, "well")
+    await tickets.record_end(second, "bob", "T1", at_wall=1011.0, reason="well")
     await tickets.record_incident(
         second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4)
     )  # this console sees the end later
-    (kept,) = await tickets.list_tickets(second)
-    assert (kept.count, kept.state, kept.over_wall) == (1, TicketState.RESOLVED, 1010.0)
+    (ticket,) = await tickets.list_tickets(second)
+    assert (ticket.count, ticket.state, ticket.over_wall) == (1, TicketState.RESOLVED, 1010.0)
     assert await list_events(second, "T1") == ["opened", "over"]
     await second.close()
 
 
 async def test_recurring_error_reopens_its_ticket_and_another_gets_its_own(db: Database) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
-    await tickets.record_end(db, "ann", "T1", 1010.0, "well")
+    await tickets.record_end(db, "ann", "T1", at_wall=1010.0, reason="well")
     assert await tickets.record_incident(db, "ann", replace(EXIT_SIGHTING, began_wall=2000.0, record="r2")) == "T1"
-    (kept,) = await tickets.list_tickets(db)
-    assert (kept.count, kept.state, kept.is_open, kept.record, kept.first_wall) == (
+    (ticket,) = await tickets.list_tickets(db)
+    assert (ticket.count, ticket.state, ticket.is_open, ticket.record, ticket.first_wall) == (
         2, TicketState.OPEN, True, "r2", 1000.0,
     )  # fmt: skip
     for other in (
@@ -62,9 +65,9 @@ async def test_recurring_error_reopens_its_ticket_and_another_gets_its_own(db: D
 async def test_a_held_ticket_stays_until_a_human_resolves_it(db: Database) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.apply_act(db, "ann", "t1", TicketAct.HOLD, "look at the disk")
-    await tickets.record_end(db, "ann", "T1", 1010.0, "well")
-    (kept,) = await tickets.list_tickets(db, unresolved=True)
-    assert (kept.state, kept.is_open) == (TicketState.HELD, False)
+    await tickets.record_end(db, "ann", "T1", at_wall=1010.0, reason="well")
+    (ticket,) = await tickets.list_tickets(db, unresolved=True)
+    assert (ticket.state, ticket.is_open) == (TicketState.HELD, False)
     await tickets.apply_act(db, "ann", "T1", TicketAct.RESOLVE, "")
     assert await tickets.list_tickets(db, unresolved=True) == []
 
@@ -75,12 +78,12 @@ async def test_diagnosis_updates_the_ticket_and_keeps_its_acknowledgement(db: Da
     assert (await tickets.list_tickets(db))[0].state is TicketState.DIAGNOSED
     await tickets.apply_act(db, "ann", "T1", TicketAct.ACK, "")
     await tickets.record_diagnosis(db, "T1", "model", {"fault": "pause"})
-    (kept,) = await tickets.list_tickets(db)
-    assert (kept.state, kept.diagnosis_summary) == (TicketState.ACKNOWLEDGED, "pause")
+    (ticket,) = await tickets.list_tickets(db)
+    assert (ticket.state, ticket.diagnosis_summary) == (TicketState.ACKNOWLEDGED, "pause")
 
 
 @pytest.mark.parametrize(
-    ("ticket", "acts", "message"),
+    ("ticket", "actions", "message"),
     [
         ("T9", [TicketAct.ACK], "ticket 'T9' not found"),
         ("T1", [TicketAct.NOTE], "a note must not be empty"),
@@ -89,14 +92,14 @@ async def test_diagnosis_updates_the_ticket_and_keeps_its_acknowledgement(db: Da
     ],
 )
 async def test_invalid_ticket_action_is_refused_and_changes_nothing(
-    db: Database, ticket: str, acts: list[TicketAct], message: str
+    db: Database, ticket: str, actions: list[TicketAct], message: str
 ) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
-    for act in acts[:-1]:
-        await tickets.apply_act(db, "ann", ticket, act, "")
+    for action in actions[:-1]:
+        await tickets.apply_act(db, "ann", ticket, action, "")
     before = await tickets.list_tickets(db), await list_events(db, "T1")
     with pytest.raises(TicketError, match=message):
-        await tickets.apply_act(db, "ann", ticket, acts[-1], "")
+        await tickets.apply_act(db, "ann", ticket, actions[-1], "")
     assert (await tickets.list_tickets(db), await list_events(db, "T1")) == before
 
 

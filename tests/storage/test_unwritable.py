@@ -94,8 +94,8 @@ async def test_unwritable_folder_without_a_database_can_be_opened(small_disk: Sm
     await (await open_unwritable(small_disk.folder)).close()
 
 
-async def test_locked_journal_does_not_prevent_a_revert(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A process that hangs with the file locked does not prevent a revert."""
+async def test_locked_journal_can_still_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A revert needs the rows even if another process hangs with the file locked."""
     monkeypatch.setattr(connection, "BUSY_TIMEOUT_S", 0.05)
     monkeypatch.setattr(opening, "BUSY_TIMEOUT_S", 0.05)
     await create_journal(tmp_path, "a")

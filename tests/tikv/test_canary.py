@@ -9,12 +9,17 @@ import pytest
 
 from console.tikv.canary import Canary, CanaryError, LoadClient, build_client_flags
 
+RECORD_COUNT = 8
 
-class Access:
+
+class FakeClientAccess:
     """A fake client whose shell stores records. `lost`: how many it forgets; `code`: the shell's exit code."""
 
-    def __init__(self, client: LoadClient | None, *, lost: int = 0, code: int = 0, fails: str = "") -> None:
-        self.client, self.lost, self.code, self.fails = client, lost, code, fails
+    def __init__(self, client: LoadClient | None, *, lost: int = 0, code: int = 0, error: str = "") -> None:
+        self.client = client
+        self.lost = lost
+        self.code = code
+        self.error = error
         self.stored: dict[str, str] = {}
         self.commands: list[str] = []
 
@@ -23,8 +28,8 @@ class Access:
 
     async def run_command(self, container: str, argv: Sequence[str]) -> tuple[int, str]:
         assert container == "c1"
-        if self.fails:
-            raise CanaryError(self.fails)
+        if self.error:
+            raise CanaryError(self.error)
         self.commands.append(argv[2])
         if self.code:
             return self.code, "sh: go-ycsb: not found"
@@ -49,21 +54,23 @@ def build_client(*command: str, pd: tuple[str, ...] = ("pd0:2379",)) -> LoadClie
 
 
 async def test_canary_is_written_read_and_removed() -> None:
-    access, canary = Access(build_client("-p", "tikv.pd=pd0:2379,pd1:2379", "-p", "tikv.type=txn")), Canary()
+    access = FakeClientAccess(build_client("-p", "tikv.pd=pd0:2379,pd1:2379", "-p", "tikv.type=txn"))
+    canary = Canary()
     await canary.write(access)
-    assert (await canary.read(access))[0] is True
+    assert (await canary.read(access))[0] is True  # `read` returns (intact, message).
     await canary.remove(access)
     assert access.stored == {}
     assert "-p tikv.pd=pd0:2379 -p tikv.type=txn" in access.commands[0]
 
 
 async def test_lost_record_is_reported() -> None:
-    access, canary = Access(build_client()), Canary()
+    access = FakeClientAccess(build_client())
+    canary = Canary()
     await canary.write(access)
     access.lost = 2
-    intact, why = await canary.read(access)
+    intact, reason = await canary.read(access)
     assert intact is False
-    assert "2 of 8" in why
+    assert "2 of 8" in reason
 
 
 def test_client_flags_default_to_the_known_pd() -> None:
@@ -73,28 +80,29 @@ def test_client_flags_default_to_the_known_pd() -> None:
 
 
 @pytest.mark.parametrize(
-    ("access", "why"),
+    ("access", "reason"),
     [
-        (Access(None), "require a running load generator"),
-        (Access(build_client(pd=())), "the PD address is unknown"),
-        (Access(build_client(), code=127), "no shell or no go-ycsb in ycsb"),
-        (Access(build_client(), fails="the engine is away"), "the engine is away"),
+        (FakeClientAccess(None), "require a running load generator"),
+        (FakeClientAccess(build_client(pd=())), "the PD address is unknown"),
+        (FakeClientAccess(build_client(), code=127), "no shell or no go-ycsb in ycsb"),
+        (FakeClientAccess(build_client(), error="the engine is away"), "the engine is away"),
     ],
 )
-async def test_failed_canary_read_gives_its_reason(access: Access, why: str) -> None:
-    with pytest.raises(CanaryError, match=re.escape(why)):
+async def test_failed_canary_read_gives_its_reason(access: FakeClientAccess, reason: str) -> None:
+    with pytest.raises(CanaryError, match=re.escape(reason)):
         await Canary().write(access)
-    intact, said = await Canary().read(access)
+    intact, message = await Canary().read(access)
     assert intact is None
-    assert why in said
+    assert reason in message
 
 
 async def test_corrupt_record_is_detected_and_can_be_rewritten() -> None:
-    access, canary = Access(build_client()), Canary("r1")
+    access = FakeClientAccess(build_client())
+    canary = Canary("r1")
     await canary.write(access)
     await canary.overwrite_record(access)
     assert (await canary.read(access))[0] is False
-    assert await canary.count_records(access) == 8
+    assert await canary.count_records(access) == RECORD_COUNT
     await canary.write(access)
     assert (await canary.read(access))[0] is True
     await canary.remove(access)

@@ -73,4 +73,4 @@ def test_go_ycsb_properties_are_read() -> None:
 def test_malformed_command_lines_are_parsed_safely() -> None:
     assert split_command(["sh", "-c", "echo 'open quote"]) == ["sh", "-c", "echo", "'open", "quote"]
     assert list_advertised_addresses(split_command(["x", "--advertise-addr"])) == ()
-    assert len(split_command(["a b"] * 10_000)) == 400
+    assert len(split_command(["a b"] * 10_000)) == 400  # Longer commands are truncated.

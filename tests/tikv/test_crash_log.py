@@ -23,13 +23,13 @@ from .crash_logs import GO_PANIC, GO_WORDS, SAMPLES, SNAPSHOT_PANIC, SNAPSHOT_WO
 PD_STACK = "github.com/tikv/pd/pkg/utils/logutil.LogPanic\n\t/pd/pkg/utils/logutil/log.go:92\nrun\n\t/pd/tso/tso.go:33"
 
 
-def log(time: str, level: str, rest: str) -> str:
+def log_line(time: str, level: str, rest: str) -> str:
     return f"[2026/12/26 {time}.000 +00:00] [{level}] [main.go:7] {rest}\n"
 
 
 def summarize(text: str) -> str | None:
-    words = find_crash_log(text.split("\n"))
-    return words.summary if words else None
+    crash = find_crash_log(text.split("\n"))
+    return crash.summary if crash else None
 
 
 @pytest.mark.parametrize(
@@ -37,8 +37,8 @@ def summarize(text: str) -> str | None:
     [
         (SNAPSHOT_PANIC, SNAPSHOT_WORDS),
         (SNAPSHOT_PANIC.replace("   1: <unknown>", "   1: raft::step\\n" * 20_000), SNAPSHOT_WORDS),
-        (SNAPSHOT_PANIC + log("19:32:07", "INFO", "[late]"), SNAPSHOT_WORDS),
-        (SNAPSHOT_PANIC + log("19:32:21", "INFO", '["Welcome to TiKV"]'), SNAPSHOT_WORDS),
+        (SNAPSHOT_PANIC + log_line("19:32:07", "INFO", "[late]"), SNAPSHOT_WORDS),
+        (SNAPSHOT_PANIC + log_line("19:32:21", "INFO", '["Welcome to TiKV"]'), SNAPSHOT_WORDS),
         (SNAPSHOT_PANIC[:400], "failed to get snapshot after 5 times (lib.rs:481)"),
         (
             (SAMPLES / "disk-hang.log").read_text(),
@@ -51,10 +51,13 @@ def summarize(text: str) -> str | None:
             "its output ends in a goroutine dump",
         ),
         (
-            log("10:00:00", "FATAL", '["run server failed"] [error="no space"]'),
+            log_line("10:00:00", "FATAL", '["run server failed"] [error="no space"]'),
             "run server failed: no space (main.go:7)",
         ),
-        (log("10:00:00", "FATAL", f"[panic] [recover=oops] [stack={json.dumps(PD_STACK)}]"), "panic: oops (tso.go:33)"),
+        (
+            log_line("10:00:00", "FATAL", f"[panic] [recover=oops] [stack={json.dumps(PD_STACK)}]"),
+            "panic: oops (tso.go:33)",
+        ),
         (
             '{"time":"2026/12/26 10:00:00.000 +00:00","level":"FATAL","caller":"lib.rs:4","message":"bad \\"term\\"",'
             '"location":"src/peer.rs:12"}',
@@ -77,48 +80,55 @@ def test_crash_is_summarized_by_its_message_and_location(output: str, summary: s
     "output",
     [
         "",
-        log("10:00:00", "ERROR", '["panic in the recoverable goroutine"] [stack="panic: x"]'),
-        log("10:00:00", "INFO", '["a query"] [sql="[FATAL] [x.rs:1] [y]"]'),
+        log_line("10:00:00", "ERROR", '["panic in the recoverable goroutine"] [stack="panic: x"]'),
+        log_line("10:00:00", "INFO", '["a query"] [sql="[FATAL] [x.rs:1] [y]"]'),
         "2026/12/26 10:00:00 http: panic serving 10.0.0.1:5: oops\ngoroutine 5 [running]:\nserved on\n",
-        log("10:00:00", "FATAL", '["lock is held"]') + log("10:00:09", "INFO", '["the first process goes on"]'),
+        log_line("10:00:00", "FATAL", '["lock is held"]')
+        + log_line("10:00:09", "INFO", '["the first process goes on"]'),
     ],
+    ids=["empty", "recovered panic", "FATAL in a query", "HTTP handler panic", "logging continues"],
 )
 def test_survived_error_is_no_crash(output: str) -> None:
     assert summarize(output) is None
 
 
 def test_crashes_of_earlier_processes_are_ignored() -> None:
-    for earlier in (SNAPSHOT_PANIC + log("19:32:07", "INFO", '["Welcome to TiKV"]'), GO_PANIC + "a later warning\n"):
+    for earlier in (
+        SNAPSHOT_PANIC + log_line("19:32:07", "INFO", '["Welcome to TiKV"]'),
+        GO_PANIC + "a later warning\n",
+    ):
         assert find_final_crash(earlier.split("\n")) is None
     assert find_final_crash((GO_PANIC.replace("nil map", "old") + GO_PANIC).split("\n")).summary == GO_WORDS
 
 
 def test_the_excerpt_is_short_printable_and_without_secrets() -> None:
     output = (
-        log("10:00:00", "INFO", "[password=hunter2]") + f"panic: \x1b[2Jtoken=hunter2 {'x' * 99_999}\n" + "\ta\n" * 999
+        log_line("10:00:00", "INFO", "[password=hunter2]")
+        + f"panic: \x1b[2Jtoken=hunter2 {'x' * 99_999}\n"
+        + "\ta\n" * 999
     )
-    words = find_crash_log(output.split("\n"))
-    text = "".join((words.summary, *words.excerpt))
+    crash = find_crash_log(output.split("\n"))
+    text = "".join((crash.summary, *crash.excerpt))
     assert "hunter2" not in text
     assert text.isprintable()
-    assert len(words.excerpt) <= 20
-    assert max(map(len, words.excerpt)) == MAX_EXCERPT_WIDTH
+    assert len(crash.excerpt) <= 20
+    assert max(map(len, crash.excerpt)) == MAX_EXCERPT_WIDTH
 
 
 @pytest.mark.thorough
 def test_truncated_output_does_not_raise() -> None:
-    chance = random.Random(4)
+    rng = random.Random(4)
     for _ in range(300):
-        text = chance.choice((SNAPSHOT_PANIC, GO_PANIC))
-        first, last = sorted(chance.choices(range(len(text)), k=2))
+        text = rng.choice((SNAPSHOT_PANIC, GO_PANIC))
+        first, last = sorted(rng.choices(range(len(text)), k=2))
         for find in (find_crash_log, find_final_crash):
-            words = find((text[:first] + text[last:]).split("\n"))
-            assert words is None or words.summary.isprintable()
+            crash = find((text[:first] + text[last:]).split("\n"))
+            assert crash is None or crash.summary.isprintable()
 
 
-SHUTDOWN = log("10:00:01", "INFO", '["got signal to exit"] [signal=interrupt]')
+SHUTDOWN = log_line("10:00:01", "INFO", '["got signal to exit"] [signal=interrupt]')
 CAUGHT_PANIC = "2026/12/26 10:00:00 http: panic serving 10.0.0.1:5: oops\n" + GO_PANIC.partition("\n\n")[2]
-SECOND_START = log("10:00:00", "INFO", '["Welcome to TiKV"]') + log(
+SECOND_START = log_line("10:00:00", "INFO", '["Welcome to TiKV"]') + log_line(
     "10:00:00", "FATAL", '["lock /data failed, maybe another instance is using this directory."]'
 )
 
@@ -154,7 +164,7 @@ def test_a_shutdown_is_found_unless_a_panic_follows_it() -> None:
 
 def test_panic_is_found_in_log_without_timestamps() -> None:
     lines = select_logged_since(
-        [" [FATAL] [a.rs:1] [old]", ' [INFO] [a.rs:2] ["Welcome to TiKV"]', " [FATAL] [a.rs:3] [new]"], 5.0
+        [" [FATAL] [a.rs:1] [old]", ' [INFO] [a.rs:2] ["Welcome to TiKV"]', " [FATAL] [a.rs:3] [new]"], since=5.0
     )
     assert find_crash_log(lines).summary == "new (a.rs:3)"
 
@@ -162,10 +172,11 @@ def test_panic_is_found_in_log_without_timestamps() -> None:
 @pytest.mark.parametrize(
     "output",
     [
-        log("10:00:00", "FATAL", "[first]") + log("10:00:00", "FATAL", "[second]"),
+        log_line("10:00:00", "FATAL", "[first]") + log_line("10:00:00", "FATAL", "[second]"),
         "thread 'a' panicked at a.rs:1:1:\nfirst\nthread 'b' panicked at b.rs:1:1:\nsecond\n",
         "terminate called after throwing 'x'\n  what():  first\nSIGABRT: abort\nPC=0x1 m=0\n",
     ],
+    ids=["log", "Rust", "C++"],
 )
 def test_first_of_two_crash_messages_is_used(output: str) -> None:
     assert find_final_crash(output.split("\n")).message == "first"

@@ -14,28 +14,28 @@ from console.boundary.http_client import HttpError
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
 
-WHOLE_ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
-asked: list[bytes] = []
-Answering = Callable[[bytes | None], Awaitable[str]]
+COMPLETE_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
+request_heads: list[bytes] = []
+StartServer = Callable[[bytes | None], Awaitable[str]]
 
 
 @pytest_asyncio.fixture
-async def answering() -> AsyncIterator[Answering]:
+async def start_server() -> AsyncIterator[StartServer]:
     """A factory of servers that answer each request with these bytes, or stay silent for None; it returns an address.
 
-    A server hangs up after bytes that are no whole answer.
+    A server closes the connection after anything but `COMPLETE_RESPONSE`.
     """
-    asked.clear()
+    request_heads.clear()
     servers: list[asyncio.Server] = []
 
-    async def start(said: bytes | None) -> str:
+    async def start(response: bytes | None) -> str:
         async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             while head := await reader.readuntil(b"\r\n\r\n"):
-                asked.append(head)
-                if said is None:
+                request_heads.append(head)
+                if response is None:
                     await asyncio.sleep(5)
-                writer.write(said or b"")
-                if said != WHOLE_ANSWER:
+                writer.write(response or b"")
+                if response != COMPLETE_RESPONSE:
                     break
             writer.close()
 
@@ -53,46 +53,48 @@ async def answering() -> AsyncIterator[Answering]:
         server.close()
 
 
-async def read_whole(connections: HttpConnections, url: str) -> tuple[int, bytes]:
+async def fetch(connections: HttpConnections, url: str) -> tuple[int, bytes]:
     async with connections.stream("GET", url, deadline_s=0.3) as response:
         return response.status_code, await http_body.read_body(response, PD_RESPONSE)
 
 
-async def test_request_sends_url_credentials_and_disables_compression(answering: Answering) -> None:
+async def test_request_sends_url_credentials_and_disables_compression(start_server: StartServer) -> None:
     connections = HttpConnections(NO_TLS)
-    assert await read_whole(connections, f"http://me:p%40ss@{await answering(WHOLE_ANSWER)}/") == (200, b"{}")
-    assert b"authorization: basic bwu6cebzcw==" in asked[0].lower()
-    assert b"accept-encoding: identity" in asked[0].lower()
+    assert await fetch(connections, f"http://me:p%40ss@{await start_server(COMPLETE_RESPONSE)}/") == (200, b"{}")
+    assert b"authorization: basic bwu6cebzcw==" in request_heads[0].lower()  # me:p@ss in Base64
+    assert b"accept-encoding: identity" in request_heads[0].lower()
     await connections.close()
 
 
-async def test_cancelled_requests_leak_no_connection(answering: Answering) -> None:
+async def test_cancelled_requests_leak_no_connection(start_server: StartServer) -> None:
     """A busy host cancels many requests with a deadline, more often than there are connections."""
-    connections, url = HttpConnections(NO_TLS, at_once=1), f"http://{await answering(WHOLE_ANSWER)}/"
+    connections = HttpConnections(NO_TLS, at_once=1)
+    url = f"http://{await start_server(COMPLETE_RESPONSE)}/"
     for _ in range(4):
-        task = asyncio.create_task(read_whole(connections, url))
+        task = asyncio.create_task(fetch(connections, url))
         await asyncio.sleep(0)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
-    assert await read_whole(connections, url) == (200, b"{}")
+    assert await fetch(connections, url) == (200, b"{}")
     await connections.close()
 
 
 @pytest.mark.parametrize(
-    ("said", "name"),
+    ("response", "name"),
     [
         (None, "ReadTimeout"),
         (b"", "RemoteProtocolError"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{}", "RemoteProtocolError"),
         (b"what?\r\n\r\n", "RemoteProtocolError"),
     ],
+    ids=["no response", "closed", "truncated body", "not HTTP"],
 )
-async def test_request_error_has_its_recorded_name(answering: Answering, said: bytes, name: str) -> None:
+async def test_request_error_has_its_recorded_name(start_server: StartServer, response: bytes, name: str) -> None:
     connections = HttpConnections(NO_TLS)
     with pytest.raises(HttpError) as error:
-        await read_whole(connections, f"http://{await answering(said)}/")
+        await fetch(connections, f"http://{await start_server(response)}/")
     assert error.value.name == name
     with pytest.raises(HttpError, match="Connection refused") as error:
-        await read_whole(connections, "http://127.0.0.1:1/")
+        await fetch(connections, "http://127.0.0.1:1/")
     assert error.value.name == "ConnectError"
     await connections.close()

@@ -8,8 +8,9 @@ import pytest
 
 from console.tikv.leader_move import build_leader_step
 
+# Stores 0 and 3 are in zone a, 1 and 4 in zone b, and 2 and 5 in zone c.
 LABELS = {store: frozenset({("zone", "abc"[store % 3]), ("host", f"h{store}")}) for store in range(6)}
-REGION = SimpleNamespace(id=7, leader=0, peers={0: 10, 1: 11, 2: 12})
+REGION = SimpleNamespace(id=7, leader=0, peers={0: 10, 1: 11, 2: 12})  # `peers` maps store IDs to peer IDs.
 
 
 @pytest.mark.parametrize("store", [3, 4, 5])
@@ -19,5 +20,5 @@ def test_store_replaces_the_replica_in_its_own_zone(store: int) -> None:
 
 
 def test_without_labels_a_follower_is_replaced() -> None:
-    assert build_leader_step(REGION, 3, {})["from_store_id"] == 1
-    assert build_leader_step(REGION, 2, {})["name"] == "transfer-leader"
+    assert build_leader_step(REGION, store=3, labels={})["from_store_id"] == 1
+    assert build_leader_step(REGION, store=2, labels={})["name"] == "transfer-leader"

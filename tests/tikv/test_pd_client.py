@@ -12,8 +12,12 @@ from console.tikv.pd_client import PdClient, discover_members, use_fixed_members
 
 from .http_server import Handler, build_http_response, serve_handler
 
+CLOSED_PORT_URL = "http://127.0.0.1:9"
+
 
 def answer_always(answer: bytes | None) -> Handler:
+    """Return a handler that always sends these bytes, or never responds if they are None."""
+
     async def answer_request(method: str, path: str) -> bytes | None:
         return answer
 
@@ -32,6 +36,7 @@ def answer_always(answer: bytes | None) -> Handler:
         (build_http_response(500, b"redirect failed"), 500, "redirect failed", ""),
         (b"garbage\r\n\r\n", 0, None, "RemoteProtocolError"),
     ],
+    ids=["JSON", "empty", "plain text", "HTML", "nested too deeply", "404", "500", "not HTTP"],
 )
 async def test_errors_are_returned_instead_of_raised(raw: bytes, status: int, body: object, error: str) -> None:
     async with serve_handler(answer_always(raw)) as url:
@@ -47,7 +52,7 @@ async def test_timeout_and_refusal_are_distinguished() -> None:
         assert (await client.request_member("pd0", url, "GET", "/x")).error == "ReadTimeout"
         await client.close()
     client = PdClient(use_fixed_members({}))
-    assert (await client.request_member("pd0", "http://127.0.0.1:9", "GET", "/x")).error == "ConnectError"
+    assert (await client.request_member("pd0", CLOSED_PORT_URL, "GET", "/x")).error == "ConnectError"
     assert (await client.request_member("pd0", "http://a\x01b", "GET", "/x")).error == "InvalidURL"
     await client.close()
 
@@ -55,8 +60,8 @@ async def test_timeout_and_refusal_are_distinguished() -> None:
 @pytest.mark.parametrize(("regions", "space"), [(0, ""), (5, "\n  "), (100_000, "\n  "), (100_000, "")])
 async def test_count_is_read_from_a_list_of_any_length(regions: int, space: str) -> None:
     listed = b",".join([b'{"id": 1, "start_key": "00", "epoch": {"version": 1}, "peers": []}'] * regions)
-    said = f'{{{space}"count": {regions},{space}"regions": ['.encode() + listed + b"]}"
-    async with serve_handler(answer_always(build_http_response(200, said))) as url:
+    body = f'{{{space}"count": {regions},{space}"regions": ['.encode() + listed + b"]}"
+    async with serve_handler(answer_always(build_http_response(200, body))) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
         answer = await client.request_member("pd0", url, "GET", "/x", count_only=True)
         await client.close()
@@ -65,10 +70,10 @@ async def test_count_is_read_from_a_list_of_any_length(regions: int, space: str)
 
 
 async def test_oversized_response_is_rejected() -> None:
-    async def answer_endlessly(method: str, path: str) -> bytes:
+    async def answer_oversized(method: str, path: str) -> bytes:
         return build_http_response(200, b"[" + b"1," * (PD_RESPONSE.most_bytes // 2) + b"1]")
 
-    async with serve_handler(answer_endlessly) as url:
+    async with serve_handler(answer_oversized) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
         answer = await client.request_member("pd0", url, "GET", "/x")
         await client.close()
@@ -77,29 +82,29 @@ async def test_oversized_response_is_rejected() -> None:
 
 
 async def test_last_successful_member_is_tried_first() -> None:
-    asked: list[str] = []
+    requests: list[str] = []
 
     def build_handler(name: str, raw: bytes) -> Handler:
         async def handle(method: str, path: str) -> bytes:
-            asked.append(name)
+            requests.append(name)
             return raw
 
         return handle
 
     async with (
-        serve_handler(build_handler("pd0", build_http_response(503, b"no leader"))) as one,
-        serve_handler(build_handler("pd1", build_http_response(200, b"[]"))) as two,
+        serve_handler(build_handler("pd0", build_http_response(503, b"no leader"))) as pd0_url,
+        serve_handler(build_handler("pd1", build_http_response(200, b"[]"))) as pd1_url,
     ):
-        client = PdClient(use_fixed_members({"pd0": one, "pd1": two}))
+        client = PdClient(use_fixed_members({"pd0": pd0_url, "pd1": pd1_url}))
         assert (await client.request_any("GET", "/stores")).member == "pd1"
         assert (await client.request_any("GET", "/stores")).ok
         await client.close()
-    assert asked == ["pd0", "pd1", "pd1"]
+    assert requests == ["pd0", "pd1", "pd1"]
 
 
 async def test_client_error_is_not_retried_on_other_members() -> None:
     async with serve_handler(answer_always(build_http_response(404, b"no such store"))) as url:
-        client = PdClient(use_fixed_members({"pd0": url, "pd1": "http://127.0.0.1:9"}))
+        client = PdClient(use_fixed_members({"pd0": url, "pd1": CLOSED_PORT_URL}))
         answer = await client.request_any("GET", "/store/9")
         await client.close()
     assert (answer.member, answer.status) == ("pd0", 404)
@@ -113,7 +118,7 @@ async def test_request_without_a_running_member_fails() -> None:
 
 async def test_proxy_environment_variables_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "HTTPS_PROXY"):
-        monkeypatch.setenv(name, "http://127.0.0.1:9")
+        monkeypatch.setenv(name, CLOSED_PORT_URL)
     async with serve_handler(answer_always(build_http_response(200, b"[]"))) as url:
         client = PdClient(use_fixed_members({"pd0": url}))
         assert (await client.request_any("GET", "/stores")).ok
@@ -129,39 +134,39 @@ async def test_members_are_discovered_by_reported_id() -> None:
 
     async with serve_handler(answer_as_member) as url:
         client = PdClient(use_fixed_members({}))
-        assert await discover_members(client, [url, "http://127.0.0.1:9"]) == {"pd-b": url, "pd1": "http://127.0.0.1:9"}
+        assert await discover_members(client, [url, CLOSED_PORT_URL]) == {"pd-b": url, "pd1": CLOSED_PORT_URL}
         await client.close()
 
 
-@pytest.mark.parametrize("is_in_reach", [True, False])
-async def test_discovery_handles_proxy_and_unreachable_url(is_in_reach: bool) -> None:
+@pytest.mark.parametrize("is_reachable", [True, False])
+async def test_discovery_handles_proxy_and_unreachable_url(is_reachable: bool) -> None:
     async def answer_ping(method: str, path: str) -> bytes:
         return build_http_response(200, b"")
 
     async with serve_handler(answer_ping) as member_url:
-        own_url = member_url if is_in_reach else "http://127.0.0.1:9"
+        own_url = member_url if is_reachable else CLOSED_PORT_URL
         rows = [{"name": f"pd{n}", "member_id": n, "client_urls": [own_url]} for n in (1, 2)]
         members = json.dumps({"members": rows, "leader": rows[1]}).encode()
 
-        async def pass_on_pd_only(method: str, path: str) -> bytes:
+        async def forward_only_pd_api(method: str, path: str) -> bytes:
             return build_http_response(200, members) if path.startswith("/pd/") else build_http_response(404, b"no")
 
-        async with serve_handler(pass_on_pd_only) as proxy:
+        async with serve_handler(forward_only_pd_api) as proxy:
             client = PdClient(use_fixed_members({}))
             found = await discover_members(client, [proxy, "http://127.0.0.1:7"])
             await client.close()
-    in_reach = {"pd1": member_url, "pd2": member_url} if is_in_reach else {"pd2": proxy}
-    assert found == in_reach | {"127.0.0.1:7": "http://127.0.0.1:7"}
+    reachable = {"pd1": member_url, "pd2": member_url} if is_reachable else {"pd2": proxy}
+    assert found == reachable | {"127.0.0.1:7": "http://127.0.0.1:7"}
 
 
 async def test_discovery_retries_and_matches_dead_member_by_localhost() -> None:
-    asked = []
+    requests = []
 
     async def answer_late_once(method: str, path: str) -> bytes:
-        asked.append(path)
-        if len(asked) == 1:
+        requests.append(path)
+        if len(requests) == 1:
             await asyncio.Event().wait()
-        rows = [{"member_id": 7, "name": "pd-a", "client_urls": ["http://127.0.0.1:9"]}, {"member_id": 8, "name": "b"}]
+        rows = [{"member_id": 7, "name": "pd-a", "client_urls": [CLOSED_PORT_URL]}, {"member_id": 8, "name": "b"}]
         return build_http_response(200, json.dumps({"members": rows, "header": {"member_id": "8"}}).encode())
 
     async with serve_handler(answer_late_once) as url:

@@ -107,6 +107,7 @@ def test_temporary_limits_are_read_from_etcd() -> None:
 
 
 def test_link_scores_leave_out_healthy_links() -> None:
+    """Scores are keyed by peer store ID, and 1 means healthy."""
     store = {"store": {"id": 1, "address": "a:1"}, "status": {"network_slow_score": {"4": 25, "7": 1, "9": "x"}}}
     (row,) = pd.reduce_stores({"stores": [store]})
     assert row["net_slow"] == {"4": 25}

@@ -16,26 +16,47 @@ def build_rule(name: str, count: int, role: str = "voter", zone: str = "", **mor
     return {"group_id": "pd", "id": name, "role": role, "count": count, "label_constraints": constraints, **more}
 
 
-DEFAULT = build_rule("default", 3)
-TABLE = {"group_id": "table", "start_key": "7480", "end_key": "7481"}
+DEFAULT_RULE = build_rule("default", 3)
+TABLE_RANGE = {"group_id": "table", "start_key": "7480", "end_key": "7481"}
 
 
 @pytest.mark.parametrize(
-    ("rules", "groups", "counts"),
+    ("rules", "groups", "voters_per_range"),
     [
-        ([DEFAULT], None, [3]),
+        ([DEFAULT_RULE], None, [3]),
         ([build_rule("main", 2), build_rule("copy", 1, "learner")], None, [2]),
         ([build_rule("a", 1, "leader"), build_rule("b", 2), build_rule("c", 2, "follower")], None, [5]),
-        ([DEFAULT, build_rule("one", 1, index=1, override=True)], None, [1]),
-        ([DEFAULT, build_rule("earlier", 1, index=-1, override=True)], None, [4]),
-        ([DEFAULT, build_rule("more", 2, **TABLE)], None, [3, 5]),
-        ([DEFAULT, build_rule("less", 1, **TABLE)], [{"id": "table", "index": 40, "override": True}], [3, 1]),
-        ([DEFAULT, build_rule("less", 1, **TABLE)], [{"id": "table", "index": -1, "override": True}], [3, 4]),
-        ([DEFAULT, build_rule("tiflash", 1, "learner", **TABLE)], None, [3]),
+        ([DEFAULT_RULE, build_rule("one", 1, index=1, override=True)], None, [1]),
+        ([DEFAULT_RULE, build_rule("earlier", 1, index=-1, override=True)], None, [4]),
+        ([DEFAULT_RULE, build_rule("more", 2, **TABLE_RANGE)], None, [3, 5]),
+        (
+            [DEFAULT_RULE, build_rule("less", 1, **TABLE_RANGE)],
+            [{"id": "table", "index": 40, "override": True}],
+            [3, 1],
+        ),
+        (
+            [DEFAULT_RULE, build_rule("less", 1, **TABLE_RANGE)],
+            [{"id": "table", "index": -1, "override": True}],
+            [3, 4],
+        ),
+        ([DEFAULT_RULE, build_rule("tiflash", 1, "learner", **TABLE_RANGE)], None, [3]),
+    ],
+    ids=[
+        "default",
+        "learner does not vote",
+        "all voting roles",
+        "later rule overrides",
+        "earlier rule cannot override",
+        "table adds voters",
+        "later group overrides",
+        "earlier group cannot override",
+        "table adds only a learner",
     ],
 )
-def test_voters_are_counted_for_each_range(rules: list[dict], groups: list[dict] | None, counts: list[int]) -> None:
-    assert [sum(rule.count for rule in layout) for layout in parse_layouts(rules, groups, STORES)] == counts
+def test_voters_are_counted_for_each_range(
+    rules: list[dict], groups: list[dict] | None, voters_per_range: list[int]
+) -> None:
+    assert [sum(rule.count for rule in layout) for layout in parse_layouts(rules, groups, STORES)] == voters_per_range
 
 
 def test_stores_hold_only_the_voters_that_their_labels_admit() -> None:
@@ -47,7 +68,7 @@ def test_stores_hold_only_the_voters_that_their_labels_admit() -> None:
 @pytest.mark.parametrize("key", ["engine", "exclusive", "$group"])
 def test_exclusive_label_must_be_named_by_the_rule(key: str) -> None:
     own_rule = build_rule("own", 1, label_constraints=[{"key": key, "op": "exists"}])
-    (layout,) = parse_layouts([DEFAULT, own_rule], None, {**STORES, "x": PlacedStore({key: "y"})})
+    (layout,) = parse_layouts([DEFAULT_RULE, own_rule], None, {**STORES, "x": PlacedStore({key: "y"})})
     assert ["x" in rule.excluded for rule in layout] == [True, False]
 
 
@@ -62,17 +83,23 @@ def test_label_keys_are_case_insensitive() -> None:
     constraints = [{"key": "ZONE", "op": "notIn", "values": ["c"]}]
     rule = build_rule("a", 3, label_constraints=constraints, location_labels=["Zone"], isolation_level="Zone")
     (layout,) = parse_layouts([rule, build_rule("w", 1, is_witness=True)], None, STORES)
-    assert layout == (VoterRule(3, frozenset({"c1"}), ("zone",), "zone"), VoterRule(1, is_witness=True))
+    assert layout == (
+        VoterRule(count=3, excluded=frozenset({"c1"}), location_labels=("zone",), isolation_level="zone"),
+        VoterRule(count=1, is_witness=True),
+    )
 
 
 def test_replication_config_is_one_rule() -> None:
     config = {"max-replicas": 5, "location-labels": "Zone, host", "isolation-level": "Zone"}
-    assert parse_replication_config(config, STORES).layouts == ((VoterRule(5, frozenset(), ("zone", "host"), "zone"),),)
+    assert parse_replication_config(config, STORES).layouts == (
+        (VoterRule(count=5, excluded=frozenset(), location_labels=("zone", "host"), isolation_level="zone"),),
+    )
 
 
 @pytest.mark.parametrize(
     "rules",
     [None, [], "text", [{"id": "x"}], [build_rule("a", 3, "observer")], [build_rule(str(n), 1) for n in range(101)]],
+    ids=["null", "empty", "text", "missing fields", "unknown role", "too many rules"],
 )
 def test_rules_that_are_not_understood_are_refused(rules: object) -> None:
     with pytest.raises(ResponseError):

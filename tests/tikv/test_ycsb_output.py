@@ -20,8 +20,8 @@ COLUMN_NAMES = (
 )
 
 
-def build_cells(operation: str, takes: float, count: int, avg: int = 500, p99: int = 2000) -> list[str]:
-    values = [f"{takes:.1f}", count, f"{count / takes:.1f}", avg, 100, 90000, 400, 900, 1200, p99, 9000, 20000]
+def build_cells(operation: str, takes_s: float, count: int, avg: int = 500, p99: int = 2000) -> list[str]:
+    values = [f"{takes_s:.1f}", count, f"{count / takes_s:.1f}", avg, 100, 90000, 400, 900, 1200, p99, 9000, 20000]
     return [operation, *map(str, values)]
 
 
@@ -102,20 +102,21 @@ def fold_summaries(summaries: list[list[list[str]]], style: str) -> Cluster:
     return fold_all(Observation(t, YCSB, "line", text) for t, text in lines)
 
 
-def build_summaries(total: bool) -> list[list[list[str]]]:
-    made = []
+def build_summaries(has_total: bool) -> list[list[list[str]]]:
+    """Build four summaries with the cumulative counts 200, 400, 400 and 700."""
+    summaries = []
     for n, (reads, updates) in enumerate([(100, 100), (220, 180), (220, 180), (400, 300)], 1):
         block = [build_cells("READ", 10 * n, reads), build_cells("UPDATE", 10 * n, updates)]
-        if total:
+        if has_total:
             block.insert(1, build_cells("TOTAL", 10 * n, reads + updates))
-        made.append(block)
-    return made
+        summaries.append(block)
+    return summaries
 
 
 @pytest.mark.parametrize("style", ["plain", "table", "json"])
-@pytest.mark.parametrize("total", [True, False])
-def test_every_output_style_gives_the_same_intervals(style: str, total: bool) -> None:
-    load = fold_summaries(build_summaries(total), style).workload
+@pytest.mark.parametrize("has_total", [True, False])
+def test_every_output_style_gives_the_same_intervals(style: str, has_total: bool) -> None:
+    load = fold_summaries(build_summaries(has_total), style).workload
     assert [(i.count, i.seconds) for i in load.intervals] == [(200, 10.0), (0, 10.0), (300, 10.0)]
     assert load.counters.count == 700
     assert (load.malformed, load.not_understood) == (0, 0)
@@ -125,7 +126,7 @@ def test_failed_operations_are_excluded_from_total() -> None:
     block = [build_cells("READ", 10, 100), build_cells("READ_ERROR", 10, 7), build_cells("UPDATE", 10, 50)]
     later = [build_cells("READ", 20, 160), build_cells("READ_ERROR", 20, 10), build_cells("UPDATE", 20, 90)]
     (interval,) = fold_summaries([block, later], "json").workload.intervals
-    assert (interval.count, interval.errors) == (100, 3)
+    assert (interval.count, interval.errors) == (100, 3)  # 60 more reads, 40 more updates and 3 more errors
 
 
 def test_unparsed_lines_are_counted_until_next_summary() -> None:

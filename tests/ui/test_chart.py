@@ -35,10 +35,11 @@ def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=
     cluster = Cluster(t=now, workload=Workload(intervals, by_stores=by_stores))
     impact = measure_impact(cluster, list_fault_times(incidents))
     axis = scroll_time_axis(intervals, marks, now, width)
-    return draw_chart(impact.shown, (*impact.periods, *periods), marks, axis, rows)
+    return draw_chart(impact.shown, (*impact.periods, *periods), marks, axis, rows=rows)
 
 
 def draw_rows(values: list[float], **options) -> list[str]:
+    """Draw one ops/s value per second and column. Return the marker row, the plot rows and the time axis."""
     return [get_plain_text(row) for row in draw_lines(build_intervals(values), **options)]
 
 
@@ -81,10 +82,10 @@ def test_normal_traffic_fits_after_the_baseline_adapted_to_throttling() -> None:
 
 def test_app_availability_does_not_set_the_scale_of_its_probe_rate() -> None:
     intervals = build_intervals([4.0] * 50 + [0.0] * 20 + [4.0] * 30)
-    stall = ImpactPeriod(ImpactType.STALLED, Source.APPLICATION, 50.0, 70.0, baseline_ops=100.0)
+    stall = ImpactPeriod(ImpactType.STALLED, Source.APPLICATION, began=50.0, ended=70.0, baseline_ops=100.0)
     measured = measure_impact(Cluster(t=100.0, workload=Workload(intervals)), ()).shown
     app = replace(measured, source=Source.APPLICATION, periods=(stall,))
-    _, top, *_ = draw_chart(app, app.periods, (), fit_time_axis(intervals, (), WIDTH), 5)
+    _, top, *_ = draw_chart(app, app.periods, (), fit_time_axis(intervals, (), WIDTH), rows=5)
     assert get_plain_text(top).startswith("   4 ┤───")
 
 
@@ -95,7 +96,7 @@ def test_every_glyph_has_an_ascii_form() -> None:
 
 
 def test_a_long_fault_does_not_become_the_baseline_rate() -> None:
-    incident = Incident("i1", 30.0, 31.0, ())
+    incident = Incident("i1", began=30.0, opened=31.0, findings=())
     _, _, *area, _ = draw_rows([3_000.0] * 30 + [1_500.0] * 300, incidents=(incident,))
     assert area[0].startswith("  3k ┤░░░")
     assert any("slowed 5min" in row for row in area)
@@ -122,9 +123,9 @@ def test_tiny_nonzero_rate_is_visible() -> None:
 
 
 def test_marks_are_drawn_above_plot_area() -> None:
-    words, *area, _ = draw_rows([10_000.0] * 100, marks=((60.1, "fault"), (60.3, "detected"), (90.0, "reverted")))
-    assert "fault ◆▲ detected" in words
-    assert "reverted" in words
+    mark_row, *area, _ = draw_rows([10_000.0] * 100, marks=((60.1, "fault"), (60.3, "detected"), (90.0, "reverted")))
+    assert "fault ◆▲ detected" in mark_row
+    assert "reverted" in mark_row
     assert area == draw_rows([10_000.0] * 100)[1:-1]
 
 
@@ -136,8 +137,8 @@ def test_a_recovery_is_marked_only_if_the_view_has_the_mark() -> None:
     values = [3_000.0] * 30 + [0.0] * 20 + [3_000.0] * 50
     assert "recovered" not in "".join(draw_rows(values))
     marks = ((40.0, ChartMark.CLUSTER_RECOVERED), (70.0, ChartMark.RECOVERED))
-    words = draw_rows(values, marks=marks)[0][AXIS_WIDTH:]
-    assert (words.index("■ cluster recovered"), words.index("✓ recovered")) == (40, 70)
+    mark_row = draw_rows(values, marks=marks)[0][AXIS_WIDTH:]
+    assert (mark_row.index("■ cluster recovered"), mark_row.index("✓ recovered")) == (40, 70)
 
 
 def test_short_chart_abbreviates_cluster_recovery_label() -> None:
@@ -148,7 +149,7 @@ def test_short_chart_abbreviates_cluster_recovery_label() -> None:
 def test_a_stall_is_red_and_a_slowdown_is_amber() -> None:
     lines = draw_lines(
         build_intervals([3_000.0] * 30 + [0.0] * 20 + [1_200.0] * 20 + [3_000.0] * 30),
-        incidents=(Incident("i1", 30.0, 31.0, ()),),
+        incidents=(Incident("i1", began=30.0, opened=31.0, findings=()),),
     )
     assert {(text.strip(), style) for row in lines for text, style in row if "ed" in text} == {
         ("stalled 20s", "chip-bad"),
@@ -157,8 +158,8 @@ def test_a_stall_is_red_and_a_slowdown_is_amber() -> None:
 
 
 def test_errors_and_blocked_transactions_are_a_band_on_the_axis() -> None:
-    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 20.0, 31.0)
-    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, 62.0, 80.0, errors=12)
+    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, began=20.0, ended=31.0)
+    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, began=62.0, ended=80.0, errors=12)
     *_, above, axis = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, periods=(blocked, errors)))
     assert axis[20:33] == "▀" * 11 + "──"
     assert above.index("↓ txns blocked 11s") == 20
@@ -166,8 +167,8 @@ def test_errors_and_blocked_transactions_are_a_band_on_the_axis() -> None:
 
 
 def test_labels_of_overlapping_bands_point_at_their_visible_parts() -> None:
-    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 40.0, 51.0)
-    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, 41.0, 58.0, errors=15)
+    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, began=40.0, ended=51.0)
+    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, began=41.0, ended=58.0, errors=15)
     *_, upper, lower, _ = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, periods=(blocked, errors)))
     assert (lower.index("↓ txns blocked 11s"), upper.index("↓ 15 errors")) == (40, 51)
 
@@ -188,7 +189,7 @@ def test_marks_keep_their_order_and_labels_touch_their_glyphs(times: list[float]
 
 def test_second_series_is_drawn_only_near_its_points() -> None:
     intervals = build_intervals([100.0] * 100)
-    lines = draw_latencies(intervals, [(50.0, 4.0), (55.0, 8.0)], fit_time_axis(intervals, (), WIDTH), 12)
+    lines = draw_latencies(intervals, [(50.0, 4.0), (55.0, 8.0)], fit_time_axis(intervals, (), WIDTH), rows=12)
     shown = [get_plain_text(row) for row in lines]
     low, high = (next(n for n, row in enumerate(shown) if row[AXIS_WIDTH + at] == "━") for at in (52, 60))
     assert high < low
@@ -225,8 +226,9 @@ def test_stall_labels_do_not_overlap() -> None:
 
 @pytest.mark.parametrize(("cells", "glyph"), [("rww", "▪"), ("rwx", "x"), ("x  ", "x"), ("r-w", "─"), ("rr?", "?")])
 def test_the_data_line_shows_the_worst_result_of_the_clients(cells: str, glyph: str) -> None:
+    """Each cell is one client: `r` read, `w` wrote, `x` failed, `-` is waiting, and `?` has an unknown outcome."""
     tick = CheckTick(0.0, 1.0, tuple(cell * CELLS_PER_TICK for cell in cells))
-    drawn = draw_check_line(CheckState("a", ticks=(tick,)), TimeAxis(0.0, 1.0, 1))
+    drawn = draw_check_line(CheckState("a", ticks=(tick,)), TimeAxis(began=0.0, ended=1.0, columns=1))
     assert get_plain_text(drawn)[AXIS_WIDTH:] == glyph
 
 
@@ -234,7 +236,7 @@ def test_the_data_line_shows_the_worst_result_of_the_clients(cells: str, glyph: 
 def test_the_data_line_leaves_out_the_warm_up(lanes: str, drawn: str) -> None:
     ticks = tuple(CheckTick(n, n + 1.0, (cell * CELLS_PER_TICK,)) for n, cell in enumerate(lanes))
     check = CheckState("a", ticks=ticks, not_done=4, recorded=(0.0, 3.0))
-    assert get_plain_text(draw_check_line(check, TimeAxis(0.0, 3.0, 3)))[AXIS_WIDTH:] == drawn
+    assert get_plain_text(draw_check_line(check, TimeAxis(began=0.0, ended=3.0, columns=3)))[AXIS_WIDTH:] == drawn
     assert bool(draw_check_legend(check)) == ("x" in drawn)
 
 

@@ -24,7 +24,7 @@ from . import fakes
 from .driving import open_app
 from .playing import play
 
-STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6)
+STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6)  # Numbers are seconds to wait.
 
 
 @pytest.mark.thorough
@@ -41,26 +41,28 @@ def test_card_lists_each_fault_with_its_measurements() -> None:
     assert rows[-2] == "checked throughout faults 1 and 2, with leader reads"
 
 
-def read_card(*timers: FaultRecord, checks: tuple[CheckState, ...] = ()) -> list[str]:
+def read_card(*records: FaultRecord, checks: tuple[CheckState, ...] = ()) -> list[str]:
     view = fakes.build_view()
     cluster = replace(view.cluster, consistency=checks[-1] if checks else None, earlier_checks=checks[:-1])
-    text = ClosingCard(replace(view, cluster=cluster, fault_records=timers)).format_text()
+    text = ClosingCard(replace(view, cluster=cluster, fault_records=records)).format_text()
     return [" ".join(row.split()) for row in text.splitlines()]
 
 
-def build_fault(zero: float) -> FaultRecord:
+def build_fault(began: float) -> FaultRecord:
+    """Build a pause that is detected after 1s and reverted after 8s."""
     return FaultRecord(
         "pause tikv1",
-        zero,
-        lanes=(("probe", zero + 1),),
-        reverted=zero + 8,
-        ended=zero + 8,
+        began,
+        lanes=(("probe", began + 1),),
+        reverted=began + 8,
+        ended=began + 8,
         running=False,
         injections=(replace(fakes.build_injection(), kind="pause"),),
     )
 
 
 def test_summary_lists_coverage_and_read_mode_of_each_check() -> None:
+    """Six faults begin 20s apart, from 10s to 110s. `recorded` is the period that a check covers."""
     first = CheckState("a", CheckPhase.ENDED, analysis=Analysis(Verdict.VALID, checked=9), recorded=(5.0, 32.0))
     second = CheckState("b", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED), recorded=(105.0, 125.0))
     rows = read_card(*map(build_fault, range(10, 130, 20)), checks=(first, replace(second, was_stale=True)))
@@ -92,7 +94,7 @@ def test_summary_of_ten_faults_fits_narrow_terminal(columns: int, words: str) ->
 
 
 def test_summary_marks_detected_but_misdiagnosed_fault() -> None:
-    pipeline = end_server("tikv1", 137)
+    pipeline = end_server("tikv1", code=137)
     tracker = FaultTracker()
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
     tracker.update([injection], pipeline.diagnosed, None, pipeline.cluster)
@@ -122,8 +124,8 @@ async def test_save_key_writes_svg_and_markdown(tmp_path) -> None:
 def test_summary_omits_hosts_paths_and_markup_from_crash() -> None:
     view = fakes.build_explained()
     stores = {"db7.corp.example": replace(view.cluster.stores["tikv0"], name="db7.corp.example")}
-    words = CrashLog("cannot open /home/ann/data/db/LOCK of 10.0.3.7:20160 <b>[x](y)", "server.rs:12")
-    cluster = replace(view.cluster, stores=stores, crashes=(Crash("db7.corp.example", 1.0, words),))
+    crash_log = CrashLog("cannot open /home/ann/data/db/LOCK of 10.0.3.7:20160 <b>[x](y)", "server.rs:12")
+    cluster = replace(view.cluster, stores=stores, crashes=(Crash("db7.corp.example", 1.0, crash_log),))
     card = ClosingCard(replace(view, cluster=cluster, project="anns-lab"))
     for text in (card.format_text(), card.format_markdown("card.svg"), card.draw_svg()):
         assert not [word for word in ("corp", "/ann", "anns", "10.0.3.7") if word in text]
@@ -147,8 +149,8 @@ def test_private_text_is_hidden_and_the_rest_stays(text: str, shown: str) -> Non
 
 @pytest.mark.thorough
 def test_the_tuning_result_labels_its_rows_and_draws_both_checks() -> None:
-    result = [view for view in play_demo(find_script("tuning"), 1).frames if view.chapter is not None][-1]
-    rows = [get_plain_text(row) for row in ClosingCard(result).draw_body(116, 34)]
+    result = [view for view in play_demo(find_script("tuning"), seed=1).frames if view.chapter is not None][-1]
+    rows = [get_plain_text(row) for row in ClosingCard(result).draw_body(columns=116, rows=34)]
     assert "kill tikv1, before tuning" in rows[2]
     assert "kill tikv1, after tuning" in rows[3]
     tuned, before, after = (" ".join(row.split()) for row in rows[5:8])

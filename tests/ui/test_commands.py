@@ -18,8 +18,8 @@ def list_completions(text: str) -> list[str]:
 
 
 def test_inject_command_parses_all_arguments() -> None:
-    found = parse_command("inject latency tikv1 60 delay=250", SAMPLE_VIEW)
-    assert found == Command("inject", "latency tikv1 60 delay=250", "latency", "tikv1", 60.0, {"delay": 250.0})
+    parsed = parse_command("inject latency tikv1 60 delay=250", SAMPLE_VIEW)
+    assert parsed == Command("inject", "latency tikv1 60 delay=250", "latency", "tikv1", 60.0, {"delay": 250.0})
 
 
 def test_roles_are_targets() -> None:
@@ -29,7 +29,7 @@ def test_roles_are_targets() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "message"),
     [
         ("", "no command entered"),
         ("injct kill tikv1", "did you mean inject?"),
@@ -53,11 +53,11 @@ def test_roles_are_targets() -> None:
         ("ask @revew x", "did you mean @review?"),
     ],
 )
-def test_parse_errors_are_one_line(text: str, says: str) -> None:
-    found = parse_command(text, SAMPLE_VIEW)
-    assert isinstance(found, Problem)
-    assert says in found.reason
-    assert "\n" not in found.reason
+def test_parse_errors_are_one_line(text: str, message: str) -> None:
+    parsed = parse_command(text, SAMPLE_VIEW)
+    assert isinstance(parsed, Problem)
+    assert message in parsed.reason
+    assert "\n" not in parsed.reason
 
 
 def test_cut_given_as_two_words_gets_a_usage_hint() -> None:
@@ -74,8 +74,8 @@ def test_every_verb_parses_with_what_its_usage_says() -> None:
         "speed": "2", "filter": "tikv", "revert": "tikv1", "search": "x", "ask": "why?", "logs": "tikv1",
     }  # fmt: skip
     for key in list_command_keys():
-        found = parse_command(f"{key.verb} {samples.get(key.verb, '')}".strip(), SAMPLE_VIEW)
-        assert isinstance(found, Command), key.verb
+        parsed = parse_command(f"{key.verb} {samples.get(key.verb, '')}".strip(), SAMPLE_VIEW)
+        assert isinstance(parsed, Command), key.verb
 
 
 def test_completion_offers_verbs_kinds_targets_and_parameters() -> None:
@@ -104,9 +104,9 @@ def test_unavailable_kinds_come_last_with_their_reason() -> None:
     from console.ui.commands import _list_inject_arguments
 
     order = _list_inject_arguments([], SAMPLE_VIEW)
-    reasons = [hint.startswith("unavailable") for _, hint in order]
-    assert reasons == sorted(reasons)
-    assert reasons[-1]
+    is_unavailable = [hint.startswith("unavailable") for _, hint in order]
+    assert is_unavailable == sorted(is_unavailable)
+    assert is_unavailable[-1]
 
 
 def test_tab_completes_the_common_prefix() -> None:

@@ -38,7 +38,7 @@ async def test_a_wide_bar_has_the_longest_write_gap() -> None:
 async def test_bar_shows_counts_and_check_screen_keys_work() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
         assert "4,812 operations checked, 7 writes got no response, no violation" in d.read_text("#throughput")
-        await d.press("C", "S", "x")
+        await d.press("C", "S", "x")  # Open the check, enable stale reads, and stop it.
         assert " kill on tik" in d.screen_text
         assert (d.session.list_calls("stale reads"), d.session.list_calls("stop check")) == ([(True,)], [()])
         await d.press("C")
@@ -55,10 +55,11 @@ async def test_violation_details_open_consistency_screen() -> None:
 
 
 def test_violation_stays_marked_at_its_time() -> None:
+    """The fake violation is client 3's read at 294.4s, which conflicts with client 5's write."""
     view = fakes.build_checking(is_violated=True)
     check = view.cluster.consistency
     assert check is not None
     later = replace(check, ticks=(*check.ticks, CheckTick(900.0, 901.0, ("rrrr",) * 9)))
-    axis, _, *lanes = ("".join(text for text, _ in row) for row in draw_lanes(view, later, 0.5, 80))
+    axis, _, *lanes = ("".join(text for text, _ in row) for row in draw_lanes(view, later, cell_s=0.5, columns=80))
     assert lanes[3].index("!") - axis.index("╷290s") == int((294.4 - 290) / 0.5)
     assert "!" in lanes[5]

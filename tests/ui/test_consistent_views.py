@@ -1,4 +1,7 @@
-"""Test that the header, panes and regions screen agree during seeded fault sequences."""
+"""Test that the header, panes and regions screen agree during seeded fault sequences.
+
+In the steps of a simulated run, a string is a command, and a number is the seconds to wait.
+"""
 
 from __future__ import annotations
 
@@ -47,13 +50,13 @@ PANES = ("topology", "throughput", "timer", "diagnosis", "faults")
 
 def choose_steps(seed: int) -> tuple[str | int, ...]:
     """Return two rounds of faults; in some, a PD member fails beside a store."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     steps: list[str | int] = []
     for _ in range(2):
-        steps += [f"{chance.choice(STORE_FAULTS)} tikv{chance.randrange(3)}", chance.randrange(6, 25)]
-        if chance.random() < 0.4:
-            steps += [f"{chance.choice(('kill', 'pause'))} pd{chance.randrange(3)}", chance.randrange(4, 12)]
-        steps += ["revert", chance.randrange(8, 30)]
+        steps += [f"{rng.choice(STORE_FAULTS)} tikv{rng.randrange(3)}", rng.randrange(6, 25)]
+        if rng.random() < 0.4:
+            steps += [f"{rng.choice(('kill', 'pause'))} pd{rng.randrange(3)}", rng.randrange(4, 12)]
+        steps += ["revert", rng.randrange(8, 30)]
     return tuple(steps)
 
 
@@ -73,12 +76,13 @@ def read_box(text: str, name: str) -> str:
     return " ".join(row[left - 8 : left + 14] for row in rows[top:bottom])
 
 
-def find_seconds(pattern: str, text: str) -> int | None:
+def find_number(pattern: str, text: str) -> int | None:
     match = re.search(pattern, text, re.IGNORECASE)
     return int(match[1]) if match else None
 
 
 def check_frame(header: str, topology: str, throughput: str, timer: str, diagnosis: str, faults: str) -> None:
+    """Assert that the rendered header and panes of one frame do not contradict each other."""
     narrative = read_body(diagnosis)
     check_faults(header, topology, timer, faults)
     if "STATE UNKNOWN" in header:
@@ -100,11 +104,11 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert " info " not in diagnosis.splitlines()[0]
     if (rate := re.search(r"clients: ([\d,]+) ops/s, slowed", topology)) is not None:
         assert f" {rate[1]} ops/s, baseline" in throughput
-    stalled_s = find_seconds(r"clients stalled for (\d+)s", header)
-    assert find_seconds(r"clients: stalled for (\d+)s", topology) == stalled_s
-    if (told_s := find_seconds(r"Clients have been stalled for (\d+)s", narrative)) is not None and told_s > 1:
+    stalled_s = find_number(r"clients stalled for (\d+)s", header)
+    assert find_number(r"clients: stalled for (\d+)s", topology) == stalled_s
+    if (narrative_s := find_number(r"Clients have been stalled for (\d+)s", narrative)) is not None and narrative_s > 1:
         assert stalled_s is not None
-        assert abs(stalled_s - told_s) <= 1
+        assert abs(stalled_s - narrative_s) <= 1
     if stalled_s is not None:
         baseline_row = next(row for row in throughput.splitlines() if "┤" in row)
         assert re.search("▒[^─]*$", baseline_row), "the chart ends in a stall"
@@ -140,14 +144,15 @@ def check_regions(header: str, topology: str, regions: str) -> None:
         assert "Region state is unknown" in regions
     elif "LAST CHANGE" in regions and "as of" not in regions:
         leaderless = len(re.findall("no (?:leader|quorum)", read_body(regions)))
-        assert leaderless == (find_seconds(r"(\d+) of 12 regions ha(?:s|ve) no leader", topology) or 0)
+        assert leaderless == (find_number(r"(\d+) of 12 regions ha(?:s|ve) no leader", topology) or 0)
         counts = next(row for row in regions.splitlines() if " leaders " in row)
         for number, count in enumerate(re.findall(r"\d+", counts)):
-            assert find_seconds(r"(\d+) leader", read_box(topology, f"tikv{number}")) in (None, int(count))
+            assert find_number(r"(\d+) leader", read_box(topology, f"tikv{number}")) in (None, int(count))
 
 
 async def check_views(views: Sequence[View]) -> None:
-    figures: dict[str, float] = {}
+    """Render each view, and assert that the panes agree, keep their positions, and never count backward."""
+    detection_times: dict[str, float] = {}
     async with open_app(view=views[0], size=(160, 48)) as driver:
         await driver.press("r")
         regions = []
@@ -157,7 +162,7 @@ async def check_views(views: Sequence[View]) -> None:
             regions.append(driver.read_text(RegionTable))
         await driver.press("escape")
         panes = [driver.app.current.query_one(f"#{name}") for name in PANES]
-        places = [pane.region for pane in panes]
+        initial_layout = [pane.region for pane in panes]
         for view, table in zip(views, regions, strict=True):
             driver.app.current.show_view(view)
             await driver.pilot.pause()
@@ -169,23 +174,23 @@ async def check_views(views: Sequence[View]) -> None:
             except AssertionError as error:
                 error.add_note("\n".join([*texts, table]))
                 raise
-            assert [pane.region for pane in panes] == places
+            assert [pane.region for pane in panes] == initial_layout
             for timer in view.fault_records:
                 key = timer.key
                 if format_detection_time(timer, view.now) == "--":
-                    assert key not in figures or not timer.incident, "a detection disappeared"
+                    assert key not in detection_times or not timer.incident, "a detection disappeared"
                     continue
-                figure = float(format_detection_time(timer, view.now))
-                assert figure >= figures.get(key, 0.0), "a timer decreased"
-                figures[key] = figure
-    assert figures
+                detection_time = float(format_detection_time(timer, view.now))
+                assert detection_time >= detection_times.get(key, 0.0), "a timer decreased"
+                detection_times[key] = detection_time
+    assert detection_times
 
 
-def list_fault_figures(view: View) -> list[tuple[str, str]]:
+def list_detection_times(view: View) -> list[tuple[str, str]]:
     return [(timer.title, format_detection_time(timer, view.now)) for timer in view.fault_records if timer.injection]
 
 
-def starve(view: View) -> View:
+def overload_host(view: View) -> View:
     observer = replace(view.cluster.observer, sick_until=view.now + 5, late_ms=3000.0)
     cluster = replace(view.cluster, observer=observer)
     return replace(view, cluster=cluster, level=evaluate_level(cluster, view.incidents))
@@ -207,11 +212,11 @@ async def test_replay_shows_the_same_as_the_live_view(seed: int) -> None:
     for live, shown in zip(views, replayed, strict=True):
         if all(each.state is InjectionState.VERIFIED for each in live.active) and live.active:
             assert [(i.kind, i.place) for i in shown.active] == [(i.kind, i.place) for i in live.active]
-    for (title, figure), (live_title, live_figure) in zip(
-        *map(list_fault_figures, (replayed[-1], views[-1])), strict=True
+    for (title, detection_time), (live_title, live_time) in zip(
+        *map(list_detection_times, (replayed[-1], views[-1])), strict=True
     ):
         assert title == live_title
-        assert figure == live_figure or float(figure) == pytest.approx(float(live_figure), abs=0.11)
+        assert detection_time == live_time or float(detection_time) == pytest.approx(float(live_time), abs=0.11)
 
 
 @pytest.mark.thorough
@@ -244,10 +249,10 @@ async def test_crash_loop_shows_kill_count_and_fault_mark() -> None:
 
 @pytest.mark.thorough
 async def test_overloaded_console_needs_platform_evidence_of_failure() -> None:
-    silent = [starve(view) for view in await asyncio.to_thread(play, "partition tikv1", 20)]
+    silent = [overload_host(view) for view in await asyncio.to_thread(play, "partition tikv1", 20)]
     assert silent[-1].level is Level.BLIND
     await check_views(silent[10:])
-    assert starve((await asyncio.to_thread(play, "kill tikv1", 20))[-1]).level is not Level.BLIND
+    assert overload_host((await asyncio.to_thread(play, "kill tikv1", 20))[-1]).level is not Level.BLIND
 
 
 @pytest.mark.thorough
@@ -291,11 +296,11 @@ def test_every_fault_type_has_one_record_and_the_same_times_everywhere(kind: str
 @parametrize_first_quick("seed", range(1, 25), longest=set(range(7, 25)) - {21})
 def test_back_to_back_faults_have_the_same_times_everywhere(seed: int, strain: float) -> None:
     """With seed 21 on a busy host, a symptom opens its incident only after the revert."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     steps: list[str | int] = []
     for _ in range(3):
-        fault = f"{chance.choice(STORE_FAULTS)} tikv{chance.randrange(3)}"
-        steps += [chance.choice((fault, fault, "kill pd-leader")), chance.randrange(4, 22), "revert", 7]
+        fault = f"{rng.choice(STORE_FAULTS)} tikv{rng.randrange(3)}"
+        steps += [rng.choice((fault, fault, "kill pd-leader")), rng.randrange(4, 22), "revert", 7]
     check_all_times(play(*steps, 20, seed=seed, strain=strain))
 
 

@@ -1,4 +1,8 @@
-"""Test dashboard keys: focus, accordion, zoom, filters and session actions."""
+"""Test dashboard keys: focus, accordion, zoom, filters and session actions.
+
+The keys 1 to 5 focus the topology, throughput, faults, detection and diagnosis panes.
+`fakes.build_detected()` has one active fault: inj-7, a kill of tikv1.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +23,8 @@ from . import fakes
 from .driving import open_app
 from .fake_session import FakeSession
 
+TOPOLOGY, THROUGHPUT, FAULTS, DETECTION, DIAGNOSIS = range(5)  # pane indexes
+
 
 def get_opened_pane(d: object) -> int:
     return d.app.current.open_pane  # type: ignore[attr-defined,no-any-return]
@@ -32,9 +38,9 @@ async def test_tab_and_digits_choose_the_pane(size: tuple[int, int]) -> None:
         for _ in range(5):
             await d.press("tab")
             seen.append(get_opened_pane(d))
-        assert seen == [0, 1, 2, 3, 4, 0]
+        assert seen == [TOPOLOGY, THROUGHPUT, FAULTS, DETECTION, DIAGNOSIS, TOPOLOGY]
         await d.press("shift+tab")
-        assert get_opened_pane(d) == 4
+        assert get_opened_pane(d) == DIAGNOSIS
         for digit in "13524":
             await d.press(digit)
             assert get_opened_pane(d) == int(digit) - 1
@@ -47,7 +53,7 @@ async def test_compact_shows_all_five_panes() -> None:
         for n in range(1, 6):
             await d.press(str(n))
             heights = [p.size.height for p in d.app.current.panes]  # type: ignore[attr-defined]
-            assert heights == [12, 7, 1, 1, 12]
+            assert heights == [12, 7, 1, 1, 12]  # Faults and detection collapse to one line.
             for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
                 assert title in d.screen_text
             assert "ctrl+r" in d.screen_text.splitlines()[0]
@@ -89,16 +95,16 @@ async def test_collapsed_panes_open_full_screen(key: str) -> None:
 async def test_h_and_l_switch_columns() -> None:
     async with open_app() as d:
         await d.press("l")
-        assert get_opened_pane(d) == 4
+        assert get_opened_pane(d) == DIAGNOSIS
         await d.press("h")
-        assert get_opened_pane(d) == 0
+        assert get_opened_pane(d) == TOPOLOGY
         await d.press("3", "right")
-        assert get_opened_pane(d) == 4
+        assert get_opened_pane(d) == DIAGNOSIS
 
 
 async def test_the_cursor_begins_at_a_store_and_moves_with_jk_and_arrows() -> None:
     async with open_app() as d:
-        pane = d.app.current.panes[0]  # type: ignore[attr-defined]
+        pane = d.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
         assert pane.cursor == "tikv0"
         await d.press("j")
         assert pane.cursor == "tikv1"
@@ -111,22 +117,22 @@ async def test_the_cursor_begins_at_a_store_and_moves_with_jk_and_arrows() -> No
 
 
 async def test_default_cursor_moves_to_first_store_when_it_appears() -> None:
-    whole = fakes.build_view()
-    members = replace(whole.cluster, stores={}, instances={})
-    async with open_app(view=replace(whole, cluster=members)) as d:
-        pane = d.app.current.panes[0]  # type: ignore[attr-defined]
+    full_view = fakes.build_view()
+    pd_only = replace(full_view.cluster, stores={}, instances={})
+    async with open_app(view=replace(full_view, cluster=pd_only)) as d:
+        pane = d.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
         assert pane.cursor == "pd0"
-        await d.show(whole)
+        await d.show(full_view)
         assert pane.cursor == "tikv0"
 
 
 async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
-    whole = fakes.build_view()
-    members = replace(whole.cluster, stores={}, instances={})
-    async with open_app(view=replace(whole, cluster=members)) as d:
-        pane = d.app.current.panes[0]  # type: ignore[attr-defined]
+    full_view = fakes.build_view()
+    pd_only = replace(full_view.cluster, stores={}, instances={})
+    async with open_app(view=replace(full_view, cluster=pd_only)) as d:
+        pane = d.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
         await d.press("j")
-        await d.show(whole)
+        await d.show(full_view)
         assert pane.cursor == "pd1"
 
 
@@ -197,7 +203,7 @@ async def test_esc_cancels_a_streaming_diagnosis_first_and_never_quits() -> None
 
 async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
     async with open_app(view=fakes.build_diagnosing(), size=(60, 17)) as d:
-        pane = d.app.current.panes[4]  # type: ignore[attr-defined]
+        pane = d.app.current.panes[DIAGNOSIS]  # type: ignore[attr-defined]
         await d.press("5")
         assert pane.follow
         await d.press("k")
@@ -308,28 +314,28 @@ async def test_back_to_back_resizes_do_not_loop() -> None:
 async def test_resized_screen_is_repainted_once_it_has_settled(monkeypatch: pytest.MonkeyPatch) -> None:
     """Output rendered for the old size may still be in flight, and can wrap onto any line."""
     async with open_app() as d:
-        written = asyncio.Event()
-        monkeypatch.setattr(d.app, "action_redraw", written.set)
+        redrawn = asyncio.Event()
+        monkeypatch.setattr(d.app, "action_redraw", redrawn.set)
         await d.pilot.resize_terminal(90, 30)
         async with asyncio.timeout(20):
-            await written.wait()
+            await redrawn.wait()
 
 
 async def test_an_unchanged_view_repaints_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     from console.ui.widgets.board import Board
 
     async with open_app() as d:
-        asked: list[object] = []
+        refreshes: list[object] = []
         original = Board.refresh
 
         def refresh(self: Board, *args: Any, **options: Any) -> Board:
-            asked.append(args)
+            refreshes.append(args)
             return original(self, *args, **options)
 
         monkeypatch.setattr(Board, "refresh", refresh)
         for board in d.app.current.query(Board):
             board.rebuild()
-        assert asked == []
+        assert refreshes == []
 
 
 @pytest.mark.thorough
@@ -337,8 +343,8 @@ async def test_a_click_selects_and_focuses() -> None:
     async with open_app() as d:
         await d.pilot.click("#faults", offset=(5, 6))
         await d.wait_until_idle()
-        assert get_opened_pane(d) == 2
-        await d.pilot.click("Header", offset=(115, 0))
+        assert get_opened_pane(d) == FAULTS
+        await d.pilot.click("Header", offset=(115, 0))  # the kill switch badge
         await d.wait_until_idle()
         assert d.session.list_calls("revert_all")
 

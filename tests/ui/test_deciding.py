@@ -23,10 +23,10 @@ def build_contradicting_view() -> View:
 
 async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
     async with open_app(size=(120, 40), view=build_contradicting_view()) as d:
-        await d.press("5", "z")
+        await d.press("5", "z")  # Zoom the diagnosis pane.
         text = d.read_text("#diagnosis")
-        for said in ("pause on tikv1 or partition on tikv1?", "does its own address answer", "runs this"):
-            assert said in text
+        for expected in ("pause on tikv1 or partition on tikv1?", "does its own address answer", "runs this"):
+            assert expected in text
         await d.press("enter")
         assert d.session.list_calls("decide") == [()]
         assert "tikv1 is paused" in d.notice

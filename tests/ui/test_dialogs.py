@@ -1,4 +1,7 @@
-"""Test the injection, command and arming dialogs, and that they capture all keys."""
+"""Test the injection, command and arming dialogs, and that they capture all keys.
+
+The cursor starts on tikv0. The fake session records previews and injections as (fault, target, parameters, duration).
+"""
 
 from __future__ import annotations
 
@@ -72,8 +75,8 @@ async def test_typing_filters_fault_types_and_esc_clears() -> None:
 
 def test_store_is_a_target_by_role_whatever_its_name() -> None:
     view = fakes.build_view()
-    box = next(c for c in view.cluster.instances.values() if c.role is Role.STORE)
-    other = replace(view, cluster=replace(view.cluster, instances={"kv-a": replace(box, service="kv-a")}))
+    store = next(c for c in view.cluster.instances.values() if c.role is Role.STORE)
+    other = replace(view, cluster=replace(view.cluster, instances={"kv-a": replace(store, service="kv-a")}))
     kill = next(e.fault for e in view.faults if e.fault.kind == "kill")
     assert can_inject(other, kill, "kv-a")
     assert "kv-a" in list_targets(other, kill)
@@ -234,7 +237,7 @@ async def test_commands_call_session_actions(line: str, call: tuple[str, tuple[o
 
 
 @parametrize_first_quick(
-    ("line", "says"),
+    ("line", "message"),
     [
         ("frobnicate", "unknown command frobnicate"),
         ("inject kill nobody", "unknown target nobody"),
@@ -245,31 +248,31 @@ async def test_commands_call_session_actions(line: str, call: tuple[str, tuple[o
         ("cancel", "no diagnosis in progress"),
     ],
 )
-async def test_invalid_command_shows_notice(line: str, says: str) -> None:
+async def test_invalid_command_shows_notice(line: str, message: str) -> None:
     async with open_app() as d:
         await d.press("colon")
         await d.type_text(line)
         await d.press("enter")
-        assert says in d.notice
+        assert message in d.notice
         assert not [c for c in d.session.calls if c[0] != "cancel_diagnosis"]
 
 
 @pytest.mark.thorough
 async def test_theme_previews_while_typing_and_is_remembered_on_enter_only() -> None:
-    kept: list[str] = []
-    async with open_app(on_theme=kept.append) as d:
+    saved_themes: list[str] = []
+    async with open_app(on_theme=saved_themes.append) as d:
         await d.press("colon")
         await d.type_text("theme projector")
         assert d.app.theme == "projector"
         await d.press("escape")
         assert d.app.theme == "chaos"
-        assert kept == []
+        assert saved_themes == []
         await d.press("colon")
         await d.type_text("theme mono")
         await d.press("enter")
-        assert (d.app.theme, kept) == ("mono", ["mono"])
+        assert (d.app.theme, saved_themes) == ("mono", ["mono"])
         await d.press("T")
-        assert (d.app.theme, kept) == ("chaos", ["mono", "chaos"])
+        assert (d.app.theme, saved_themes) == ("chaos", ["mono", "chaos"])
 
 
 @pytest.mark.thorough
@@ -303,8 +306,8 @@ async def test_arming_needs_a_reason() -> None:
 
 @pytest.mark.thorough
 async def test_preview_shows_the_refusal_while_disarmed() -> None:
-    no = Refusal("disarmed", "the console is disarmed: arm it first")
-    async with open_app(FakeSession(fakes.build_disarmed(), refusal=no, inject_refusal=no)) as d:
+    refusal = Refusal("disarmed", "the console is disarmed: arm it first")
+    async with open_app(FakeSession(fakes.build_disarmed(), refusal=refusal, inject_refusal=refusal)) as d:
         await d.press("f", "enter")
         assert "arm it first" in d.read_text("PreviewForm Sheet")
 

@@ -43,8 +43,8 @@ async def test_ended_run_shows_its_result() -> None:
     async with open_app(size=(120, 40), view=fakes.build_ended_experiment()) as d:
         await d.press("e")
         text = d.read_text("#course")
-        for said in ("kill on tikv1", "PASS throughput >= 50%", "FAIL recovery < 120s", "Verdict        FAIL"):
-            assert said in text
+        for expected in ("kill on tikv1", "PASS throughput >= 50%", "FAIL recovery < 120s", "Verdict        FAIL"):
+            assert expected in text
         await d.press("j")
         assert "Verdict        FAIL" not in d.read_text("#course"), "it belongs to the other one"
 

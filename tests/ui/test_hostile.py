@@ -75,7 +75,7 @@ def test_the_header_is_exactly_as_wide_as_the_screen(project: str, columns: int,
         build_header_fields(view, connected=True, failed=False, quiet=0, read_only=True), "kill", columns
     )
     assert measure_width(row) == columns
-    assert row[-1][1] == "kill"
+    assert row[-1][1] == "kill"  # The last span is the kill switch badge, as (text, style).
     assert "ctrl+r" in row[-1][0] or "^R" in row[-1][0]
 
 
@@ -89,22 +89,22 @@ def test_changed_range_covers_every_differing_cell(a: list[tuple[str, str]], b: 
         return [(ch, style) for text, style in row for ch in text]
 
     old, new = tuple(s for s in a if s[0]), tuple(s for s in b if s[0])
-    part = find_changed_cells(old, new)
+    changed_range = find_changed_cells(old, new)
     before, after = split_cells(list(old)), split_cells(list(new))
     if len(before) != len(after):
         return
     for n, (x, y) in enumerate(zip(before, after, strict=True)):
         if x != y:
-            assert part is not None
-            assert part[0] <= n < part[1]
+            assert changed_range is not None
+            assert changed_range[0] <= n < changed_range[1]
 
 
 @pytest.mark.thorough
 async def test_unknown_container_does_not_break_the_screen() -> None:
     base = fakes.build_view()
-    odd = Instance("weird", "weird", Role.OTHER, "removed")
+    unknown = Instance("weird", "weird", Role.OTHER, "removed")
     broken = replace(
-        base.cluster, instances={**base.cluster.instances, "weird": odd, "tikv0": replace(odd, service="tikv0")}
+        base.cluster, instances={**base.cluster.instances, "weird": unknown, "tikv0": replace(unknown, service="tikv0")}
     )
     async with open_app(view=replace(base, cluster=broken)) as d:
         await d.press("v")
@@ -113,23 +113,23 @@ async def test_unknown_container_does_not_break_the_screen() -> None:
 
 
 async def test_hostile_details_are_sanitized() -> None:
-    class Hostile(FakeSession):
+    class HostileSession(FakeSession):
         async def inspect_component(self, component: str) -> ComponentDetails:
             return ComponentDetails(component, HOSTILE_TEXT, (HOSTILE_TEXT * 3,), "", ((HOSTILE_TEXT, HOSTILE_TEXT),))
 
-    async with open_app(Hostile()) as d:
+    async with open_app(HostileSession()) as d:
         await d.press("enter")
         assert is_harmless(d.screen_text)
 
 
 async def test_failed_frame_does_not_end_the_console() -> None:
-    class Failing(FakeSession):
+    class FailingSession(FakeSession):
         def view(self) -> View:
             if self.fail_on == "view":
                 raise ValueError("the number broke")
             return super().view()
 
-    async with open_failing_app(session := Failing()) as d:
+    async with open_failing_app(session := FailingSession()) as d:
         session.fail_on = "view"
         await d.show(fakes.build_view())
         assert "the number broke" in d.notice

@@ -25,11 +25,11 @@ for found in pkgutil.walk_packages(console.ui.__path__, "console.ui."):
 print("\\n".join(sorted(sys.modules)))
 """
 FORBIDDEN_PACKAGES = ("httpx", "docker", "sqlite3", "aiosqlite", "anthropic", "aiohttp", "requests")
-FORBIDDEN_ROOMS = [
+FORBIDDEN_SUBPACKAGES = [
     *("observe", "cluster", "detect", "diagnose", "faults", "storage"),
     *("sim", "session", "cli", "experiments", "reports"),
 ]
-LATE_MODULES = (
+LAZY_MODULES = (
     "console.ui.screens.help",
     "console.ui.screens.details",
     "console.ui.overlays.command",
@@ -48,14 +48,14 @@ def test_ui_imports_no_forbidden_package() -> None:
     loaded = list_loaded_modules(IMPORT_ALL)
     roots = {name.split(".")[0] for name in loaded}
     assert not roots & set(FORBIDDEN_PACKAGES)
-    assert not {f"console.{room}" for room in FORBIDDEN_ROOMS} & loaded
+    assert not {f"console.{package}" for package in FORBIDDEN_SUBPACKAGES} & loaded
     assert "console.model.view" in loaded
 
 
 @pytest.mark.thorough
 def test_rarely_used_screens_and_widgets_are_not_loaded_at_start() -> None:
     loaded = list_loaded_modules("import sys, console.ui.app; print('\\n'.join(sys.modules))")
-    assert not set(LATE_MODULES) & loaded
+    assert not set(LAZY_MODULES) & loaded
 
 
 def list_private_uses(source: str, private_names: set[str]) -> set[str]:
@@ -75,8 +75,8 @@ def test_only_the_terminal_folder_uses_private_parts_of_textual() -> None:
     private = {name for part in parts for name in dir(part) if name[0] == "_" and not name.endswith("__")}
     root = Path(console.__file__).parent
     sources = {path.relative_to(root).as_posix(): path.read_text(encoding="utf-8") for path in root.rglob("*.py")}
-    drawing = {name: text for name, text in sources.items() if re.search(r"\btextual\b|\bconsole\.ui\b", text)}
-    used = {name: list_private_uses(text, private) for name, text in drawing.items()}
+    ui_sources = {name: text for name, text in sources.items() if re.search(r"\btextual\b|\bconsole\.ui\b", text)}
+    used = {name: list_private_uses(text, private) for name, text in ui_sources.items()}
     assert "textual._compositor.LayoutUpdate" in used["ui/terminal/app.py"]
     assert "_fatal_error" in used["ui/terminal/app.py"]
     assert {name: found for name, found in used.items() if found and not name.startswith("ui/terminal/")} == {}
@@ -86,11 +86,11 @@ def test_style_sheets_are_found_from_a_checkout_and_from_a_wheel(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert themes.find_style_root().name == "styles"
-    inside = tmp_path / "console"
-    (inside / "styles").mkdir(parents=True)
-    (inside / "styles" / "base.tcss").write_text("")
-    monkeypatch.setattr(themes, "_PACKAGE", inside)
-    assert themes.find_style_root() == inside / "styles"
-    (inside / "styles" / "base.tcss").unlink()
+    installed_package = tmp_path / "console"
+    (installed_package / "styles").mkdir(parents=True)
+    (installed_package / "styles" / "base.tcss").write_text("")
+    monkeypatch.setattr(themes, "_PACKAGE", installed_package)
+    assert themes.find_style_root() == installed_package / "styles"
+    (installed_package / "styles" / "base.tcss").unlink()
     with pytest.raises(FileNotFoundError, match="incomplete"):
         themes.find_style_root()

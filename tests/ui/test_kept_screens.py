@@ -29,7 +29,7 @@ async def test_bracket_keys_change_kpi_window() -> None:
         assert "1 target missed" in d.read_text("#kpis")
         await d.press("right_square_bracket", "left_square_bracket", "left_square_bracket", "left_square_bracket")
         assert "for the last day" in d.read_text("#kpis")
-        assert d.session.list_calls("kpis")[0] == (7,)
+        assert d.session.list_calls("kpis")[0] == (7,)  # the window in days
         assert d.session.list_calls("kpis")[-1] == (1,)
 
 

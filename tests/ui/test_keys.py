@@ -36,6 +36,7 @@ from console.ui.widgets.listing import Listing
 from . import fakes
 from .driving import open_app
 
+# These classes implement the actions of each key context.
 OWNERS = {
     Where.APP: (ConsoleApp,),
     Where.SCREEN: (Dashboard, DetailsScreen),

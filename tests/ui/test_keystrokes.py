@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from console.ui.terminal.driver import MAX_PASTE_IDLE_POLLS, MAX_PASTED, PASTE_END, PASTE_START, Keystrokes
 
+# Terminals send a control byte, kitty's `CSI key;modifiers u`, or xterm's `CSI 27;modifiers;key ~`.
 CTRL_R = (
     b"\x12",
     b"\x1b[114;5u",
@@ -22,7 +23,7 @@ START_BYTES, END_BYTES = PASTE_START.encode(), PASTE_END.encode()
 
 
 def parse_keys(*sent: bytes) -> tuple[int, str]:
-    """Return how often the kill switch was pressed, and the text for Textual's parser."""
+    """Return a pair whose second item is the text passed on to Textual's parser."""
     calls: list[None] = []
     keys = Keystrokes(lambda: calls.append(None))
     return len(calls), "".join([*map(keys.read_input, sent), keys.note_idle_poll()]) if not calls else ""
@@ -38,7 +39,9 @@ def count_kills(*sent: bytes) -> int:
 
 @pytest.mark.parametrize("key", CTRL_R)
 @pytest.mark.parametrize(
-    "before", [b"", b"\xff\xfe", b"abc", START_BYTES, START_BYTES + b"x" * 9000, b"\x1b[48;9999;", b"\x1b["]
+    "before",
+    [b"", b"\xff\xfe", b"abc", START_BYTES, START_BYTES + b"x" * 9000, b"\x1b[48;9999;", b"\x1b["],
+    ids=["nothing", "invalid UTF-8", "text", "open paste", "long open paste", "partial resize", "partial escape"],
 )
 def test_kill_switch_is_detected_after_any_input(key: bytes, before: bytes) -> None:
     assert count_kills(before, key) == 1
@@ -67,12 +70,12 @@ def test_parser_recovers_from_arbitrary_bytes(parts: list[bytes]) -> None:
     assert keys.read_input(b"x") == "x"
 
 
-@pytest.mark.parametrize("at", range(1, 20))
-def test_paste_may_arrive_in_chunks(at: int) -> None:
+@pytest.mark.parametrize("split_at", range(1, 20))
+def test_paste_may_arrive_in_chunks(split_at: int) -> None:
     sent = b"a" + START_BYTES + b"load \x1b[2J\x07now" + END_BYTES + b"b"
-    wanted = f"a{PASTE_START}load [2Jnow{PASTE_END}b"
-    assert parse_keys(sent[:at], sent[at:])[1] == wanted
-    assert parse_keys(*(bytes([one]) for one in sent))[1] == wanted
+    expected = f"a{PASTE_START}load [2Jnow{PASTE_END}b"
+    assert parse_keys(sent[:split_at], sent[split_at:])[1] == expected
+    assert parse_keys(*(bytes([one]) for one in sent))[1] == expected
 
 
 def test_long_paste_is_truncated() -> None:
@@ -83,8 +86,8 @@ def test_long_paste_is_truncated() -> None:
 def test_unterminated_paste_times_out() -> None:
     keys = Keystrokes(lambda: None)
     assert keys.read_input(START_BYTES + b"abc") == ""
-    said = [keys.note_idle_poll() for _ in range(MAX_PASTE_IDLE_POLLS)]
-    assert said == [""] * (MAX_PASTE_IDLE_POLLS - 1) + [f"{PASTE_START}abc{PASTE_END}"]
+    outputs = [keys.note_idle_poll() for _ in range(MAX_PASTE_IDLE_POLLS)]
+    assert outputs == [""] * (MAX_PASTE_IDLE_POLLS - 1) + [f"{PASTE_START}abc{PASTE_END}"]
     assert keys.read_input(b"q") == "q"
 
 

@@ -7,6 +7,8 @@ import threading
 
 from console.ui.kill_path import KillPath
 
+TIMEOUT_S = 20
+
 
 class FakeKillSwitch:
     """A fake kill switch that notes its calls."""
@@ -14,7 +16,8 @@ class FakeKillSwitch:
     def __init__(self) -> None:
         self.pulls = 0
         self.reverting = False
-        self.pulled, self.is_strong = threading.Event(), threading.Event()
+        self.pulled = threading.Event()
+        self.fallback_started = threading.Event()  # set when another process would take over the revert
 
     def pull(self) -> None:
         self.pulls += 1
@@ -25,37 +28,37 @@ class FakeKillSwitch:
         return not self.reverting
 
 
-async def wait_for(happened: threading.Event) -> bool:
+async def wait_for(event: threading.Event) -> bool:
     """Wait for the event without blocking the loop."""
-    return await asyncio.to_thread(happened.wait, 20)
+    return await asyncio.to_thread(event.wait, TIMEOUT_S)
 
 
 async def test_kill_switch_runs_on_the_loop_and_only_once_at_a_time() -> None:
     switch = FakeKillSwitch()
-    path = KillPath(switch.pull, switch.is_done, switch.is_strong.set, timeout_s=2)
+    path = KillPath(switch.pull, switch.is_done, switch.fallback_started.set, timeout_s=2)
     path.pull_switch()
     assert await wait_for(switch.pulled)
     path.pull_switch()
     switch.reverting = False
     for thread in threading.enumerate():
         if thread.name == "kill switch":
-            await asyncio.to_thread(thread.join, 20)
+            await asyncio.to_thread(thread.join, TIMEOUT_S)
     assert switch.pulls == 1
-    assert not switch.is_strong.is_set()
+    assert not switch.fallback_started.is_set()
 
 
 async def test_kill_switch_bypasses_a_stuck_loop() -> None:
     switch = FakeKillSwitch()
-    KillPath(switch.pull, switch.is_done, switch.is_strong.set, timeout_s=0.01).pull_switch()
-    assert switch.is_strong.wait(20), "the event loop is blocked here"
+    KillPath(switch.pull, switch.is_done, switch.fallback_started.set, timeout_s=0.01).pull_switch()
+    assert switch.fallback_started.wait(TIMEOUT_S), "the event loop is blocked here"
     assert switch.pulls == 0
 
 
 async def test_kill_switch_bypasses_loop_that_hangs_later() -> None:
     switch = FakeKillSwitch()
-    KillPath(switch.pull, switch.is_done, switch.is_strong.set, timeout_s=0.2).pull_switch()
+    KillPath(switch.pull, switch.is_done, switch.fallback_started.set, timeout_s=0.2).pull_switch()
     assert await wait_for(switch.pulled)
-    assert switch.is_strong.wait(20)
+    assert switch.fallback_started.wait(TIMEOUT_S)  # This call blocks the event loop.
 
 
 async def test_kill_switch_reverts_despite_a_failure() -> None:
@@ -64,5 +67,5 @@ async def test_kill_switch_reverts_despite_a_failure() -> None:
     def raise_error() -> None:
         raise KeyError("no screen")
 
-    KillPath(raise_error, switch.is_done, switch.is_strong.set, timeout_s=10).pull_switch()
-    assert await wait_for(switch.is_strong)
+    KillPath(raise_error, switch.is_done, switch.fallback_started.set, timeout_s=10).pull_switch()
+    assert await wait_for(switch.fallback_started)

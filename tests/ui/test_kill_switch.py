@@ -1,4 +1,7 @@
-"""Test the kill switch from every screen, dialog and input, and that leaving the console reverts first."""
+"""Test the kill switch from every screen, dialog and input, and that leaving the console reverts first.
+
+A `FakeSession` with a `hold` event does not finish reverting or closing until the event is set.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ import asyncio
 
 import pytest
 
+from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionState
 from console.ui.overlays.revert import ArmPrompt, QuitOverlay, RevertOverlay
 from tests.support.marks import parametrize_first_quick
@@ -60,10 +64,10 @@ async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> N
     async with open_app(size=size) as d:
         for state in ("stuck", "hostile", "demo", "blind", "starting"):
             await d.show(fakes.STATES[state])
-            top = d.screen_text.splitlines()[0]
-            assert "ctrl+r" in top
-            assert " SIM" in top or " LIVE " in top
-            assert any(w in top for w in ("NOT REVERTED", "FAULT ACTIVE", "UNKNOWN", "STARTING"))
+            header = d.screen_text.splitlines()[0]
+            assert "ctrl+r" in header
+            assert " SIM" in header or " LIVE " in header
+            assert any(w in header for w in ("NOT REVERTED", "FAULT ACTIVE", "UNKNOWN", "STARTING"))
 
 
 @pytest.mark.parametrize(
@@ -78,8 +82,8 @@ async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> N
 async def test_narrow_header_keeps_essential_fields(columns: int, words: tuple[str, ...]) -> None:
     async with open_app(size=(columns, 10)) as d:
         await d.show(fakes.STATES["detected"])
-        top = d.screen_text.splitlines()[0]
-        assert all(word in top for word in (*words, "FAULT ACTIVE", "ctrl+r")), top
+        header = d.screen_text.splitlines()[0]
+        assert all(word in header for word in (*words, "FAULT ACTIVE", "ctrl+r")), header
 
 
 async def test_progress_is_shown_and_cannot_be_stopped() -> None:
@@ -164,7 +168,7 @@ async def test_quit_closes_session(key: str) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press(key)
         assert d.session.list_calls("close") == [("quit",)]
-        assert d.app.return_code == 0
+        assert d.app.return_code == ExitCode.OK
 
 
 @parametrize_first_quick("keys", [("f",), ("colon", "x"), ("t",), ("question_mark",)])
@@ -200,7 +204,7 @@ async def test_esc_does_not_cancel_quit() -> None:
         assert session.hold is not None
         session.hold.set()
         await d.wait_until_idle()
-        assert d.app.return_code == 0
+        assert d.app.return_code == ExitCode.OK
         assert len(session.list_calls("close")) == 1
 
 
@@ -213,7 +217,7 @@ async def test_failed_revert_stays_on_screen_until_it_is_read() -> None:
         assert "one qdisc is left on eth0" in d.read_text("Sheet")
         assert "watchdog" in d.read_text("Sheet")
         await d.press("enter")
-        assert d.app.return_code == 4
+        assert d.app.return_code == ExitCode.ROLLBACK
 
 
 async def test_hanging_close_is_abandoned_after_the_deadline() -> None:
@@ -223,7 +227,7 @@ async def test_hanging_close_is_abandoned_after_the_deadline() -> None:
         await d.pilot.pause(0.2)
         assert "did not close within" in d.notice
         await d.press("enter")
-        assert d.app.return_code == 4
+        assert d.app.return_code == ExitCode.ROLLBACK
 
 
 async def test_failed_injection_keeps_not_reverted_in_the_header() -> None:

@@ -14,6 +14,9 @@ from console.ui.layout import LayoutInput, Places, arrange_accordion, choose_pla
 from . import fakes
 from .driving import open_app
 
+PANE_INDEXES = st.integers(0, 4)
+HEADER_AND_FOOTER_ROWS = 2
+
 
 def is_covered_once(places: Places, columns: int, rows: int) -> bool:
     regions = [region for region in places if region.area]
@@ -21,30 +24,30 @@ def is_covered_once(places: Places, columns: int, rows: int) -> bool:
     return sum(region.area for region in regions) == columns * rows and not has_overlap
 
 
-@given(st.integers(72, 300), st.integers(20, 120), st.integers(0, 5), st.integers(0, 4))
+@given(columns=st.integers(72, 300), screen_rows=st.integers(20, 120), bars=st.integers(0, 5), opened=PANE_INDEXES)
 def test_panes_tile_screen_regardless_of_focus(columns, screen_rows, bars, opened) -> None:
-    rows = screen_rows - 2 - bars
+    rows = screen_rows - HEADER_AND_FOOTER_ROWS - bars
     places = choose_places((columns, screen_rows), rows, LayoutInput(opened))
     assert is_covered_once(places, columns, rows)
     assert places == choose_places((columns, screen_rows), rows, LayoutInput())
     assert min(places.topology.height, places.throughput.height, places.diagnosis.height) >= 5
 
 
-@given(st.integers(20, 71), st.integers(10, 120), st.integers(0, 4))
+@given(columns=st.integers(20, 71), rows=st.integers(10, 120), opened=PANE_INDEXES)
 def test_a_small_screen_opens_one_pane(columns: int, rows: int, opened: int) -> None:
-    places = choose_places((columns, rows + 2), rows, LayoutInput(opened))
+    places = choose_places((columns, rows + HEADER_AND_FOOTER_ROWS), rows, LayoutInput(opened))
     assert is_covered_once(places, columns, rows)
     assert [n for n, region in enumerate(places) if region.height > 1] == [opened]
 
 
-@given(st.integers(1, 300), st.integers(0, 9), st.integers(0, 4))
+@given(columns=st.integers(1, 300), rows=st.integers(0, 9), opened=PANE_INDEXES)
 def test_tiny_screen_collapses_every_pane_to_one_line(columns: int, rows: int, opened: int) -> None:
     assert list(arrange_accordion(columns, rows, opened)[:5]) == [Region(0, y, columns, 1) for y in range(5)]
 
 
-@given(st.integers(1, 300), st.integers(1, 120), st.integers(0, 4))
+@given(columns=st.integers(1, 300), rows=st.integers(1, 120), opened=PANE_INDEXES)
 def test_single_pane_fills_the_screen(columns: int, rows: int, opened: int) -> None:
-    places = choose_places((columns, rows + 2), rows, LayoutInput(opened, zoomed=True))
+    places = choose_places((columns, rows + HEADER_AND_FOOTER_ROWS), rows, LayoutInput(opened, zoomed=True))
     assert places[opened] == Region(0, 0, columns, rows)
     assert is_covered_once(places, columns, rows)
 

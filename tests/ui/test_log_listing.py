@@ -1,4 +1,7 @@
-"""Test selecting and copying log text with the keyboard and mouse, including ctrl+c handling."""
+"""Test selecting and copying log text with the keyboard and mouse, including ctrl+c handling.
+
+On the dashboard, enter opens a component's log. There, v starts a selection at the last line.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +21,7 @@ from . import fakes
 from .driving import Driver, open_app
 from .fake_session import FakeSession
 
+TEXT_COLUMN = 2  # after the border and padding
 LONG_LINE = "[WARN] " + " ".join(f"word{n}" for n in range(60))  # wrapped into several rows
 LOG = (*(f"line {n}" for n in range(40)), LONG_LINE, "the last line")
 
@@ -68,7 +72,7 @@ async def test_mouse_selects_partial_lines() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter")
         y = find_row(d, "line 37")
-        await drag(d, "#log", (2 + len("line "), y), (2 + len("line") - 1, y + 1))
+        await drag(d, "#log", (TEXT_COLUMN + len("line "), y), (TEXT_COLUMN + len("line") - 1, y + 1))
         assert d.app.current.get_selected_text() == "37\nline"
         await d.press("ctrl+c")
         assert d.app.clipboard == "37\nline"
@@ -77,7 +81,7 @@ async def test_mouse_selects_partial_lines() -> None:
         assert text is not None
         assert text.endswith("line 36\nli"), "the text starts at the first visible line"
         wrapped = find_row(d, "word1 ")
-        await drag(d, "#log", (2, wrapped), (2 + 3, wrapped + 1))
+        await drag(d, "#log", (TEXT_COLUMN, wrapped), (TEXT_COLUMN + 3, wrapped + 1))
         text = d.app.current.get_selected_text()
         assert text is not None
         assert LONG_LINE.startswith(text), "no break where the row was wrapped"
@@ -132,8 +136,8 @@ async def test_timeline_selection_survives_events_but_not_filter_change() -> Non
         marked = d.app.current.get_selected_text()
         assert marked is not None
         assert marked.endswith(view.timeline[-1].text)
-        news = TimelineEvent(view.now, "docker", "something new", "info")
-        await d.show(replace(view, timeline=(*view.timeline, news)))
+        new_event = TimelineEvent(view.now, "docker", "something new", "info")
+        await d.show(replace(view, timeline=(*view.timeline, new_event)))
         assert d.app.current.get_selected_text() == marked
         d.app.current.query_one(EventList).set_filter("new")
         await d.wait_until_idle()

@@ -1,4 +1,8 @@
-"""Test how the cluster map shows stores and links during simulated faults."""
+"""Test how the cluster map shows stores and links during simulated faults.
+
+In the steps of a simulated run, a string is a command, and a number is the seconds to wait.
+On the map, ★ is a leader, ◆ an injected fault, ▸ the selection, and a heavy border (┏) an unhealthy component.
+"""
 
 from __future__ import annotations
 
@@ -29,13 +33,13 @@ async def play_to_end(*steps: str | int, **options) -> View:
     return (await asyncio.to_thread(play, *steps, **options))[-1]
 
 
-def read_inside(text: str) -> str:
+def strip_border(text: str) -> str:
     return "\n".join(text.splitlines()[1:-1])
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("fault", "word", "mark", "links"),
+    ("fault", "word", "mark", "marked_links"),
     [
         ("isolate-peers", "from peers", "✖", 2),
         ("isolate-clients", "clients", "✖", 1),
@@ -46,12 +50,12 @@ def read_inside(text: str) -> str:
         ("kill", "down", "×", 4),
     ],
 )
-async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word, mark, links) -> None:
+async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word, mark, marked_links) -> None:
     view = await play_to_end(f"{fault} tikv1", 25)
     for size in ((80, 24), (120, 40), (160, 48)):
-        inside = read_inside(await read_map(view, size))
+        inside = strip_border(await read_map(view, size))
         assert word in inside
-        assert inside.count(mark) == links
+        assert inside.count(mark) == marked_links
         assert inside.count("┏") == 1
         assert "━ tikv1◆ ━" in inside
 
@@ -61,7 +65,7 @@ async def test_map_shows_leader_loss_and_reelection() -> None:
     views = await asyncio.to_thread(play, "isolate-peers tikv1", 25)
     during = next(view for view in views if view.verdicts and view.now - view.latest_record.began > 6)
     assert "4 of 12 regions have no leader" in await read_map(during)
-    after = read_inside(await read_map(views[-1]))
+    after = strip_border(await read_map(views[-1]))
     assert "?" not in after
     assert after.count("★") == 12 + 1, "all regions and PD have a leader"
 
@@ -70,7 +74,7 @@ async def test_map_shows_leader_loss_and_reelection() -> None:
 async def test_link_partition_is_marked_and_revertible_by_name() -> None:
     view = await play_to_end("cut-between tikv0~tikv1", 3)
     async with open_app(view=view) as d:
-        assert read_inside(d.read_text("#topology")).count("◆") == 3
+        assert strip_border(d.read_text("#topology")).count("◆") == 3
         assert "Not detected yet: cut-between tikv0~tikv1" in d.read_text("#diagnosis")
         await d.press("colon")
         await d.type_text("revert tikv1~tikv0")
@@ -95,21 +99,21 @@ async def test_drill_hides_the_link_and_the_state() -> None:
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_six_stores_are_all_shown(size) -> None:
     text = await read_map(await play_to_end("kill tikv4", 3, stores=6), size)
-    assert all(f"tikv{n}" in read_inside(text) for n in range(6))
+    assert all(f"tikv{n}" in strip_border(text) for n in range(6))
     assert text.count("down") == 1
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("stores", [4, 5, 6])
 async def test_up_to_six_stores_are_boxes_with_all_their_links(stores) -> None:
-    inside = read_inside(await read_map(await play_to_end(f"partition tikv{stores - 1}", 3, stores=stores)))
+    inside = strip_border(await read_map(await play_to_end(f"partition tikv{stores - 1}", 3, stores=stores)))
     assert all(re.search(f"[─━] ▸?tikv{n}◆? [─━]", inside) for n in range(stores))
     assert inside.count("✖") == 4
 
 
 @pytest.mark.thorough
 async def test_a_narrow_store_shows_a_star_for_each_leader() -> None:
-    inside = read_inside(await read_map(await play_to_end("kill tikv4", 3, stores=6), (80, 24)))
+    inside = strip_border(await read_map(await play_to_end("kill tikv4", 3, stores=6), (80, 24)))
     assert [row.count("★") for row in inside.splitlines() if "4 leaders" in row] == [4] * 5
 
 
@@ -118,8 +122,8 @@ async def test_a_narrow_store_shows_a_star_for_each_leader() -> None:
 async def test_a_large_pane_is_filled_with_a_tile_for_each_region(size, keys) -> None:
     async with open_app(view=await play_to_end("kill tikv1", 3), size=size) as d:
         await d.press(*keys)
-        rows = [row[1:-1] for row in read_inside(d.read_text("#topology")).splitlines()]
-    assert len(re.findall("│ +[★·?] +│", "\n".join(rows).replace("│", "││"))) == 3 * 12
+        rows = [row[1:-1] for row in strip_border(d.read_text("#topology")).splitlines()]
+    assert len(re.findall("│ +[★·?] +│", "\n".join(rows).replace("│", "││"))) == 3 * 12  # 3 stores, 12 regions
     assert sum(bool(row.strip()) for row in rows) > 0.7 * len(rows)
     assert max(len(row.strip()) for row in rows) > 0.9 * len(rows[0])
 
@@ -127,7 +131,7 @@ async def test_a_large_pane_is_filled_with_a_tile_for_each_region(size, keys) ->
 @pytest.mark.thorough
 async def test_many_stores_are_grouped_by_the_zones_that_pd_knows() -> None:
     view = await play_to_end("kill tikv4", 3, stores=10, zones=3)
-    inside = read_inside(await read_map(view))
+    inside = strip_border(await read_map(view))
     assert all(word in inside for word in ("─ zone a", "─ zone b", "─ zone c", "▸tikv0", "1 down", "tikv4◆"))
     zone_by_id = {store.pd.id: store.pd.zone for store in view.cluster.stores.values()}
     assert {len({zone_by_id[n] for n in region.voters}) for region in view.cluster.region_list.regions} == {3}
@@ -136,7 +140,7 @@ async def test_many_stores_are_grouped_by_the_zones_that_pd_knows() -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_a_zone_names_its_stores_and_marks_only_the_failed_one(size) -> None:
-    inside = read_inside(await read_map(await play_to_end("pause tikv4", 5, stores=12, zones=3), size))
+    inside = strip_border(await read_map(await play_to_end("pause tikv4", 5, stores=12, zones=3), size))
     healthy_stores = re.findall(r"tikv(\d+) +\d(?:★| leaders)", inside)
     assert sorted(map(int, healthy_stores)) == [n for n in range(12) if n != 4]
     assert "‖ tikv4◆" in inside
@@ -147,14 +151,14 @@ async def test_a_zone_names_its_stores_and_marks_only_the_failed_one(size) -> No
 @pytest.mark.thorough
 async def test_a_zone_that_is_down_has_its_links_marked() -> None:
     view = await play_to_end("kill zone:zone-d", 5, stores=7, zones=4)
-    inside = read_inside(await read_map(view))
+    inside = strip_border(await read_map(view))
     assert "━ zone d ━" in inside
     assert inside.count("×") == 4
 
 
 @pytest.mark.thorough
 async def test_a_hot_region_is_marked_on_its_leader_and_not_on_the_clients() -> None:
-    inside = read_inside(await read_map(await play_to_end("hot-keys ycsb", 25)))
+    inside = strip_border(await read_map(await play_to_end("hot-keys ycsb", 25)))
     assert inside.count("!") == inside.count("hot region") == 1
     assert "slowed" in inside
 
@@ -167,6 +171,7 @@ async def test_a_store_that_is_still_shutting_down_keeps_its_leaders() -> None:
 
 
 def build_many_stores(count: int, **place) -> View:
+    """Build a view in which tikv700 is down. Each keyword maps a store's number to its zone or host."""
     view = fakes.build_view()
     pd = view.cluster.stores["tikv0"].pd
     names = [f"tikv{n}" for n in range(count)]
@@ -185,7 +190,7 @@ def build_many_stores(count: int, **place) -> View:
     [({"zone": lambda n: f"z{n % 3}"}, "z1"), ({"host": lambda n: f"h{n // 4}"}, "h175"), ({}, "tikv700")],
 )
 async def test_one_dead_store_among_thousand_is_visible(place, title) -> None:
-    inside = read_inside(await read_map(build_many_stores(1000, **place), (80, 24)))
+    inside = strip_border(await read_map(build_many_stores(1000, **place), (80, 24)))
     assert all(word in inside for word in (title, "tikv700", "down"))
 
 
@@ -253,7 +258,7 @@ async def test_a_click_selects_a_box() -> None:
 def test_stars_of_large_stores_keep_their_proportions() -> None:
     def count_stars(leaders: int) -> int:
         cells = (LEADER_CELL,) * leaders + (FOLLOWER_CELL,) * (72 - leaders)
-        return Node.fit_cells(SimpleNamespace(cells=cells), 10).count(LEADER_CELL)
+        return Node.fit_cells(SimpleNamespace(cells=cells), room=10).count(LEADER_CELL)
 
     assert [count_stars(leaders) for leaders in (0, 4, 31, 72)] == [0, 1, 5, 10]
 
@@ -263,7 +268,7 @@ def test_more_leaders_never_show_as_fewer_stars(regions: int) -> None:
     stars = []
     for leaders in range(regions + 1):
         cells = (LEADER_CELL,) * leaders + (FOLLOWER_CELL,) * (regions - leaders)
-        stars.append(Node.fit_cells(SimpleNamespace(cells=cells), 10).count(LEADER_CELL))
+        stars.append(Node.fit_cells(SimpleNamespace(cells=cells), room=10).count(LEADER_CELL))
     assert stars == sorted(stars)
 
 
@@ -282,15 +287,15 @@ def read_server_labels(room: int, second_state: str = "running") -> str:
         instances[name] = replace(parts.build_container(name, state), role=Role.TIDB)
         sql_servers[name] = SqlServer(metrics=StoreMetrics(view.cluster.t, {}, {"sql_n": rate}))
     view = replace(view, cluster=replace(view.cluster, instances=instances, sql_servers=sql_servers))
-    return "".join(get_plain_text(text) for _, text in MapReader(view, "").read_content(3).fit_servers(room))
+    return "".join(get_plain_text(text) for _, text in MapReader(view, "").read_content(max_nodes=3).fit_servers(room))
 
 
 def test_tidb_servers_that_do_not_fit_share_a_label_unless_one_is_unhealthy() -> None:
-    assert read_server_labels(27) == "● tidb0 7 QPS ● tidb1 8 QPS"
-    assert read_server_labels(26) == "2 TiDB servers · 15 QPS"
-    assert read_server_labels(16) == "2 TiDB · 15 QPS"
-    assert read_server_labels(10) == "2 TiDB"
-    assert "tidb1 paused" in read_server_labels(26, "paused")
+    assert read_server_labels(room=27) == "● tidb0 7 QPS ● tidb1 8 QPS"
+    assert read_server_labels(room=26) == "2 TiDB servers · 15 QPS"
+    assert read_server_labels(room=16) == "2 TiDB · 15 QPS"
+    assert read_server_labels(room=10) == "2 TiDB"
+    assert "tidb1 paused" in read_server_labels(room=26, second_state="paused")
 
 
 def test_a_killed_store_keeps_its_zone() -> None:
@@ -299,5 +304,5 @@ def test_a_killed_store_keeps_its_zone() -> None:
     stores = {name: replace(each, pd=replace(each.pd, zone=zones[name])) for name, each in view.cluster.stores.items()}
     instances = {**view.cluster.instances, "tikv1": parts.build_container("tikv1", "exited")}
     view = replace(view, cluster=replace(view.cluster, stores=stores, instances=instances))
-    node = next(node for node in MapReader(view, "").read_content(3).nodes if node.title == "tikv1")
+    node = next(node for node in MapReader(view, "").read_content(max_nodes=3).nodes if node.title == "tikv1")
     assert (node.status[0], node.detail[0]) == ("down", "zone b")

@@ -1,4 +1,8 @@
-"""Test pane contents in each state."""
+"""Test pane contents in each state.
+
+In the fake views, tikv1 is killed at `FAULT_AT`. Docker detects it after 0.3s, and PD after 17.2s.
+The keys 1 to 5 focus the topology, throughput, faults, detection and diagnosis panes.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +92,7 @@ async def test_empty_panes_show_placeholders() -> None:
 
 
 @pytest.mark.parametrize(
-    ("view", "state", "says"),
+    ("view", "state", "message"),
     [
         (fakes.build_view(), LoadState.FLOWS, "ops/s"),
         (fakes.build_zero_ops(), LoadState.ZERO, "no successful ops"),
@@ -97,9 +101,9 @@ async def test_empty_panes_show_placeholders() -> None:
         (fakes.build_view(cluster=Cluster(), load_on=None), LoadState.UNKNOWN, "no workload detected"),
     ],
 )
-async def test_silent_zero_and_no_load_are_distinguished(view: View, state: LoadState, says: str) -> None:
+async def test_silent_zero_and_no_load_are_distinguished(view: View, state: LoadState, message: str) -> None:
     assert find_load_state(view) is state
-    assert says in await read_pane(view, "#throughput", (160, 48))
+    assert message in await read_pane(view, "#throughput", (160, 48))
 
 
 @pytest.mark.thorough
@@ -138,18 +142,18 @@ async def test_failed_revert_shows_no_countdown() -> None:
 
 async def test_timer_has_a_lane_for_every_signal() -> None:
     text = await read_pane(fakes.build_detected(), "#timer", (160, 48))
-    for who, when in (("docker", "0.3s"), ("probe", "0.6s"), ("clients", "2.1s"), ("PD noticed", "not yet")):
-        assert any(who in r and when in r for r in text.splitlines()), who
+    for signal, delay in (("docker", "0.3s"), ("probe", "0.6s"), ("clients", "2.1s"), ("PD noticed", "not yet")):
+        assert any(signal in r and delay in r for r in text.splitlines()), signal
     assert "PD has not noticed" in text
 
 
 @pytest.mark.parametrize("size", [(120, 40), (160, 48)])
 async def test_pd_metrics_are_shown_separately_from_pd_status(size: tuple[int, int]) -> None:
     view = fakes.build_detected()
-    timer = replace(
+    record = replace(
         view.latest_record, lanes=(("docker", view.latest_record.began), ("pd", view.latest_record.began + 11))
     )
-    text = await read_pane(replace(view, fault_records=(timer,)), "#timer", size)
+    text = await read_pane(replace(view, fault_records=(record,)), "#timer", size)
     assert any("PD metrics" in row and "11.0s" in row for row in text.splitlines())
     assert "PD status still Up" in text
 
@@ -157,18 +161,20 @@ async def test_pd_metrics_are_shown_separately_from_pd_status(size: tuple[int, i
 async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
     running = fakes.build_detected().latest_record
     assert running is not None
-    timer = replace(running, running=False, healthy=FAULT_AT + 40)
-    text = await read_pane(replace(fakes.build_detected(), fault_records=(timer,)), "#timer", (160, 48))
+    record = replace(running, running=False, healthy=FAULT_AT + 40)
+    text = await read_pane(replace(fakes.build_detected(), fault_records=(record,)), "#timer", (160, 48))
     assert "never" in text
     assert "40.0s" in text
-    assert compare_with_pd(timer)[0] == "PD did not notice"
-    assert compare_with_pd(replace(timer, reverted=FAULT_AT + 5, ended=FAULT_AT + 5))[0] == "reverted before PD noticed"
+    assert compare_with_pd(record)[0] == "PD did not notice"
+    assert (
+        compare_with_pd(replace(record, reverted=FAULT_AT + 5, ended=FAULT_AT + 5))[0] == "reverted before PD noticed"
+    )
 
 
 def test_detection_timer_stops_at_detection() -> None:
-    timer = fakes.build_detected().latest_record
-    assert format_detection_time(replace(timer, lanes=()), FAULT_AT + 7.9) == "7"
-    assert format_detection_time(timer, NOW) == format_detection_time(timer, NOW + 1000) == "0.3"
+    record = fakes.build_detected().latest_record
+    assert format_detection_time(replace(record, lanes=()), FAULT_AT + 7.9) == "7"
+    assert format_detection_time(record, NOW) == format_detection_time(record, NOW + 1000) == "0.3"
 
 
 def test_timings_are_relative_to_injection() -> None:
@@ -188,16 +194,16 @@ def test_timings_are_relative_to_injection() -> None:
 )
 def test_lead_over_pd_is_shown_only_after_pd_notices(pd_noticed: float | None, pd_sees: bool, headline: str) -> None:
     """In every case, PD metrics already show a symptom."""
-    timer = fakes.build_explained().latest_record
-    assert timer is not None
-    timer = replace(timer, pd_noticed=pd_noticed, pd_sees=pd_sees, ended=FAULT_AT + 30)
-    assert compare_with_pd(timer)[0] == headline
+    record = fakes.build_explained().latest_record
+    assert record is not None
+    record = replace(record, pd_noticed=pd_noticed, pd_sees=pd_sees, ended=FAULT_AT + 30)
+    assert compare_with_pd(record)[0] == headline
 
 
 @pytest.mark.parametrize(("pd_sees", "headline"), [(True, "PD has not noticed yet"), (False, "not visible to PD")])
 def test_without_symptoms_in_its_metrics_pd_has_not_noticed(pd_sees: bool, headline: str) -> None:
-    timer = replace(fakes.build_detected().latest_record, pd_sees=pd_sees)
-    assert compare_with_pd(timer)[0] == headline
+    record = replace(fakes.build_detected().latest_record, pd_sees=pd_sees)
+    assert compare_with_pd(record)[0] == headline
 
 
 @pytest.mark.thorough
@@ -232,8 +238,8 @@ async def test_diagnosis_streams_then_ranks() -> None:
 async def test_diagnosis_of_a_false_alarm_is_withdrawn() -> None:
     view = fakes.build_diagnosed()
     assert "withdrawn" not in await read_pane(view, "#diagnosis")
-    nothing = tuple(replace(i, ended=NOW, is_confirmed=False) for i in view.incidents)
-    assert "withdrawn: false alarm" in await read_pane(replace(view, incidents=nothing), "#diagnosis")
+    false_alarms = tuple(replace(i, ended=NOW, is_confirmed=False) for i in view.incidents)
+    assert "withdrawn: false alarm" in await read_pane(replace(view, incidents=false_alarms), "#diagnosis")
 
 
 async def test_failure_is_one_clear_line() -> None:
@@ -318,7 +324,8 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> N
 
 @pytest.mark.parametrize("is_over", [False, True])
 async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool) -> None:
-    view, other = fakes.build_explained(), replace(happenings.OLD_INCIDENT, ended=None)
+    view = fakes.build_explained()
+    other = replace(happenings.OLD_INCIDENT, ended=None)
     frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
     view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
     text = await read_whole_diagnosis(view)
@@ -401,14 +408,14 @@ async def test_words_are_not_truncated_at_100x30() -> None:
         for state in ("detected", "starting", "diagnosed", "healthy"):
             await d.show(fakes.STATES[state])
             for selector in ("#timer", "#diagnosis", "#topology", "Header"):
-                cut = re.findall(r"\w+…", d.read_text(selector))
-                assert cut == [], (state, selector)
+                truncated = re.findall(r"\w+…", d.read_text(selector))
+                assert truncated == [], (state, selector)
 
 
 def test_draw_share_bar() -> None:
-    assert [draw_share_bar(n, 8, 4) for n in (0, 1, 4, 8)] == ["", "╸", "━━", "━━━━"]
-    assert draw_share_bar(1, 10_000) == "╸"
-    assert draw_share_bar(0, 0) == ""
+    assert [draw_share_bar(n, maximum=8, size=4) for n in (0, 1, 4, 8)] == ["", "╸", "━━", "━━━━"]
+    assert draw_share_bar(1, maximum=10_000) == "╸"
+    assert draw_share_bar(0, maximum=0) == ""
 
 
 def test_events_are_found_by_source_and_by_component() -> None:
@@ -419,7 +426,7 @@ def test_events_are_found_by_source_and_by_component() -> None:
         ("log", "docker run"),
     )
     events = tuple(TimelineEvent(float(n), source, text) for n, (source, text) in enumerate(texts))
-    found = {
+    indexes_by_filter = {
         "": [0, 1, 2, 3],
         "docker": [0, 2, 3],
         "from:docker": [0, 2],
@@ -428,16 +435,18 @@ def test_events_are_found_by_source_and_by_component() -> None:
         "from:docker !exited": [2],
         "12:30": [],
     }
-    assert {wanted: [int(e.t) for e in filter_events(events, wanted)] for wanted in found} == found
+    assert {
+        wanted: [int(e.t) for e in filter_events(events, wanted)] for wanted in indexes_by_filter
+    } == indexes_by_filter
 
 
 async def test_a_new_fault_clears_the_old_diagnosis() -> None:
     view = fakes.build_ended()
-    timers = (
+    records = (
         *view.fault_records,
         FaultRecord("cpu-stress tikv0", NOW + 30, injections=(replace(fakes.build_injection(), id="inj-8"),)),
     )
-    text = await read_whole_diagnosis(replace(view, fault_records=timers))
+    text = await read_whole_diagnosis(replace(view, fault_records=records))
     assert "Not detected yet: cpu-stress tikv0." in text
     assert "tikv1" not in text
 
@@ -464,7 +473,7 @@ async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
 @pytest.mark.thorough
 def test_client_impact_is_shown_only_under_its_cause() -> None:
     view = play("latency tikv2", 14, "kill pd-follower", 6)[-1]
-    slow, dead = (view.verdicts[timer.incident].narrative for timer in view.fault_records)
+    slow, dead = (view.verdicts[record.incident].narrative for record in view.fault_records)
     assert "ops/s (baseline " in slow
     assert "is reported under another incident" in dead
 

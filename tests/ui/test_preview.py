@@ -15,13 +15,15 @@ from console.ui.overlays.preview import PreviewForm
 
 from .driving import open_app
 
+DIALOG_COLUMNS = 74  # inside a dialog on an 80x24 screen
+DIALOG_ROWS = 20
 pytestmark = pytest.mark.thorough
 
 
 async def collect_previews() -> dict[tuple[str, str], Preview]:
     """Preview each fault on one target of each role, and on a whole zone."""
     previews = {}
-    async with open_virtual_session(1, cluster=ClusterSpec(stores=6, zones=3, regions=24)) as session:
+    async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=6, zones=3, regions=24)) as session:
         await asyncio.sleep(15)
         leader = session.cluster.leader
         zone = f"zone:{session.cluster.stores[leader.replace('pd', 'tikv')].pd.zone}"
@@ -43,8 +45,8 @@ async def test_every_preview_fits_80x24() -> None:
         for (kind, selector), preview in previews.items():
             fresh = PreviewForm(FAULTS[kind], selector)
             form.fault, form.fields, form.values, form.preview = fresh.fault, fresh.fields, fresh.values, preview
-            rows = ["".join(text for text, _ in row.line) for row in form.build_rows(74)]
+            rows = ["".join(text for text, _ in row.line) for row in form.build_rows(DIALOG_COLUMNS)]
             text = " ".join(" ".join(rows).split())
-            assert len(rows) <= 20, rows
+            assert len(rows) <= DIALOG_ROWS, rows
             assert preview.client_impact in text
             assert [param.name for param in form.fields if param.help not in text] == []

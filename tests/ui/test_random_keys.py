@@ -34,6 +34,7 @@ COMMANDS = [
     *(key.verb for key in list_command_keys() if key.id not in ENDING_ACTIONS),
     *("inject kill tikv1", "check stale", "check start", "search kill", "ask why", "logs tikv1", "details pd0"),
 ]
+# Each key opens a screen or dialog. Every seed favors one of them.
 OPENING_KEYS = [
     "f",
     "C",
@@ -57,16 +58,16 @@ SIZES = [(80, 24), (120, 40), (160, 48), (40, 12), (8, 3)]
 BURSTS = 25
 
 
-class Gate:
+class ResponseGate:
     """Delays every answer of the fake session until the test lets it through."""
 
     def __init__(self, monkeypatch):
         self.waiting = []
         self.is_open = False
-        for _, kind in inspect.getmembers(fake_session, inspect.isclass):
-            if kind.__module__ == fake_session.__name__:
-                for name, method in inspect.getmembers(kind, inspect.iscoroutinefunction):
-                    monkeypatch.setattr(kind, name, self._delay(method))
+        for _, owner in inspect.getmembers(fake_session, inspect.isclass):
+            if owner.__module__ == fake_session.__name__:
+                for name, method in inspect.getmembers(owner, inspect.iscoroutinefunction):
+                    monkeypatch.setattr(owner, name, self._delay(method))
 
     def _delay(self, method):
         async def answer_later(*arguments, **options):
@@ -77,9 +78,9 @@ class Gate:
 
         return answer_later
 
-    def release_one(self, chance):
+    def release_one(self, rng):
         if self.waiting:
-            self.waiting.pop(chance.randrange(len(self.waiting))).set()
+            self.waiting.pop(rng.randrange(len(self.waiting))).set()
 
     def open(self):
         self.is_open = True
@@ -89,7 +90,7 @@ class Gate:
 
 @pytest.fixture
 def gate(monkeypatch):
-    return Gate(monkeypatch)
+    return ResponseGate(monkeypatch)
 
 
 def post_keys(app, *keys):
@@ -98,23 +99,23 @@ def post_keys(app, *keys):
         app.post_message(events.Key(key, key_to_character(key)))
 
 
-def act_at_random(d, gate, chance, opening_key):
-    match chance.choices(["key", "common", "open", "command", "answer", "resize", "view"], [5, 6, 3, 1, 3, 1, 1])[0]:
+def act_at_random(d, gate, rng, opening_key):
+    match rng.choices(["key", "common", "open", "command", "answer", "resize", "view"], [5, 6, 3, 1, 3, 1, 1])[0]:
         case "key":
-            post_keys(d.app, chance.choice(KEYS))
+            post_keys(d.app, rng.choice(KEYS))
         case "common":
-            post_keys(d.app, chance.choice(COMMON_KEYS))
+            post_keys(d.app, rng.choice(COMMON_KEYS))
         case "open":
             post_keys(d.app, opening_key)
         case "command":
-            d.app.post_message(CommandEntered(chance.choice(COMMANDS)))
+            d.app.post_message(CommandEntered(rng.choice(COMMANDS)))
         case "answer":
-            gate.release_one(chance)
+            gate.release_one(rng)
         case "resize":
-            size = Size(*chance.choice(SIZES))
+            size = Size(*rng.choice(SIZES))
             d.app.post_message(events.Resize(size, size))
         case "view":
-            d.session.set(chance.choice(list(fakes.STATES.values())))
+            d.session.set(rng.choice(list(fakes.STATES.values())))
             d.app.tick()
 
 
@@ -128,15 +129,15 @@ async def wait_for_operator(d):
 
 @parametrize_first_quick("seed", range(2 * len(OPENING_KEYS)))
 async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, gate, tmp_path):
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     opening_key = OPENING_KEYS[seed % len(OPENING_KEYS)]
     async with open_app(screenshot_dir=tmp_path) as d:
         for _ in range(BURSTS):
-            for _ in range(chance.randint(1, 8)):
-                act_at_random(d, gate, chance, opening_key)
-                for _ in range(chance.choice([0, 0, 1, 3, 10])):
+            for _ in range(rng.randint(1, 8)):
+                act_at_random(d, gate, rng, opening_key)
+                for _ in range(rng.choice([0, 0, 1, 3, 10])):
                     await asyncio.sleep(0)
-            await (d.pilot.pause() if chance.random() < 0.3 else d._drain())
+            await (d.pilot.pause() if rng.random() < 0.3 else d._drain())
         gate.open()
         await wait_for_operator(d)
         await d.show(fakes.build_injected())
@@ -200,12 +201,12 @@ async def test_a_failing_pane_does_not_stop_the_others(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("key", "kind", "method"),
+    ("key", "owner", "method"),
     [("L", AuditScreen, "compose_body"), ("C", CheckDialog, "set_up")],
     ids=["screen", "dialog"],
 )
-async def test_screen_that_cannot_be_built_is_closed(key, kind, method, monkeypatch):
-    monkeypatch.setattr(kind, method, fail)
+async def test_screen_that_cannot_be_built_is_closed(key, owner, method, monkeypatch):
+    monkeypatch.setattr(owner, method, fail)
     async with open_failing_app() as d:
         await d.press(key)
         assert d.is_screen(Dashboard)

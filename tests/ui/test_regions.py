@@ -1,4 +1,7 @@
-"""Test the regions screen and the commands `regions`, `stores` and `logs`."""
+"""Test the regions screen and the commands `regions`, `stores` and `logs`.
+
+In `fakes.build_electing()`, tikv1 is down, and each of the regions 1000 to 1007 is in a different state.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ async def test_region_states_are_labeled_at_80_columns() -> None:
 @pytest.mark.thorough
 async def test_enter_shows_peers_range_and_operator() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing()) as d:
-        await d.press("r", *"jjjjj", "enter")
+        await d.press("r", *"jjjjj", "enter")  # Open region 1005, which has a learner.
         for text in ("tikv0 leader, tikv2 learner", "usertable:user5", "usertable:user6", "mv peer: store [2] to [3]"):
             assert text in d.read_text("#region")
         await d.press("escape")

@@ -13,7 +13,8 @@ from console.util.structs import replace
 from . import fakes
 from .driving import open_app
 
-TRANSPORT_KEYS: dict[str, tuple[str, tuple[object, ...]]] = {
+# The fake replay lasts 420s and plays at 2x speed.
+CALL_BY_PLAYBACK_KEY: dict[str, tuple[str, tuple[object, ...]]] = {
     "space": ("play_pause", ()),
     "left": ("step", (-1.0,)),
     "right": ("step", (1.0,)),
@@ -31,7 +32,7 @@ TRANSPORT_KEYS: dict[str, tuple[str, tuple[object, ...]]] = {
 async def test_playback_keys_work_in_every_pane(pane: str) -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press(pane)
-        for key, call in TRANSPORT_KEYS.items():
+        for key, call in CALL_BY_PLAYBACK_KEY.items():
             d.session.calls.clear()
             await d.press(key)
             assert d.session.calls == [call], key
@@ -87,11 +88,11 @@ async def test_unavailable_command_is_named_in_the_notice() -> None:
             "next": "next works only in a demo",
             "abort-demo": "no demo is running",
         }
-        for line, said in lines.items():
+        for line, notice in lines.items():
             await d.press("colon")
             await d.type_text(line)
             await d.press("enter")
-            assert d.notice == said
+            assert d.notice == notice
         assert not d.session.calls
 
 

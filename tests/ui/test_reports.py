@@ -35,8 +35,8 @@ async def test_two_marked_runs_are_compared_in_the_order_they_were_marked() -> N
             screen_data.REPORT_ENTRIES[0].id,
         )
         text = d.read_text("#reading")
-        for said in ("Comparison", "+6.10s worse", "-1.00s better", "tikv1, tikv2"):
-            assert said in text
+        for expected in ("Comparison", "+6.10s worse", "-1.00s better", "tikv1, tikv2"):
+            assert expected in text
         await d.press("j", "j", "m")  # a third mark replaces the older one
         assert d.session.list_calls("compare")[-1] == (
             screen_data.REPORT_ENTRIES[0].id,

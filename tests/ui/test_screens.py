@@ -37,7 +37,7 @@ async def test_details_show_each_signal_and_the_log() -> None:
         for word in ("docker", "exited 137", "status port", "refused 21s", "idle connection", "disconnected", "◆ kill"):
             assert word in facts
         assert "Exit code" in facts
-        assert "line 79" in d.read_text("#log")
+        assert "line 79" in d.read_text("#log")  # the last line of the fake log
         assert "following" in d.read_text("#log")
         await d.press("escape")
         assert isinstance(d.app.screen, Dashboard)
@@ -75,13 +75,13 @@ async def test_log_can_be_paused_filtered_and_reloaded() -> None:
 
 
 async def test_engine_error_is_shown_in_log_pane() -> None:
-    class Broken(FakeSession):
+    class UnreachableEngineSession(FakeSession):
         async def inspect_component(self, component: str) -> ComponentDetails:
             return ComponentDetails(
                 component, "", (), "the Docker engine does not answer at unix:///var/run/docker.sock"
             )
 
-    async with open_app(Broken()) as d:
+    async with open_app(UnreachableEngineSession()) as d:
         await d.press("enter")
         assert "the Docker engine does not answer" in d.read_text("#log")
 
@@ -89,9 +89,9 @@ async def test_engine_error_is_shown_in_log_pane() -> None:
 async def test_d_diagnoses_selected_incident() -> None:
     async with open_app(view=fakes.build_detected(), size=(120, 40)) as d:
         await d.press("i", "d", "down", "d")
-        asked = [args[0] for args in d.session.list_calls("diagnose")]
-        assert len(set(asked)) == 2
-        assert all(asked)
+        incident_ids = [args[0] for args in d.session.list_calls("diagnose")]
+        assert len(set(incident_ids)) == 2
+        assert all(incident_ids)
 
 
 @pytest.mark.thorough
@@ -217,11 +217,11 @@ async def test_failed_connection_can_be_retried() -> None:
 
     from .driving import Driver
 
-    tries: list[int] = []
+    attempts: list[int] = []
 
     async def connect() -> FakeSession:
-        tries.append(1)
-        if len(tries) == 1:
+        attempts.append(1)
+        if len(attempts) == 1:
             raise OSError("no Docker engine found")
         return FakeSession()
 
@@ -238,7 +238,7 @@ async def test_failed_connection_can_be_retried() -> None:
         assert "HEALTHY" in d.read_text("Header")
         assert d.notice == ""
         await d.press("r")
-        assert len(tries) == 2
+        assert len(attempts) == 2
 
 
 async def test_a_response_that_arrives_while_its_screen_closes_is_dropped() -> None:

@@ -13,11 +13,19 @@ async def test_each_service_shows_its_state() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.press("o")
         text = d.read_text("#services")
-        for said in ("● up", "Prometheus", "✖ down", "returned HTTP 502", "not configured", "2 up", "1 service down"):
-            assert said in text
-        asked = len(d.session.list_calls("services"))
+        for expected in (
+            "● up",
+            "Prometheus",
+            "✖ down",
+            "returned HTTP 502",
+            "not configured",
+            "2 up",
+            "1 service down",
+        ):
+            assert expected in text
+        calls_before = len(d.session.list_calls("services"))
         await d.press("r")
-        assert len(d.session.list_calls("services")) == asked + 1
+        assert len(d.session.list_calls("services")) == calls_before + 1
         await d.press("escape")
         assert not d.app.screen.query("#services")
 

@@ -1,4 +1,7 @@
-"""Test every exit path on a real pty: fault reverts, terminal restoration and exit codes."""
+"""Test every exit path on a real pty: fault reverts, terminal restoration and exit codes.
+
+`Terminal` runs the UI on a fake session, which logs its calls to the `--calls` file.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from console.model.exit_codes import ExitCode
 from tests.support.marks import parametrize_first_quick
 
 from .terminal import Terminal
@@ -16,15 +20,15 @@ def list_closes(calls: Path) -> list[str]:
     return [row for row in calls.read_text().splitlines() if row.startswith("close")]
 
 
-@parametrize_first_quick("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
-def test_signals_close_the_session_and_restore_the_terminal(number: signal.Signals, tmp_path: Path) -> None:
+@parametrize_first_quick("exit_signal", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
+def test_signals_close_the_session_and_restore_the_terminal(exit_signal: signal.Signals, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:
         terminal.read_until("FAULT ACTIVE")
-        terminal.signal(number)
-        assert terminal.wait() == 128 + number
+        terminal.signal(exit_signal)
+        assert terminal.wait() == 128 + exit_signal
         assert terminal.restored
-        assert list_closes(calls) == [f"close ('{number.name}',)"]
+        assert list_closes(calls) == [f"close ('{exit_signal.name}',)"]
         assert b"COMPLETE kill on tikv1" in terminal.output
 
 
@@ -33,7 +37,7 @@ def test_signal_while_connecting_exits_immediately(tmp_path: Path) -> None:
     with Terminal("--connect-s", "60") as terminal:
         terminal.read_until("Topology")
         terminal.signal(signal.SIGTERM)
-        assert terminal.wait() == 143
+        assert terminal.wait() == 128 + signal.SIGTERM
         assert terminal.restored
 
 
@@ -44,7 +48,7 @@ def test_closed_terminal_ends_the_console_and_reverts_all(ignore_hup: bool, tmp_
     with Terminal("--inject", "--calls", str(calls), ignore_hup=ignore_hup) as terminal:
         terminal.read_until("FAULT ACTIVE")
         terminal.hang_up()
-        assert terminal.wait() == 129
+        assert terminal.wait() == 128 + signal.SIGHUP
         assert len(list_closes(calls)) == 1
 
 
@@ -81,7 +85,7 @@ def test_failed_close_is_reported_with_exit_code_4(tmp_path: Path) -> None:
         terminal.send(b"q")
         terminal.read_until("failed to close the session")
         terminal.send(b"\r")
-        assert terminal.wait() == 4
+        assert terminal.wait() == ExitCode.ROLLBACK
         assert terminal.restored
 
 

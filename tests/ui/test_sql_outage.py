@@ -24,13 +24,16 @@ from . import fakes, parts
 from .driving import open_app
 
 BEGAN = parts.NOW - 9
-FINDING = Finding(Vantage.PROBE, Symptom.SQL_ENDPOINT_DOWN, None, BEGAN, BEGAN + 4, "no response")
-INCIDENT = Incident("i1", BEGAN, BEGAN + 4, (FINDING,), ())
+FINDING = Finding(
+    Vantage.PROBE, Symptom.SQL_ENDPOINT_DOWN, component=None, onset=BEGAN, seen=BEGAN + 4, text="no response"
+)
+INCIDENT = Incident("i1", began=BEGAN, opened=BEGAN + 4, findings=(FINDING,), components=())
 EXPLANATION = SqlExplanation(Layer.PROXY, SqlCause.ENDPOINT_DOWN, "The proxy hangs.", "Check the proxy.")
 DIAGNOSIS = Diagnosis("endpoint-down", "proxy", 0.9, EXPLANATION.headline, (), EXPLANATION.action, sql=EXPLANATION)
 
 
 def build_view(result: ConnectResult, age_s: float = 0) -> View:
+    """Build a view with one SQL probe result. A failed probe also gets an incident and a diagnosis."""
     view = fakes.build_view()
     servers = {name: replace(parts.build_container(name), role=Role.TIDB) for name in ("tidb0", "tidb1")}
     sql = SqlEvidence(rounds=(SqlProbeRound("lb:4000", result, t=view.cluster.t - age_s),))

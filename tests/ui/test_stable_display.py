@@ -1,4 +1,7 @@
-"""Test that the display is stable: the state does not flap, header fields stay put, and stale panes are not blank."""
+"""Test that the display is stable: the state does not flap, header fields stay put, and stale panes are not blank.
+
+In the steps of a simulated run, a string is a command, and a number is the seconds to wait.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +69,11 @@ def test_the_state_never_flaps(seed: int) -> None:
 @pytest.mark.parametrize("columns", [columns for columns, _ in SIZES])
 def test_header_fields_keep_their_columns_in_every_state(columns: int) -> None:
     views = play("kill pd-leader", 16, "revert", 20, "kill tikv0", 20)
-    views = [*views, overload_host(views[-1], 2), replace(views[-1], journal="the journal directory is read-only")]
+    views = [
+        *views,
+        overload_host(views[-1], seconds=2),
+        replace(views[-1], journal="the journal directory is read-only"),
+    ]
     fields = (r"Chaos Console", r"tikvlab", r"SIM\w*", r"ops/s", r" injected", r"\d\d:\d\d", r"ctrl\+r")
     layouts = {
         tuple(match and match.span() for field in fields for match in [re.search(field, read_header(view, columns))])
@@ -77,7 +84,7 @@ def test_header_fields_keep_their_columns_in_every_state(columns: int) -> None:
 
 @pytest.mark.thorough
 def test_blocked_transactions_mention_rawkv_only_if_it_was_served() -> None:
-    view = play("kill pd-leader", 16, "revert", 20, "kill tikv0", 20)[19]
+    view = play("kill pd-leader", 16, "revert", 20, "kill tikv0", 20)[19]  # 8s after the PD leader was killed
     assert re.search(r"TXNS BLOCKED \ds +RawKV OK", read_header(view, 120))
     assert re.search(r"TRANSACTIONS BLOCKED \ds +RawKV unaffected", read_header(view, 180))
     reads = view.cluster.reads
@@ -90,7 +97,7 @@ def test_blocked_transactions_mention_rawkv_only_if_it_was_served() -> None:
 @pytest.mark.thorough
 async def test_an_outage_in_the_store_counters_is_not_called_no_load() -> None:
     record = await asyncio.to_thread(read_record, RECORDS / "tikv_bare_processes.jsonl.gz")
-    (view,) = await replay(record, (135,))
+    (view,) = await replay(record, (135,))  # The stores serve no requests at 135s.
     assert " 0 req/s" in read_header(view, 160)
 
 
@@ -100,7 +107,7 @@ async def test_an_unknown_state_keeps_the_last_known_one_dimmed_with_its_age(siz
     async with open_app(view=known, size=size) as driver:
         topology = driver.app.current.query_one("#topology", Pane)
         body = read_board(topology).splitlines()[1:-1]
-        await driver.show(overload_host(known, 4))
+        await driver.show(overload_host(known, seconds=4))
         assert read_board(topology).splitlines()[1:-1] == body
         assert not {"ok", "bad", "warn"} & {style for row in topology.rows_shown[1:-1] for _, style in row}
         assert "stale 4s" in read_board(topology)
@@ -115,11 +122,11 @@ async def test_an_unknown_state_keeps_the_last_known_one_dimmed_with_its_age(siz
 
 def test_no_state_is_kept_before_one_is_known_or_across_a_seek() -> None:
     playing = replace(fakes.build_view(), playback=Playback(position=0.0, duration=900.0, speed=1.0, playing=True))
-    assert not isinstance(LastKnownState().attach_to(overload_host(playing, 1)), StaleView)
+    assert not isinstance(LastKnownState().attach_to(overload_host(playing, seconds=1)), StaleView)
     for step_s, is_kept in ((1, True), (60, False), (-1, False)):
         last_known = LastKnownState()
         last_known.attach_to(playing)
-        assert isinstance(last_known.attach_to(overload_host(playing, step_s)), StaleView) is is_kept
+        assert isinstance(last_known.attach_to(overload_host(playing, seconds=step_s)), StaleView) is is_kept
 
 
 @pytest.mark.thorough

@@ -25,7 +25,7 @@ from .happenings import build_injection
 
 
 @pytest.mark.parametrize(
-    ("state", "says"),
+    ("state", "status"),
     [
         ("healthy", ""),
         ("starting", "STARTING"),
@@ -39,8 +39,8 @@ from .happenings import build_injection
         ("read_only", ""),
     ],
 )
-def test_header_status_follows_console_state(state: str, says: str) -> None:
-    assert choose_console_word(fakes.STATES[state])[0] == says
+def test_header_status_follows_console_state(state: str, status: str) -> None:
+    assert choose_console_word(fakes.STATES[state])[0] == status
 
 
 def test_console_without_a_session_is_not_called_safe() -> None:
@@ -85,7 +85,7 @@ def test_polled_sources_go_stale_but_event_streams_do_not() -> None:
     found = find_stalest_source(view, ("docker",))
     assert found is not None
     assert found[0].name == "docker"
-    assert found[1] == pytest.approx(14.0)
+    assert found[1] == pytest.approx(14.0)  # seconds since the last response
     assert is_source_stale(view, "pd")
     assert not is_source_stale(view, "probes")
     quiet = replace(view.cluster.sources["docker events"], ok=True, last_ok=view.now - 500)
@@ -107,7 +107,7 @@ def test_header_layout_is_stable_when_a_fault_begins(columns: int) -> None:
         build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False, clock="12:34")
         for view in views
     )
-    calm, ill = (get_plain_text(compose_header(each, "kill", columns)) for each in parts)
-    assert calm.index("HEALTHY") == ill.index("CLIENTS SLOWED")
-    assert calm[: calm.index("HEALTHY")] == ill[: calm.index("HEALTHY")]
-    assert calm.index("12:34") == ill.index("12:34")
+    healthy, faulted = (get_plain_text(compose_header(each, "kill", columns)) for each in parts)
+    assert healthy.index("HEALTHY") == faulted.index("CLIENTS SLOWED")
+    assert healthy[: healthy.index("HEALTHY")] == faulted[: healthy.index("HEALTHY")]
+    assert healthy.index("12:34") == faulted.index("12:34")

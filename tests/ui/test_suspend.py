@@ -8,6 +8,8 @@ import pytest
 
 from .terminal import Terminal
 
+CTRL_Z = b"\x1a"
+
 
 class TerminalShell(Terminal):
     """An interactive shell on a pty."""
@@ -21,7 +23,7 @@ def test_suspend_and_resume_work_under_parent_process() -> None:
         shell.send(f"sh -c '{sys.executable} -m tests.ui.demo_app; true'\n".encode())
         shell.read_until("tikv1")
         shell.output = b""
-        shell.send(b"\x1a")
+        shell.send(CTRL_Z)
         shell.read_until("shell> ")
         shell.send(b"echo $((6 * 7)); fg\n")
         shell.read_until("42")
@@ -32,7 +34,7 @@ def test_suspend_and_resume_work_under_parent_process() -> None:
 def test_suspend_without_a_shell_is_reported_and_the_console_continues() -> None:
     with Terminal() as terminal:
         terminal.read_until("tikv1")
-        terminal.send(b"\x1a")
+        terminal.send(CTRL_Z)
         terminal.read_until("not started from a shell")
         terminal.send(b"q")
         assert terminal.wait() == 0

@@ -40,7 +40,8 @@ async def test_terminal_output_matches_compositor(terminal, key):
     session = FakeSession(fakes.build_view())
     app = ConsoleApp(session)
     async with app.run_test(size=SIZE) as pilot:
-        driver, dashboard = Driver(app, pilot, session), app.screen
+        driver = Driver(app, pilot, session)
+        dashboard = app.screen
         await wait_until_drawn(driver)
         await driver.press(key)
         for build in VIEWS:
@@ -58,10 +59,11 @@ async def test_clock_only_update_matches_full_redraw(terminal, later_s):
     async with app.run_test(size=SIZE) as pilot:
         driver = Driver(app, pilot, session)
         await wait_until_drawn(driver)
-        before, now = terminal.display, session.now() + later_s
+        before = terminal.display
+        now = session.now() + later_s
         app.screen.update_clock(now)
         await wait_until_drawn(driver)
-        moved = terminal.display
-        app.screen.apply_theme()
+        after_clock_update = terminal.display
+        app.screen.apply_theme()  # This forces a full redraw.
         await wait_until_drawn(driver)
-        assert before != moved == terminal.display
+        assert before != after_clock_update == terminal.display

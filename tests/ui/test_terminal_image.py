@@ -56,7 +56,8 @@ class PyteTerminal:
 @settings(max_examples=150, deadline=None)
 @given(frames)
 def test_terminal_matches_a_full_repaint(updates: list[tuple[int, list[tuple[str, int]]]]) -> None:
-    image, incremental = TerminalImage(), PyteTerminal()
+    image = TerminalImage()
+    incremental = PyteTerminal()
     for y, spans in updates:
         new = build_strip(spans)
         incremental.stream.feed(image.build_update([(y, 0, new)], ColorSystem.TRUECOLOR))
@@ -72,6 +73,7 @@ def test_unchanged_cells_are_not_written() -> None:
     image = TerminalImage()
     draw(image, "ops 3300", row=1, style=1)
     assert draw(image, "ops 3300", row=1, style=1) == ""
+    # Move the cursor to row 2, column 6, set the background, and write only the changed digit.
     assert draw(image, "ops 3400", row=1, style=1) == "\x1b[2;6H\x1b[48;2;16;16;16m4"
 
 

@@ -10,6 +10,8 @@ from console.ui.terminal import driver as terminal_driver
 
 from .terminal import Terminal
 
+CTRL_R = b"\x12"
+SIGTERM_EXIT_CODE = 143
 HOSTILE_INPUT = {
     "no UTF-8": b"\xff\xfe\xc3",
     "a key beyond all characters": b"\x1b[99999999999;5u",
@@ -27,14 +29,14 @@ def test_no_input_delays_the_kill_switch(tmp_path: Path) -> None:
         terminal.read_until("FAULT ACTIVE")
         for sent in HOSTILE_INPUT.values():
             terminal.send(sent)
-        terminal.send(b"\x12")
+        terminal.send(CTRL_R)
         terminal.read_until("reverted, verified")
         terminal.process.terminate()
-        assert terminal.wait() == 143
+        assert terminal.wait() == SIGTERM_EXIT_CODE
         assert terminal.restored
-    done = calls.read_text()
-    assert "close ('kill switch',)" in done
-    assert done.count("inject") == 1, "pasted text is not run as commands"
+    call_log = calls.read_text()
+    assert "close ('kill switch',)" in call_log
+    assert call_log.count("inject") == 1, "pasted text is not run as commands"
 
 
 @pytest.mark.thorough
@@ -43,15 +45,15 @@ def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
         terminal.read_until("tikv0")
         terminal.send(b":note " + b"quiet " * 30 + b"\r")
         terminal.read_until("note added")
-        terminal.send(b"fpart\r")
+        terminal.send(b"fpart\r")  # Open the fault picker, filter by "part", and select.
         terminal.read_until("partition on")
         assert terminal.process.poll() is None, "a q in the note did not quit the console"
 
 
 def test_woken_waiter_finds_the_event_set(monkeypatch: pytest.MonkeyPatch) -> None:
-    found: list[bool] = []
+    is_set_at_wakeup: list[bool] = []
     event = terminal_driver.WakingEvent()
-    monkeypatch.setattr("console.ui.terminal.driver.os.write", lambda *_: found.append(event.is_set()))
+    monkeypatch.setattr("console.ui.terminal.driver.os.write", lambda *_: is_set_at_wakeup.append(event.is_set()))
     event.set()
     event.set()
-    assert found == [True], "woken once, and not before it is true"
+    assert is_set_at_wakeup == [True], "woken once, and not before it is true"

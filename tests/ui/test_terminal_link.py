@@ -13,10 +13,10 @@ from .terminal import Terminal
 
 
 def test_backlog_defers_frames() -> None:
-    keeps_up, link = TerminalLink(), TerminalLink()
-    assert keeps_up.is_free(MAX_WAITING_FRAMES - 1)
-    assert not link.is_free(MAX_WAITING_FRAMES)
-    assert [keeps_up.redraw_due, link.redraw_due] == [False, True]
+    fast_link, slow_link = TerminalLink(), TerminalLink()
+    assert fast_link.is_free(MAX_WAITING_FRAMES - 1)
+    assert not slow_link.is_free(MAX_WAITING_FRAMES)
+    assert [fast_link.redraw_due, slow_link.redraw_due] == [False, True]
 
 
 @pytest.mark.thorough
@@ -25,7 +25,7 @@ def test_stalled_terminal_catches_up_to_latest_frame() -> None:
     with Terminal("--inject", COLORTERM="truecolor") as terminal:
         terminal.read_until("FAULT ACTIVE")
         for _ in range(60):  # each key causes a redraw, but the output is not read
-            os.write(terminal.master, b"\x0cz")
+            os.write(terminal.master, b"\x0cz")  # ctrl+l redraws, and z toggles full screen.
             time.sleep(0.02)
         os.write(terminal.master, b"i")
         terminal.read_until("Incidents")

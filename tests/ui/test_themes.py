@@ -81,7 +81,7 @@ def test_dark_grays_stay_distinct_with_256_colors() -> None:
     chaos = next(t for t in ALL_THEMES if t.name == "chaos")
     colours = {**chaos.variables, "background": chaos.background or ""}
     greys = ("background", "c-overlay", "c-cursor", "c-cursor-blur", "c-chip-quiet", "c-frame", "c-faint", "c-field")
-    assert all(get_color_number(name) >= 232 for name in greys)
+    assert all(get_color_number(name) >= 232 for name in greys)  # Colors 232 to 255 are the grayscale ramp.
     assert len({get_color_number(n) for n in ("background", "c-cursor", "c-chip-quiet", "c-faint")}) == 4
     assert get_color_number("c-kill") == 160  # red, not pink
 
@@ -146,14 +146,14 @@ def test_text_meets_minimum_contrast(theme: Theme) -> None:
     """The contrast is at least 4.5 to 1 on the text's own background and under the cursor (AA)."""
     sheet = (Path(__file__).parents[2] / "styles" / "base.tcss").read_text()
     colours = {"background": theme.background or "", **theme.variables}
-    weak = {}
+    low_contrast = {}
     for name, rules in re.findall(r"^\.ln--([\w-]+) \{ (.*) \}$", sheet, re.MULTILINE):
-        ink = re.search(r"(?<![\w-])color: \$([\w-]+)", rules)
-        ground = re.search(r"background: \$([\w-]+)", rules)
-        if ink is None or name in DECORATIVE_STYLES:
+        foreground = re.search(r"(?<![\w-])color: \$([\w-]+)", rules)
+        own_background = re.search(r"background: \$([\w-]+)", rules)
+        if foreground is None or name in DECORATIVE_STYLES:
             continue
-        for back in [ground[1]] if ground else ["background", "c-cursor", "c-overlay"]:
-            ratio = calculate_contrast(colours[ink[1]], colours[back])
+        for background in [own_background[1]] if own_background else ["background", "c-cursor", "c-overlay"]:
+            ratio = calculate_contrast(colours[foreground[1]], colours[background])
             if ratio < 4.5:
-                weak[f"{name} on {back}"] = round(ratio, 2)
-    assert not weak
+                low_contrast[f"{name} on {background}"] = round(ratio, 2)
+    assert not low_contrast

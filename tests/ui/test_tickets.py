@@ -1,4 +1,7 @@
-"""Test open and past tickets on the incidents screen, and operator actions on them."""
+"""Test open and past tickets on the incidents screen, and operator actions on them.
+
+The fake session lists the open ticket T3 first, followed by the past tickets T2 and T1.
+"""
 
 from __future__ import annotations
 
@@ -25,13 +28,13 @@ async def test_open_and_earlier_tickets_share_one_screen(size: tuple[int, int]) 
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("key", "act"), [("a", TicketAct.ACK), ("h", TicketAct.HOLD), ("r", TicketAct.RESOLVE)])
-async def test_a_key_acts_on_the_ticket_under_the_cursor(key: str, act: TicketAct) -> None:
+@pytest.mark.parametrize(("key", "action"), [("a", TicketAct.ACK), ("h", TicketAct.HOLD), ("r", TicketAct.RESOLVE)])
+async def test_a_key_acts_on_the_ticket_under_the_cursor(key: str, action: TicketAct) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("i", key)
         await d.press("G", key)
-        assert d.session.list_calls("act") == [("T3", act, ""), ("T1", act, "")]
-        assert d.notice == f"T1: {act}"
+        assert d.session.list_calls("act") == [("T3", action, ""), ("T1", action, "")]
+        assert d.notice == f"T1: {action}"
 
 
 async def test_a_note_asks_for_its_text() -> None:

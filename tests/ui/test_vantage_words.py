@@ -6,7 +6,11 @@ from console.ui.vantage_words import describe_heartbeat
 from tests.support.builders import build_pd_store
 
 
-@pytest.mark.parametrize(("beat_at", "shown"), [(93.0, ("<10s", "dim")), (85.0, ("23s", "warn"))])
-def test_only_overdue_heartbeat_ages_between_polls(beat_at, shown):
+@pytest.mark.parametrize(
+    ("beat_at", "text_and_style"),
+    [(93.0, ("<10s", "dim")), (85.0, ("23s", "warn"))],
+    ids=["7s old when polled", "15s old when polled"],
+)
+def test_only_overdue_heartbeat_ages_between_polls(beat_at, text_and_style):
     store = build_pd_store(1, "tikv0", at=100.0, beat_at=beat_at)
-    assert describe_heartbeat(store, 108.0) == shown
+    assert describe_heartbeat(store, now=108.0) == text_and_style

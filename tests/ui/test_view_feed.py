@@ -47,7 +47,7 @@ def test_ages_grow_once_a_second_without_updates() -> None:
     assert aged is not None
     assert aged.view.now == session.at
     assert aged.view.wall == session.shown.wall + (session.at - NOW)
-    assert aged.quiet == 0
+    assert aged.quiet == 0  # `quiet` is the reported number of seconds without updates.
 
 
 def test_missing_updates_are_reported_after_three_seconds() -> None:
@@ -55,13 +55,13 @@ def test_missing_updates_are_reported_after_three_seconds() -> None:
     feed = ViewFeed(session)
     feed.poll_frame()
     session.at += 5.2
-    picture = feed.poll_frame()
-    assert picture is not None
-    assert picture.quiet == 5
+    frame = feed.poll_frame()
+    assert frame is not None
+    assert frame.quiet == 5
     session.set(replace(session.shown, seq=99, now=session.at))
-    news = feed.poll_frame()
-    assert news is not None
-    assert news.quiet == 0
+    updated = feed.poll_frame()
+    assert updated is not None
+    assert updated.quiet == 0
 
 
 def test_no_frames_while_paused_or_starting() -> None:
@@ -82,9 +82,9 @@ def test_idle_feed_ticks_the_clock_and_draws_changes_immediately() -> None:
         session.at += 0.25
         session.set(replace(session.shown, seq=100 + n, now=session.at))
         drawn.append(feed.poll_frame())
-    pictures = [p for p in drawn if p is not None]
-    assert [p.clock_only for p in pictures] == [True, False, True]
-    assert all(p.view.now == pytest.approx(int(p.view.now) + BEAT_S) for p in pictures)
+    frames = [p for p in drawn if p is not None]
+    assert [p.clock_only for p in frames] == [True, False, True]
+    assert all(p.view.now == pytest.approx(int(p.view.now) + BEAT_S) for p in frames)
     session.at += 0.25
     session.set(fakes.build_detected())
     assert feed.poll_frame() is not None
@@ -93,36 +93,36 @@ def test_idle_feed_ticks_the_clock_and_draws_changes_immediately() -> None:
 class MeasuredSession(ManualClockSession):
     """A session whose metrics change constantly, and whose state changes only when a test changes it."""
 
-    happened = 0
+    state_changes = 0
 
     @property
     def news(self) -> int:
-        return self.happened
+        return self.state_changes
 
 
 def list_drawn_times(feed: ViewFeed, session: ManualClockSession, seconds: float) -> list[float]:
-    """Return the times of whole pictures while there is a new measurement each quarter of a second."""
+    """Return the times of full frames while there is a new measurement each quarter of a second."""
     drawn = []
     for _ in range(int(4 * seconds)):
         session.at += 0.25
         session.set(replace(session.shown, now=session.at))
-        if (picture := feed.poll_frame()) is not None and not picture.clock_only:
+        if (frame := feed.poll_frame()) is not None and not frame.clock_only:
             drawn.append(session.at)
     return drawn
 
 
-@pytest.mark.parametrize("end", ["news", "stir"])
-def test_idle_console_polls_the_cluster_less_often(end: str) -> None:
+@pytest.mark.parametrize("wake_reason", ["state change", "user input"])
+def test_idle_console_polls_the_cluster_less_often(wake_reason: str) -> None:
     session = MeasuredSession(fakes.build_view())
     feed = ViewFeed(session)
     feed.poll_frame()
-    assert [b - a for a, b in pairwise(list_drawn_times(feed, session, 8))] == [2.0, 2.0, 2.0]
-    list_drawn_times(feed, session, 4)
-    assert session.eased
-    assert {b - a for a, b in pairwise(list_drawn_times(feed, session, 12))} == {4.0}
-    if end == "stir":
+    assert [b - a for a, b in pairwise(list_drawn_times(feed, session, seconds=8))] == [2.0, 2.0, 2.0]
+    list_drawn_times(feed, session, seconds=4)
+    assert session.eased  # The feed has asked the session to poll less often.
+    assert {b - a for a, b in pairwise(list_drawn_times(feed, session, seconds=12))} == {4.0}
+    if wake_reason == "user input":
         feed.note_input()
     else:
-        session.happened += 1
+        session.state_changes += 1
     feed.poll_frame()
     assert not session.eased

@@ -23,7 +23,7 @@ from .playing import play
 )
 def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool) -> None:
     views = play(f"{kind} zone:{zone}", 30, "revert", 30, stores=6, zones=3, blind=blind)
-    during, after = views[-31], views[-1]
+    during, after = views[-31], views[-1]  # There is one view per second, so -31 is just before the revert.
     assert [injection.place for injection, _ in list_shown_injections(during)] == [f"zone:{zone}"]
     assert during.fault_records[0].diagnosis.headline.startswith(f"zone {zone} ")
     if kind != "latency":

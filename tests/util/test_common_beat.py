@@ -16,17 +16,17 @@ from console.util.own_process import BEAT_S, POLL_PERIOD_S, calculate_beat_delay
 def test_tasks_wake_on_tick_after_minimum_sleep(now: float, seconds: float) -> None:
     """The sleep lasts 0.5 to 1.5 periods, so a task that wakes slightly early does not run twice."""
     with patch.object(time, "monotonic", return_value=now):
-        rest = calculate_beat_delay(seconds)
-    step = max(BEAT_S, seconds)
-    assert 0 < rest <= 1.5 * step + 1e-6
-    assert rest >= min(seconds, step / 2) - 1e-6 or seconds < BEAT_S
-    off = (now + rest - BEAT_S) % step
-    assert min(off, step - off) < 1e-5
+        delay_s = calculate_beat_delay(seconds)
+    period_s = max(BEAT_S, seconds)
+    assert 0 < delay_s <= 1.5 * period_s + 1e-6
+    assert delay_s >= min(seconds, period_s / 2) - 1e-6 or seconds < BEAT_S
+    offset_s = (now + delay_s - BEAT_S) % period_s
+    assert min(offset_s, period_s - offset_s) < 1e-5
 
 
 @pytest.mark.parametrize("seconds", [0.5, 2.0])
 @given(now=st.floats(0, 1e7))
 def test_infrequent_tasks_avoid_polling_tick(seconds: float, now: float) -> None:
     with patch.object(time, "monotonic", return_value=now):
-        off = (now + calculate_beat_delay(seconds)) % POLL_PERIOD_S
-    assert min(off, POLL_PERIOD_S - off) == pytest.approx(BEAT_S, abs=1e-5)
+        offset_s = (now + calculate_beat_delay(seconds)) % POLL_PERIOD_S
+    assert min(offset_s, POLL_PERIOD_S - offset_s) == pytest.approx(BEAT_S, abs=1e-5)

@@ -16,12 +16,12 @@ SOURCE_FOLDER = Path(__file__).parents[2] / "console"
 
 
 @pytest.mark.parametrize(
-    ("given_", "number"),
+    ("value", "number"),
     [("12", 12), ("007", 7), (12, 12), ("\u0663", 3), ("1\u00b2", None), ("\u2460", None), ("9" * 5000, None),
      ("", None), ("-1", None), (-1, None), (True, None), (None, None), ([1], None), (2.0, None), (10**30, None)],
 )  # fmt: skip
-def test_integer_is_parsed(given_: object, number: int | None) -> None:
-    assert parse_int(given_) == number
+def test_integer_is_parsed(value: object, number: int | None) -> None:
+    assert parse_int(value) == number
 
 
 @pytest.mark.thorough
@@ -33,11 +33,11 @@ def test_natural_sort_accepts_any_names(names: list[str]) -> None:
 
 def test_source_never_calls_str_isdigit() -> None:
     """`str.isdigit` accepts characters that `int` refuses. `bytes.isdigit` does not."""
-    asked = [
+    calls = [
         f"{path.relative_to(SOURCE_FOLDER)}: {line.strip()}"
         for path in SOURCE_FOLDER.rglob("*.py")
         for line in path.read_text().splitlines()
         if re.search(r"\.is(digit|numeric)\(\)", line)
     ]
-    known = ("observe/probe.py", "util/secret_names.py")  # the first asks bytes, the second makes no number of it
-    assert [line for line in asked if not line.startswith(known)] == []
+    allowed = ("observe/probe.py", "util/secret_names.py")  # One checks bytes, and the other never calls `int`.
+    assert [line for line in calls if not line.startswith(allowed)] == []

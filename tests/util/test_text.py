@@ -54,7 +54,7 @@ def test_secrets_are_redacted() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "said"),
+    ("data", "expected"),
     [
         ({"password": "short"}, {"password": "[redacted]"}),
         ({"password": "", "n": 3, "ok": True}, {"password": "", "n": 3, "ok": True}),
@@ -65,8 +65,8 @@ def test_secrets_are_redacted() -> None:
         ({"Env": ["PWD=/", "DB_PASS=abc"]}, {"Env": ["PWD=/", "DB_PASS=[redacted]"]}),
     ],
 )
-def test_clean_structure_preserves_shape(data: object, said: object) -> None:
-    assert clean_structure(data) == said
+def test_clean_structure_preserves_shape(data: object, expected: object) -> None:
+    assert clean_structure(data) == expected
 
 
 def test_ordinary_text_is_left_alone() -> None:

@@ -13,38 +13,47 @@ from console.sim.evaluate.score import score_flight
 MODES = ("host-aware", "data-plane")
 
 
-def fly_fault(fault: FaultType, target: str = "store", lasts_s: float = 40.0) -> FlightResult:
-    return run_flight(
-        EvalCase(fault, fault, target, "full", "target", 77, lasts_s, component="target", faults=(fault,))
+def simulate_fault(fault: FaultType, target: str = "store", lasts_s: float = 40.0) -> FlightResult:
+    case = EvalCase(
+        name=fault,
+        act=fault,
+        target=target,
+        severity="full",
+        load="target",
+        seed=77,
+        lasts_s=lasts_s,
+        component="target",
+        faults=(fault,),
     )
+    return run_flight(case)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultType.CORRUPT, FaultType.REORDER, FaultType.STORE_LIMIT])
 def test_look_alike_gets_expected_diagnosis(fault: FaultType) -> None:
-    flight = fly_fault(fault)
+    flight = simulate_fault(fault)
     for mode in MODES:
         scored = score_flight(flight, mode)
         assert (scored.right, scored.live_right, scored.false_alarms) == (True, True, 0)
-        assert scored.said == (SAME_AS[fault].word if fault in SAME_AS else fault)
+        assert scored.said == (SAME_AS[fault].word if fault in SAME_AS else fault)  # `said` is the diagnosis.
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultType.DUPLICATE, FaultType.CPU_STRESS])
 def test_invisible_fault_raises_no_incident(fault: FaultType) -> None:
-    flight = fly_fault(fault)
+    flight = simulate_fault(fault)
     assert all(view.incidents == () for view in flight.results_by_mode.values())
     assert not any(score_flight(flight, mode).has_fault for mode in MODES)
 
 
 @pytest.mark.thorough
 def test_rolling_restart_is_a_planned_operation_in_every_mode() -> None:
-    flight = fly_fault(FaultType.ROLLING_RESTART, "all-stores", 90.0)
+    flight = simulate_fault(FaultType.ROLLING_RESTART, "all-stores", lasts_s=90.0)
     assert all(score_flight(flight, mode).right for mode in MODES)
 
 
 @pytest.mark.thorough
 def test_restored_store_limit_ends_the_incident() -> None:
-    (seen,) = fly_fault(FaultType.STORE_LIMIT, lasts_s=20.0).results_by_mode["data-plane"].incidents
-    assert seen.ended is not None
-    assert seen.ended < 30.0
+    (incident,) = simulate_fault(FaultType.STORE_LIMIT, lasts_s=20.0).results_by_mode["data-plane"].incidents
+    assert incident.ended is not None
+    assert incident.ended < 30.0

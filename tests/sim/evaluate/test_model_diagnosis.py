@@ -9,6 +9,7 @@ import pytest
 
 from console.cli.main import run
 from console.diagnose.llm.model_client import ModelSettings
+from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
 from console.sim.evaluate import model_diagnosis
 from console.sim.evaluate.eval_case import build_case, build_control
@@ -25,7 +26,7 @@ def test_evaluation_does_not_start_without_a_key(
 ) -> None:
     for name in API_KEY_VARIABLES:
         monkeypatch.delenv(name, raising=False)
-    assert run(["eval", "--quick", "--diagnostician", "anthropic"]) == 5
+    assert run(["eval", "--quick", "--diagnostician", "anthropic"]) == ExitCode.UNREACHABLE
     shown = capsys.readouterr()
     assert "ANTHROPIC_API_KEY is not set" in shown.err
     assert "flights" not in shown.err
@@ -34,30 +35,30 @@ def test_evaluation_does_not_start_without_a_key(
 @pytest.mark.thorough
 async def test_model_diagnoses_only_flights_with_incidents(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
-    crash, quiet = (
-        run_flight(build_case(load_scenarios()["store-crash"], "full", "target", 21)),
-        run_flight(build_control(0, 21)),
-    )
+    crash = run_flight(build_case(load_scenarios()["store-crash"], severity="full", load="target", seed=21))
+    fault_free = run_flight(build_control(number=0, seed=21))
     with SimServer(warmup=1.0) as server:
         settings = ModelSettings(base_url=server.addresses.anthropic)
-        explained, bill = await model_diagnosis.diagnose_flights([crash, quiet], settings, FAULTS, lambda line: None)
-    assert (bill.requests, bill.failures) == (1, 0)
-    assert bill.tokens_in > 0
-    reported = score_flight(explained[0], model_diagnosis.MODEL_MODE)
+        diagnosed, usage = await model_diagnosis.diagnose_flights(
+            [crash, fault_free], settings, FAULTS, lambda line: None
+        )
+    assert (usage.requests, usage.failures) == (1, 0)
+    assert usage.tokens_in > 0
+    reported = score_flight(diagnosed[0], model_diagnosis.MODEL_MODE)
     assert reported.component_top1
-    assert explained[1].results_by_mode[model_diagnosis.MODEL_MODE].incidents == ()
+    assert diagnosed[1].results_by_mode[model_diagnosis.MODEL_MODE].incidents == ()
 
 
 @pytest.mark.thorough
 async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
-    crash = run_flight(build_case(load_scenarios()["store-crash"], "full", "target", 21))
-    said: list[str] = []
+    crash = run_flight(build_case(load_scenarios()["store-crash"], severity="full", load="target", seed=21))
+    messages: list[str] = []
     settings = ModelSettings(base_url="http://127.0.0.1:9", whole_s=5.0)
-    explained, bill = await model_diagnosis.diagnose_flights([crash], settings, FAULTS, said.append)
-    assert bill.failures == 1
-    assert len(said) == 1
-    assert score_flight(explained[0], model_diagnosis.MODEL_MODE).said == "unknown"
+    diagnosed, usage = await model_diagnosis.diagnose_flights([crash], settings, FAULTS, messages.append)
+    assert usage.failures == 1
+    assert len(messages) == 1
+    assert score_flight(diagnosed[0], model_diagnosis.MODEL_MODE).said == "unknown"
 
 
 @pytest.mark.thorough

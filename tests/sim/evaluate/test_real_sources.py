@@ -19,9 +19,11 @@ from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.server import SimServer
 
+FULL_SEVERITY = 1.0
 pytestmark = pytest.mark.thorough
 
-TARGET, DEADLINE_S = "tikv1", 120
+TARGET = "tikv1"
+DEADLINE_S = 120
 MIN_OBSERVED_S = 20  # by then every endpoint has been polled
 KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
 ROUND_FIELDS_OF_A_STALL = {"stalled", "waited_s"}  # only a round with an open read has them
@@ -76,7 +78,7 @@ async def test_simulated_observer_matches_real_sources(tmp_path: Path, fault: st
         try:
             await session.start()
             await wait_until(lambda: has_all_sources(session.view().cluster))
-            sim.call(lambda world: ACT_BY_NAME[fault](world, [world.find_container(TARGET)], 1.0))
+            sim.call(lambda world: ACT_BY_NAME[fault](world, [world.find_container(TARGET)], FULL_SEVERITY))
             await wait_until(
                 lambda: evaluate(simulated)[0] is session.view().cluster.get_port_probe(TARGET).reach is reach
             )

@@ -22,11 +22,12 @@ from console.sim.evaluate.record_score import (
 from tests.conftest import RECORDS
 from tests.support.marks import parametrize_first_quick
 
-EXPECTED_KILL = ExpectedFault(("kill",), "tikv1", 10.0, 30.0)
+RECORDING_S = 60.0
+EXPECTED_KILL = ExpectedFault(("kill",), "tikv1", began=10.0, until=30.0)
 
 
 def build_incident(fault: str, component: str, began: float = 10.0, **more: Any) -> dict[str, Any]:
-    second = [{"fault": f, "component": component} for f in (fault, *more.pop("then", ()))]
+    hypotheses = [{"fault": f, "component": component} for f in (fault, *more.pop("alternatives", ()))]
     reported = {
         "began_s": began,
         "over_s": None,
@@ -34,39 +35,46 @@ def build_incident(fault: str, component: str, began: float = 10.0, **more: Any)
         "severity": "critical",
         "detected_s": {"probe": began},
     }
-    return {"fault": fault, "component": component, "hypotheses": second, **reported, **more}
+    return {"fault": fault, "component": component, "hypotheses": hypotheses, **reported, **more}
 
 
 def score_incidents(
     *incidents: dict[str, Any], must: ExpectedFault = EXPECTED_KILL, may: tuple[ExpectedFault, ...] = ()
 ) -> float:
-    return float(summarize_records([score_record("one", 60.0, RecordExpectation((must,), may), incidents)])["score"])
+    """Return a score from 0 to 1. The fault `must` has to be reported, and those in `may` are tolerated."""
+    return float(
+        summarize_records([score_record("one", RECORDING_S, RecordExpectation((must,), may), incidents)])["score"]
+    )
 
 
 def test_points_are_won_for_component_and_kind() -> None:
+    """The component earns 0.4. The fault type earns 0.6 as the first hypothesis, and 0.4 as the second."""
     assert score_incidents(build_incident("kill", "tikv1")) == 1.0
-    assert score_incidents(build_incident("stop", "tikv1", then=("kill",))) == 0.8
+    assert score_incidents(build_incident("stop", "tikv1", alternatives=("kill",))) == 0.8
     assert score_incidents(build_incident("stop", "tikv1")) == 0.4
     assert score_incidents(build_incident("kill", "tikv2")) == 0.0, "the wrong place is a false incident too"
     assert score_incidents() == 0.0
 
 
 def test_false_incident_costs_by_its_confidence() -> None:
-    right = build_incident("kill", "tikv1")
-    assert score_incidents(right, build_incident("pause", "pd0", 50.0)) == 0.0
-    assert score_incidents(right, build_incident("pause", "pd0", 50.0, confidence=0.5)) == 0.5
-    assert score_incidents(right, build_incident("pause", "pd0", 50.0, severity="info")) == 1.0
+    correct = build_incident("kill", "tikv1")
+    assert score_incidents(correct, build_incident("pause", "pd0", began=50.0)) == 0.0
+    assert score_incidents(correct, build_incident("pause", "pd0", began=50.0, confidence=0.5)) == 0.5
+    assert score_incidents(correct, build_incident("pause", "pd0", began=50.0, severity="info")) == 1.0
     assert (
-        score_incidents(right, build_incident("pause", "pd0", 50.0), may=(ExpectedFault((), "pd0", 45.0, 55.0),)) == 1.0
+        score_incidents(
+            correct, build_incident("pause", "pd0", began=50.0), may=(ExpectedFault((), "pd0", began=45.0, until=55.0),)
+        )
+        == 1.0
     )
 
 
 def test_fault_free_recording_scores_only_without_incidents() -> None:
-    assert summarize_records([score_record("steady", 60.0, RecordExpectation(), [])])["score"] == 1.0
+    assert summarize_records([score_record("steady", RECORDING_S, RecordExpectation(), [])])["score"] == 1.0
     assert (
-        summarize_records([score_record("steady", 60.0, RecordExpectation(), [build_incident("kill", "tikv1")])])[
-            "score"
-        ]
+        summarize_records(
+            [score_record("steady", RECORDING_S, RecordExpectation(), [build_incident("kill", "tikv1")])]
+        )["score"]
         == 0.0
     )
 
@@ -90,31 +98,36 @@ def test_invalid_expectation_is_one_line_error_with_file_name(tmp_path: Path, te
 
 
 def test_incident_matches_at_most_one_fault() -> None:
-    twice = RecordExpectation((EXPECTED_KILL, ExpectedFault(("kill",), "tikv1", 10.2, 60.0)))
-    assert summarize_records([score_record("one", 60.0, twice, [build_incident("kill", "tikv1")])])["score"] == 0.5
+    twice = RecordExpectation((EXPECTED_KILL, ExpectedFault(("kill",), "tikv1", began=10.2, until=60.0)))
+    assert (
+        summarize_records([score_record("one", RECORDING_S, twice, [build_incident("kill", "tikv1")])])["score"] == 0.5
+    )
 
 
 @pytest.mark.parametrize("word", ["rolling-restart", "planned"])
 def test_rolling_restart_is_matched_by_last_incident(word: str) -> None:
-    rolling = ExpectedFault((word,), "tikv0,tikv1", 10.0, 40.0)
+    rolling = ExpectedFault((word,), "tikv0,tikv1", began=10.0, until=40.0)
     first = build_incident("restart", "tikv0")
     assert (
-        score_incidents(first, build_incident("restart", "tikv1", 30.0, restarted_before=["tikv0"]), must=rolling) == 1
+        score_incidents(first, build_incident("restart", "tikv1", began=30.0, restarted_before=["tikv0"]), must=rolling)
+        == 1
     )
-    assert score_incidents(first, build_incident("restart", "tikv1", 30.0), must=rolling) < 1
+    assert score_incidents(first, build_incident("restart", "tikv1", began=30.0), must=rolling) < 1
 
 
 def test_score_lists_excluded_faults() -> None:
-    done = [
-        RecordedInjection(*act)
-        for act in (("kill", "tikv1", 10, 30), ("cpu-stress", "tikv0", 50, 70), ("loss", "pd0", 90))
+    injections = [
+        RecordedInjection(*fields)
+        for fields in (("kill", "tikv1", 10, 30), ("cpu-stress", "tikv0", 50, 70), ("loss", "pd0", 90))
     ]
 
     def count_left_out(table: RecordExpectation | None) -> dict[str, int]:
-        return summarize_records([score_record("one", 99.0, build_expectation(table, done, 99.0), [])])["left_out"]
+        return summarize_records([score_record("one", 99.0, build_expectation(table, injections, 99.0), [])])[
+            "left_out"
+        ]
 
     assert count_left_out(None) == {"usually invisible": 1}
-    table = RecordExpectation((EXPECTED_KILL,), (ExpectedFault(("loss",), "pd0", 90, 99, "too late"),))
+    table = RecordExpectation((EXPECTED_KILL,), (ExpectedFault(("loss",), "pd0", began=90, until=99, why="too late"),))
     assert count_left_out(table) == {"too late": 1, "injected, and not in expected.toml": 1}
 
 

@@ -12,7 +12,8 @@ from console.sim.evaluate.harness import build_result
 from console.sim.evaluate.sequences import FaultClass, SequenceResult, plan_sequence, run_sequence, summarize_sequences
 from tests.support.marks import parametrize_first_quick
 
-STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
+STORES = ("tikv0", "tikv1", "tikv2")
+MEMBERS = ("pd0", "pd1", "pd2")
 
 
 @pytest.mark.thorough
@@ -25,10 +26,10 @@ def test_explicit_faults_are_diagnosed_without_false_incidents(seed: int) -> Non
 
 def test_plans_cover_short_gaps_overlaps_repeats_and_crashes() -> None:
     plans = [plan_sequence(seed, STORES, MEMBERS, "ycsb") for seed in range(50)]
-    following = [(a, b) for steps in plans for a, b in pairwise(steps)]
-    assert any(0 <= b.began - a.until < 2 for a, b in following)
-    assert any(b.began < a.until and a.component == b.component for a, b in following)
-    assert any(b.began > a.until and a.component == b.component for a, b in following)
+    pairs = [(first, second) for steps in plans for first, second in pairwise(steps)]
+    assert any(0 <= second.began - first.until < 2 for first, second in pairs)
+    assert any(second.began < first.until and first.component == second.component for first, second in pairs)
+    assert any(second.began > first.until and first.component == second.component for first, second in pairs)
     assert any(step.act == "crash" for steps in plans for step in steps)
 
 

@@ -9,6 +9,7 @@ import pytest
 from console.cli.main import run
 from console.diagnose.signatures import load_signatures
 from console.extras.assessment.trial import CHECKED_APART
+from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
@@ -35,9 +36,9 @@ def test_scenario_has_all_required_fields(scenario: Scenario) -> None:
 
 
 def test_uncheckable_scenario_gives_its_reason() -> None:
-    barred = [s for s in ALL_SCENARIOS.values() if s.not_checkable]
-    assert 0 < len(barred) < 9
-    assert all(len(s.not_checkable) > 20 for s in barred)
+    uncheckable = [s for s in ALL_SCENARIOS.values() if s.not_checkable]
+    assert 0 < len(uncheckable) < 9
+    assert all(len(s.not_checkable) > 20 for s in uncheckable)
 
 
 def write_scenario(tmp_path: Path, text: str) -> Path:
@@ -47,7 +48,7 @@ def write_scenario(tmp_path: Path, text: str) -> Path:
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "expected"),
     [
         ('where = "live"', 'where = "nowhere"', "where = 'nowhere' is not one of"),
         ("lasts_s = 40", 'lasts_s = "long"', "lasts_s must be a number from 1 to 600"),
@@ -62,12 +63,12 @@ def write_scenario(tmp_path: Path, text: str) -> Path:
         ("number = 1", "number = ", "one.toml"),
     ],
 )
-def test_invalid_scenario_is_one_line_error(tmp_path: Path, before: str, after: str, said: str) -> None:
+def test_invalid_scenario_is_one_line_error(tmp_path: Path, before: str, after: str, expected: str) -> None:
     assert before in EXAMPLE_TEXT
     with pytest.raises(ScenarioError) as caught:
         read_scenario(write_scenario(tmp_path, EXAMPLE_TEXT.replace(before, after, 1)))
     message = str(caught.value).replace("[answer]: answer is missing", "[answer] is missing")
-    assert said.replace("[answer] is missing", "answer is missing") in message
+    assert expected.replace("[answer] is missing", "answer is missing") in message
     assert "one.toml" in message
     assert "\n" not in message
 
@@ -82,12 +83,12 @@ def test_duplicate_ids_and_unknown_look_alikes_are_refused(tmp_path: Path) -> No
 
 
 def test_catalogue_list_show_and_unknown_id(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["catalogue", "list"]) == 0
+    assert run(["catalogue", "list"]) == ExitCode.OK
     listed = capsys.readouterr().out
     assert all(s.id in listed for s in ALL_SCENARIOS.values())
-    assert run(["catalogue", "show", "12"]) == 0
+    assert run(["catalogue", "show", "12"]) == ExitCode.OK
     assert "store-loss" in capsys.readouterr().out
-    assert run(["catalogue", "show", "store-crahs"]) == 2
+    assert run(["catalogue", "show", "store-crahs"]) == ExitCode.USAGE
     assert "did you mean 'store-crash'" in capsys.readouterr().err
 
 
@@ -98,5 +99,5 @@ def test_every_mode_can_be_checked() -> None:
 
 @pytest.mark.thorough
 def test_a_scenario_run_is_checked(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["catalogue", "run", "pd-follower-crash"]) == 0
+    assert run(["catalogue", "run", "pd-follower-crash"]) == ExitCode.OK
     assert "1 defended" in capsys.readouterr().out
