@@ -24,6 +24,7 @@ from console.experiments.campaign_file import (
 from console.experiments.parser import FileProblem, parse_document, read_document
 from console.experiments.validation import check_experiment
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignSpending, Slo
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Sample, SteadyStateLimits
 from console.util.structs import replace
 
@@ -51,47 +52,62 @@ def build_campaign(**fields: Any) -> Campaign | list[FileProblem]:
 
 
 @pytest.mark.parametrize("path", library.list_campaign_files(), ids=lambda p: p.stem)
-def test_every_campaign_of_the_library_can_be_run(path: Path) -> None:
+def test_every_library_campaign_is_valid(path: Path) -> None:
     found = load_campaign(path)
     assert isinstance(found, Campaign), found
     assert found.budget.time_s is not None
-    assert len(found.digest) == 64
+    assert len(found.digest) == 64  # SHA-256 in hex
 
 
 @pytest.mark.parametrize(
-    ("fields", "field", "exit_code", "said"),
+    ("fields", "field", "exit_code", "message"),
     [
-        ({"title": " "}, "title", 2, "missing"),
-        ({"experiments": []}, "experiments", 2, "missing"),
-        ({"experiments": ["tier-clinet"]}, "experiments/0", 2, "did you mean tier-client"),
-        ({"experiments": [{"name": "domain-n-1", "repeat": 0}]}, "experiments/0/repeat", 2, "from 1 to 100"),
-        ({"experiments": [{"repeat": 2}]}, "experiments/0", 2, "an experiment name"),
+        ({"title": " "}, "title", ExitCode.USAGE, "missing"),
+        ({"experiments": []}, "experiments", ExitCode.USAGE, "missing"),
+        ({"experiments": ["tier-clinet"]}, "experiments/0", ExitCode.USAGE, "did you mean tier-client"),
+        (
+            {"experiments": [{"name": "domain-n-1", "repeat": 0}]},
+            "experiments/0/repeat",
+            ExitCode.USAGE,
+            "from 1 to 100",
+        ),
+        ({"experiments": [{"repeat": 2}]}, "experiments/0", ExitCode.USAGE, "an experiment name"),
         (
             {"experiments": ["domain-n-2"], "budget": {"blast_radius": {"max_targets": 1}}},
             "experiments/0",
-            3,
+            ExitCode.REFUSED,
             "2 targets",
         ),
-        ({"buget": {}}, "buget", 2, "did you mean budget"),
-        ({"budget": {"time": -1}}, "budget/time", 2, "seconds"),
-        ({"budget": {"time": True}}, "budget/time", 2, "True"),
-        ({"budget": {"blast_radius": 1}}, "budget/blast_radius", 2, "max_targets"),
-        ({"budget": {"blast_radius": {"max_targets": 1.5}}}, "budget/blast_radius/max_targets", 2, "positive integer"),
-        ({"budget": {"error_budget": 50}}, "budget/error_budget", 2, "requires budget/slo"),
-        ({"budget": {"slo": {"window": 60}}}, "budget/slo", 2, "availability is missing"),
-        ({"budget": {"slo": {**SLO_FIELDS, "latency_ms": "fast"}}}, "budget/slo/latency_ms", 2, "'fast'"),
-        ({"stop_on": ["rollback"]}, "stop_on", 2, "always stops the campaign"),
-        ({"matrix": {"target": []}}, "matrix/target", 2, "unique names or numbers"),
-        ({"matrix": {"target": ["a", "a"]}}, "matrix/target", 2, "unique"),
-        ({"matrix": {"moon": [1]}}, "matrix", 2, "tier-client: moon: valid axes for tier-client are target, duration"),
-        ({"matrix": {"duration": [601]}}, "matrix", 2, "from 1 to 600"),
+        ({"buget": {}}, "buget", ExitCode.USAGE, "did you mean budget"),
+        ({"budget": {"time": -1}}, "budget/time", ExitCode.USAGE, "seconds"),
+        ({"budget": {"time": True}}, "budget/time", ExitCode.USAGE, "True"),
+        ({"budget": {"blast_radius": 1}}, "budget/blast_radius", ExitCode.USAGE, "max_targets"),
+        (
+            {"budget": {"blast_radius": {"max_targets": 1.5}}},
+            "budget/blast_radius/max_targets",
+            ExitCode.USAGE,
+            "positive integer",
+        ),
+        ({"budget": {"error_budget": 50}}, "budget/error_budget", ExitCode.USAGE, "requires budget/slo"),
+        ({"budget": {"slo": {"window": 60}}}, "budget/slo", ExitCode.USAGE, "availability is missing"),
+        ({"budget": {"slo": {**SLO_FIELDS, "latency_ms": "fast"}}}, "budget/slo/latency_ms", ExitCode.USAGE, "'fast'"),
+        ({"stop_on": ["rollback"]}, "stop_on", ExitCode.USAGE, "always stops the campaign"),
+        ({"matrix": {"target": []}}, "matrix/target", ExitCode.USAGE, "unique names or numbers"),
+        ({"matrix": {"target": ["a", "a"]}}, "matrix/target", ExitCode.USAGE, "unique"),
+        (
+            {"matrix": {"moon": [1]}},
+            "matrix",
+            ExitCode.USAGE,
+            "tier-client: moon: valid axes for tier-client are target, duration",
+        ),
+        ({"matrix": {"duration": [601]}}, "matrix", ExitCode.USAGE, "from 1 to 600"),
     ],
 )
-def test_each_mistake_has_its_own_message(fields: dict[str, Any], field: str, exit_code: int, said: str) -> None:
+def test_each_mistake_has_its_own_message(fields: dict[str, Any], field: str, exit_code: int, message: str) -> None:
     found = build_campaign(**fields)
     assert isinstance(found, list), "it should not have been accepted"
     assert (found[0].field, found[0].exit_code) == (field, exit_code), found
-    assert said in found[0].message
+    assert message in found[0].message
     assert found[0].where.startswith("c.yaml:")
 
 
@@ -130,10 +146,10 @@ ANY_VALUES = st.recursive(
 @given(st.sampled_from(["title", "description", "experiments", "matrix", "budget", "stop_on"]), ANY_VALUES)
 def test_no_field_value_breaks_the_check(field: str, value: Any) -> None:
     """Whatever a field holds, the check ends without an exception."""
-    whole = {"title": "x", "experiments": ["tier-client"], field: value}
+    data = {"title": "x", "experiments": ["tier-client"], field: value}
     from console.experiments.parser import ExperimentDocument
 
-    check_campaign(ExperimentDocument("c.yaml", whole))
+    check_campaign(ExperimentDocument("c.yaml", data))
 
 
 # -- matrix -----------------------------------------------------------------------------------------------------------
@@ -153,15 +169,20 @@ def test_a_matrix_has_every_combination_once(matrix: dict[str, list[int]]) -> No
 @settings(max_examples=20)
 @given(st.sampled_from(["tikv0", "tikv1"]), st.integers(1, 600))
 def test_variant_changes_only_matrix_fields(target: str, duration: int) -> None:
-    plain = load_experiment()
-    found = build_variant(plain, {"target": target, "duration": duration})
+    original = load_experiment()
+    found = build_variant(original, {"target": target, "duration": duration})
     assert (found.method[0].target, found.method[0].duration_s, found.duration_s) == (target, duration, duration)
-    assert found.title == f"{plain.title} [target={target} duration={duration}]"
-    assert load_experiment() == plain, "the original is unchanged"
+    assert found.title == f"{original.title} [target={target} duration={duration}]"
+    assert load_experiment() == original, "the original is unchanged"
     same = replace(
-        found, title=plain.title, method=plain.method, raw=plain.raw, target=plain.target, duration_s=plain.duration_s
+        found,
+        title=original.title,
+        method=original.method,
+        raw=original.raw,
+        target=original.target,
+        duration_s=original.duration_s,
     )
-    assert same == plain
+    assert same == original
 
 
 @pytest.mark.parametrize(
@@ -189,15 +210,15 @@ def test_fault_parameter_can_be_matrix_axis() -> None:
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.sampled_from(["", *"abcde"])), max_size=9))
 def test_wider_experiment_runs_after_the_narrower_one(pairs: list[tuple[str, str]]) -> None:
     """The order is otherwise that of the file, and no run is lost if two experiments widen each other."""
-    plain = load_experiment()
-    widens = {title: wide for title, wide in pairs}  # noqa: C416 - the last one wins
-    items = [CampaignItem(t, {"n": n}, replace(plain, title=t, widens=widens[t])) for n, (t, _) in enumerate(pairs)]
+    original = load_experiment()
+    widens = {title: narrower for title, narrower in pairs}  # noqa: C416 - the last one wins
+    items = [CampaignItem(t, {"n": n}, replace(original, title=t, widens=widens[t])) for n, (t, _) in enumerate(pairs)]
     found = order_items(items)
     assert sorted(i.axes["n"] for i in found) == list(range(len(items)))
     for n, item in enumerate(found):
         later = {i.experiment.title for i in found[n + 1 :]} - {item.experiment.title}
-        wide = item.experiment.widens
-        assert wide not in later or _is_circular(wide, widens)
+        narrower = item.experiment.widens
+        assert narrower not in later or _is_circular(narrower, widens)
     if not any(widens.values()):
         assert found == items
 
@@ -212,7 +233,7 @@ def _is_circular(title: str, widens: dict[str, str]) -> bool:
 
 # -- budget -----------------------------------------------------------------------------------------------------------
 
-SLO_LIMITS = Slo(99.9, 86400, SteadyStateLimits(), 50.0)
+SLO_LIMITS = Slo(availability_percent=99.9, window_s=86400, limits=SteadyStateLimits(), throughput_percent=50.0)
 
 
 def build_sample(t: float, phase: str = "fault", **more: Any) -> Sample:
@@ -236,6 +257,7 @@ def test_error_budget_counts_bad_seconds() -> None:
         build_sample(7, ops=None, latency_ms=None, errors_percent=None, coverage_percent=None),
         build_sample(20, ops=0.0),
     ]
+    # Seconds 2-5 are bad and 7 is unknown. The last sample is bad for 5s of its 13s gap; the other 8s are unknown.
     assert budget.calculate_seconds_outside(samples, SLO_LIMITS) == pytest.approx((4 + 5, 1 + 8))
 
 
@@ -245,21 +267,25 @@ def test_error_budget_counts_bad_seconds() -> None:
     st.lists(st.tuples(st.floats(0, 20), st.none() | st.floats(0, 2000), st.none() | st.floats(0, 500)), max_size=30)
 )
 def test_bad_and_unknown_seconds_never_exceed_the_time(steps: list[tuple[float, float | None, float | None]]) -> None:
-    at = list(itertools.accumulate(s for s, _, _ in steps))
-    samples = [build_sample(t, ops=ops, latency_ms=ms) for t, (_, ops, ms) in zip(at, steps, strict=True)]
-    bad, blind = budget.calculate_seconds_outside(samples, SLO_LIMITS)
-    assert bad >= 0
-    assert blind >= 0
-    assert bad + blind <= (at[-1] - at[0] if at else 0) + 1e-6
+    times = list(itertools.accumulate(s for s, _, _ in steps))
+    samples = [build_sample(t, ops=ops, latency_ms=ms) for t, (_, ops, ms) in zip(times, steps, strict=True)]
+    bad_s, unknown_s = budget.calculate_seconds_outside(samples, SLO_LIMITS)
+    assert bad_s >= 0
+    assert unknown_s >= 0
+    assert bad_s + unknown_s <= (times[-1] - times[0] if times else 0) + 1e-6
 
 
 @pytest.mark.parametrize(
     ("limits", "spent", "message"),
     [
-        (Budget(), CampaignSpending(1e9, 1e9, 1e9), ""),
-        (Budget(time_s=300), CampaignSpending(300), "time budget: 300 of 300s"),
-        (Budget(time_s=300), CampaignSpending(260), "time budget: 260 of 300s, and domain-n-1 takes at least 52s"),
-        (Budget(time_s=300), CampaignSpending(248), ""),
+        (Budget(), CampaignSpending(time_s=1e9, target_s=1e9, bad_s=1e9), ""),
+        (Budget(time_s=300), CampaignSpending(time_s=300), "time budget: 300 of 300s"),
+        (
+            Budget(time_s=300),
+            CampaignSpending(time_s=260),
+            "time budget: 260 of 300s, and domain-n-1 takes at least 52s",
+        ),
+        (Budget(time_s=300), CampaignSpending(time_s=248), ""),
         (Budget(target_s=100), CampaignSpending(target_s=100), "blast radius: 100 of 100 target-seconds"),
         (
             Budget(target_s=100),

@@ -14,6 +14,7 @@ from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
 from console.experiments.validation import check_experiment
 from console.extras.converters.importer import convert_experiment
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, HypothesisState, ProbeResult, Sample, Status, Step
 from console.model.fault import Outcome
 from console.util.structs import replace
@@ -68,27 +69,27 @@ def _token(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("EXCHANGE_TOKEN", "sk-ant-api03-verysecret00")
 
 
-def import_experiment(**ours: Any) -> Experiment:
+def import_experiment(**changes: Any) -> Experiment:
     """Return the foreign file after `experiment import`, with the console's own block filled in."""
-    whole = yaml.safe_load(
+    data = yaml.safe_load(
         convert_experiment(parse_document(yaml.safe_dump(FOREIGN_EXPERIMENT).encode(), "theirs.yaml"))
     )
-    whole["extensions"][0] |= {
+    data["extensions"][0] |= {
         "experiment_type": "Infrastructure", "target_component": "tikv1", "environment": "test", "canary": False,
-        "hypothesis": "When the file goes, the system should go on.", "duration": 5, **ours,
+        "hypothesis": "When the file goes, the system should go on.", "duration": 5, **changes,
     }  # fmt: skip
-    found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "theirs.yaml"))
+    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "theirs.yaml"))
     assert isinstance(found, Experiment), found
     return found
 
 
 def test_references_and_rollbacks_are_read() -> None:
-    e = import_experiment()
-    assert [s.name for s in e.method] == ["swap", "file-exists"]
-    assert [s.name for s in e.rollbacks] == ["back"]
+    experiment = import_experiment()
+    assert [s.name for s in experiment.method] == ["swap", "file-exists"]
+    assert [s.name for s in experiment.rollbacks] == ["back"]
     broken = {**FOREIGN_EXPERIMENT, "method": [{"ref": "nobody"}]}
-    whole = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(broken).encode(), "theirs.yaml")))
-    found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "theirs.yaml"))
+    data = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(broken).encode(), "theirs.yaml")))
+    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "theirs.yaml"))
     assert isinstance(found, list)
     assert any("ref 'nobody': activity not found" in str(p) for p in found)
 
@@ -141,15 +142,22 @@ async def test_missing_secret_is_a_one_line_error(monkeypatch: pytest.MonkeyPatc
 async def test_configuration_is_substituted_and_stdout_cannot_forge_the_result() -> None:
     """A provider that writes to standard output cannot forge the answer, and secrets are removed from it."""
     assert await perform_activity(FOREIGN_EXPERIMENT, FOREIGN_EXPERIMENT["method"][0]) == "swap tikv1"
-    loud = {"type": "python", "module": "builtins", "func": "print", "arguments": {"sep": '{"status": "succeeded"}'}}
-    assert await perform_activity(FOREIGN_EXPERIMENT, {"type": "probe", "name": "p", "provider": loud}) == ""
-    leak = {"type": "process", "path": "echo", "arguments": "sk-ant-api03-verysecret00"}
+    printing_provider = {
+        "type": "python",
+        "module": "builtins",
+        "func": "print",
+        "arguments": {"sep": '{"status": "succeeded"}'},
+    }
+    assert (
+        await perform_activity(FOREIGN_EXPERIMENT, {"type": "probe", "name": "p", "provider": printing_provider}) == ""
+    )
+    leaking_provider = {"type": "process", "path": "echo", "arguments": "sk-ant-api03-verysecret00"}
     assert "verysecret" not in await perform_activity(
-        FOREIGN_EXPERIMENT, {"type": "probe", "name": "p", "provider": leak}
+        FOREIGN_EXPERIMENT, {"type": "probe", "name": "p", "provider": leaking_provider}
     )
 
 
-class Performing(FakeWorld):
+class ActivityWorld(FakeWorld):
     """A fake world in which foreign activities succeed, except for those in `broken`."""
 
     broken: tuple[str, ...] = ()
@@ -162,26 +170,26 @@ class Performing(FakeWorld):
 
 
 async def test_foreign_actions_and_rollbacks_are_run() -> None:
-    world = Performing()
-    course = await Execution(import_experiment(), world, lambda what, said: None).run()
-    run = evaluate_run(course, RUN_SETTING)
+    world = ActivityWorld()
+    run_state = await Execution(import_experiment(), world, lambda what, said: None).run()
+    run = evaluate_run(run_state, RUN_SETTING)
     assert world.calls == ["hypothesis", "swap", "file-exists", "put back", "hypothesis", "back"]
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
-    world = Performing()
+    world = ActivityWorld()
     world.broken = ("back",)
-    course = await Execution(import_experiment(), world, lambda what, said: None).run()
-    run = evaluate_run(course, RUN_SETTING)
-    assert (run.rollback, run.exit_code) == (Outcome.FAILED, 4)
+    run_state = await Execution(import_experiment(), world, lambda what, said: None).run()
+    run = evaluate_run(run_state, RUN_SETTING)
+    assert (run.rollback, run.exit_code) == (Outcome.FAILED, ExitCode.ROLLBACK)
 
 
 async def test_failed_background_action_stops_the_method() -> None:
     experiment = import_experiment()
     swap, *later_steps = experiment.method
     experiment = replace(experiment, method=(replace(swap, raw={**swap.raw, "background": True}), *later_steps))
-    world = Performing()
+    world = ActivityWorld()
     world.broken = ("swap",)
-    course = await Execution(experiment, world, lambda what, said: None).run()
-    assert (course.failure_reason, "file-exists" in world.calls) == ("swap: it broke", False)
+    run_state = await Execution(experiment, world, lambda what, said: None).run()
+    assert (run_state.failure_reason, "file-exists" in world.calls) == ("swap: it broke", False)
 
 
 async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> None:
@@ -189,11 +197,11 @@ async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> No
         met=False,
         probes=(ProbeResult("right-version", met=False, message="2.7"), ProbeResult("covered", None, "not asked")),
     )
-    world = Performing(states=[bad])
-    course = await Execution(import_experiment(), world, lambda what, said: None).run()
+    world = ActivityWorld(states=[bad])
+    run_state = await Execution(import_experiment(), world, lambda what, said: None).run()
     assert world.calls == ["hypothesis", "back"], "the imported file always runs its rollbacks"
-    run = evaluate_run(course, RUN_SETTING)
-    assert (run.exit_code, run.why) == (3, "no steady state before injection: probe right-version: 2.7")
+    run = evaluate_run(run_state, RUN_SETTING)
+    assert (run.exit_code, run.why) == (ExitCode.REFUSED, "no steady state before injection: probe right-version: 2.7")
     before = build_journal(run)["steady_states"]["before"]
     assert [(p["activity"]["name"], p["tolerance_met"]) for p in before["probes"]] == [("file-exists", False)]
 

@@ -47,11 +47,11 @@ def test_discovery_lists_actions_and_probes() -> None:
     assert {"inject", "revert_all", "stores_up", "throughput", "coverage_percent"} <= names
 
 
-async def run_chaos(*words: str, cwd: Path) -> tuple[int, str]:
+async def run_chaos(*args: str, cwd: Path) -> tuple[int, str]:
     process = await asyncio.create_subprocess_exec(
         str(CHAOS_COMMAND),
         "--no-version-check",
-        *words,
+        *args,
         cwd=cwd,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
@@ -65,18 +65,18 @@ async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: 
     """`chaos run` checks the steady state before and after, and its fault is in the console's journal, reverted."""
     path = library.find_experiment("tier-control-plane")
     assert path is not None
-    code, said = await run_chaos("run", "--journal-path", str(tmp_path / "journal.json"), str(path), cwd=tmp_path)
-    assert code == 0, said
-    reported = json.loads((tmp_path / "journal.json").read_text())
-    assert (reported["status"], reported["deviated"]) == ("completed", False)
-    assert [r["status"] for r in (*reported["run"], *reported["rollbacks"])] == ["succeeded", "succeeded"]
+    code, output = await run_chaos("run", "--journal-path", str(tmp_path / "journal.json"), str(path), cwd=tmp_path)
+    assert code == 0, output
+    journal = json.loads((tmp_path / "journal.json").read_text())
+    assert (journal["status"], journal["deviated"]) == ("completed", False)
+    assert [r["status"] for r in (*journal["run"], *journal["rollbacks"])] == ["succeeded", "succeeded"]
     with sqlite3.connect(Path(os.environ["CHAOS_CONSOLE_HOME"]) / "console.db") as db:
         assert db.execute("SELECT kind, state FROM injections").fetchall() == [("stop", "reverted")]
 
 
 @pytest.mark.thorough
 def test_guard_refusal_fails_the_activity(cluster: SimServer) -> None:
-    """The activity fails with the guard's message, and the journal stays empty."""
+    """The activity fails with the guard's message, and there is nothing to revert."""
     from chaoslib.exceptions import ActivityFailed
 
     from console.experiments.chaostoolkit.actions import inject, revert_all

@@ -12,9 +12,9 @@ from console.util.formatting import compact_units
 from tests.impact.clusters import build_cluster, build_stall, fold_rounds, summarize
 from tests.support.builders import build_run_measures
 
-NO_READS = {}
+NO_READS = {}  # read probe rounds by second; an empty round is healthy
 NO_STALL = {t: {} for t in range(1, 41)}
-STALL = NO_STALL | build_stall(32, 37)
+STALL = NO_STALL | build_stall(first=32, last=37)
 LOAD_BY_SOURCE = {
     "client": {},
     "check": {"by_check": True},
@@ -24,30 +24,31 @@ LOAD_BY_SOURCE = {
 
 
 def build_measures(counted_by: str, rounds: dict, ops: float = 90.0) -> RunMeasures:
-    before = [Sample(t, "baseline", 100.0, 5.0, counted_by=counted_by) for t in range(25, 30)]
-    during = [Sample(t, "fault", ops, 5.0, counted_by=counted_by) for t in range(30, 40)]
+    """Return a run with a baseline of 100 ops/s, and `ops` during a fault from 30s to 40s."""
+    before = [Sample(t, "baseline", ops=100.0, latency_ms=5.0, counted_by=counted_by) for t in range(25, 30)]
+    during = [Sample(t, "fault", ops=ops, latency_ms=5.0, counted_by=counted_by) for t in range(30, 40)]
     cluster = fold_rounds(rounds, build_cluster([ops] * 10, **LOAD_BY_SOURCE[counted_by]))
     return build_run_measures(before + during, impact=summarize(cluster))
 
 
 @pytest.mark.parametrize("criterion", ["throughput_min >= 50%", "latency < 100 ms"])
 @pytest.mark.parametrize(
-    ("counted_by", "stalls", "passed"),
+    ("counted_by", "probe_rounds", "passed"),
     [
         ("client", NO_READS, True),
         ("client", STALL, True),  # its keys lie in other regions
         ("check", NO_STALL, True),
         ("check", STALL, False),
-        ("stores", NO_READS, None),
+        ("stores", NO_READS, None),  # None means not measured.
         ("tidb", STALL, True),
         ("stores", NO_STALL, None),
         ("stores", STALL, False),
     ],
 )
 def test_worst_case_criteria_need_client_metrics_to_pass(
-    criterion: str, counted_by: str, stalls: dict, passed: bool | None
+    criterion: str, counted_by: str, probe_rounds: dict, passed: bool | None
 ) -> None:
-    measures = build_measures(counted_by, stalls)
+    measures = build_measures(counted_by, probe_rounds)
     assert parse_criterion(criterion).evaluate(measures).passed is passed
 
 
@@ -57,13 +58,13 @@ def test_low_store_counters_fail_minimum_throughput() -> None:
 
 
 @pytest.mark.parametrize(
-    ("stalls", "seconds", "words"),
+    ("probe_rounds", "seconds", "expected"),
     [(STALL, 6.0, "probes stalled for 6s"), (NO_STALL, None, "did not stall"), (NO_READS, None, "not measured")],
 )
-def test_outage_is_never_derived_from_store_counters(stalls: dict, seconds: float | None, words: str) -> None:
-    outage_s, message = summarize_outage(build_measures("stores", stalls).impact)
+def test_outage_is_never_derived_from_store_counters(probe_rounds: dict, seconds: float | None, expected: str) -> None:
+    outage_s, message = summarize_outage(build_measures("stores", probe_rounds).impact)
     assert outage_s == seconds
-    assert words in message
+    assert expected in message
 
 
 @pytest.mark.parametrize(

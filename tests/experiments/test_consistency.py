@@ -29,6 +29,7 @@ from console.model.consistency import (
     OperationOutcome,
     Verdict,
 )
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Run, Status
 from console.model.fault import Refusal
 from console.model.oracles import Oracle, OracleResult
@@ -48,21 +49,25 @@ from .fake_world import FakeWorld, build_experiment, run_experiment
 from .stored_runs import load_experiment
 
 VALID = Analysis(Verdict.VALID, checked=4812, unknown=7)
-STALE_READ = Operation(3, "read", 41, OperationOutcome.DONE, began=30.0, ended=30.1, key="r1", node="tikv2")
-VIOLATED = Analysis(Verdict.VIOLATED, "Client 3 read 41.", (STALE_READ,), 4812, 7)
+STALE_READ = Operation(
+    client=3, function="read", value=41, outcome=OperationOutcome.DONE, began=30.0, ended=30.1, key="r1", node="tikv2"
+)
+VIOLATED = Analysis(Verdict.VIOLATED, "Client 3 read 41.", (STALE_READ,), checked=4812, unknown=7)
 
-UNEQUAL = (OracleResult(Oracle.REPLICAS, 1, "tikv1 lacks a key"),)
-UNTESTED = (OracleResult(Oracle.REPLICAS, None, "tikv1 is silent"),)
+UNEQUAL = (OracleResult(Oracle.REPLICAS, violations=1, message="tikv1 lacks a key"),)
+UNTESTED = (OracleResult(Oracle.REPLICAS, violations=None, message="tikv1 is silent"),)
 
 
 @dataclass
 class CheckedWorld(FakeWorld):
-    """`rate`: the operations of the check that end in a second."""
+    """A fake world whose consistency check tests `rate` operations/s, or is refused with the reason `no_check`."""
 
     analysis: Analysis = VALID
     rate: int = 100
     no_check: str = ""
-    oracles: tuple[OracleResult, ...] = tuple(OracleResult(oracle, 0, "all is well") for oracle in Oracle)
+    oracles: tuple[OracleResult, ...] = tuple(
+        OracleResult(oracle, violations=0, message="all is well") for oracle in Oracle
+    )
 
     async def start_check(self) -> CheckState | Refusal:
         self.calls.append("check")
@@ -82,18 +87,43 @@ class CheckedWorld(FakeWorld):
 @pytest.mark.parametrize(
     ("world", "fields", "code", "why"),
     [
-        ({}, {"success_criteria": ["violations = 0", "write_gap < 20 s"]}, 0, "all criteria passed"),
-        ({}, {"success_criteria": ["write_gap < 10 s"]}, 1, "write_gap < 10s failed: 12.5s"),
-        ({"analysis": VIOLATED}, {"consistency": True}, 1, "consistency violation: Client 3 read 41"),
-        ({"analysis": VIOLATED, "halt_at": 35}, {"consistency": True, "canary": False}, 1, "consistency violation"),
-        ({"rate": 0}, {"consistency": True}, 6, "not tested: 0 operations overlapped the fault"),
-        ({"rate": 0}, {"success_criteria": ["violations = 0"]}, 6, "could not be measured"),
-        ({"analysis": replace(VALID, verdict=Verdict.UNKNOWN)}, {"consistency": True}, 6, "undecided"),
-        ({"canary": (False, "2 of 8 missing")}, {"consistency": True}, 6, "no violation; canary: 2 of 8 missing"),
-        ({"no_check": "a TiDB has registered"}, {"consistency": True}, 3, "a TiDB has registered"),
-        ({}, {"success_criteria": ["unsettled = 0"]}, 0, "all criteria passed"),
-        ({"oracles": UNEQUAL, "halt_at": 35}, {"success_criteria": ["unequal_replicas = 0"]}, 1, "failed: tikv1 lacks"),
-        ({"oracles": UNTESTED}, {"success_criteria": ["unequal_replicas = 0"]}, 6, "measured: tikv1 is silent"),
+        ({}, {"success_criteria": ["violations = 0", "write_gap < 20 s"]}, ExitCode.OK, "all criteria passed"),
+        ({}, {"success_criteria": ["write_gap < 10 s"]}, ExitCode.CHECK_FAILED, "write_gap < 10s failed: 12.5s"),
+        (
+            {"analysis": VIOLATED},
+            {"consistency": True},
+            ExitCode.CHECK_FAILED,
+            "consistency violation: Client 3 read 41",
+        ),
+        (
+            {"analysis": VIOLATED, "halt_at": 35},
+            {"consistency": True, "canary": False},
+            ExitCode.CHECK_FAILED,
+            "consistency violation",
+        ),
+        ({"rate": 0}, {"consistency": True}, ExitCode.NOT_RUN, "not tested: 0 operations overlapped the fault"),
+        ({"rate": 0}, {"success_criteria": ["violations = 0"]}, ExitCode.NOT_RUN, "could not be measured"),
+        ({"analysis": replace(VALID, verdict=Verdict.UNKNOWN)}, {"consistency": True}, ExitCode.NOT_RUN, "undecided"),
+        (
+            {"canary": (False, "2 of 8 missing")},
+            {"consistency": True},
+            ExitCode.NOT_RUN,
+            "no violation; canary: 2 of 8 missing",
+        ),
+        ({"no_check": "a TiDB has registered"}, {"consistency": True}, ExitCode.REFUSED, "a TiDB has registered"),
+        ({}, {"success_criteria": ["unsettled = 0"]}, ExitCode.OK, "all criteria passed"),
+        (
+            {"oracles": UNEQUAL, "halt_at": 35},
+            {"success_criteria": ["unequal_replicas = 0"]},
+            ExitCode.CHECK_FAILED,
+            "failed: tikv1 lacks",
+        ),
+        (
+            {"oracles": UNTESTED},
+            {"success_criteria": ["unequal_replicas = 0"]},
+            ExitCode.NOT_RUN,
+            "measured: tikv1 is silent",
+        ),
     ],
 )
 async def test_consistency_check_and_other_gates_determine_exit_code(
@@ -103,7 +133,7 @@ async def test_consistency_check_and_other_gates_determine_exit_code(
     run = await run_experiment(cluster, build_experiment(**fields))
     assert run.exit_code == code
     assert why in run.why
-    assert (cluster.injected is None) == (code == 3)
+    assert (cluster.injected is None) == (code == ExitCode.REFUSED)
 
 
 async def test_a_file_that_does_not_ask_for_the_check_runs_without_it() -> None:
@@ -119,13 +149,14 @@ async def test_stale_reads_are_limited_to_fault_and_marked_in_report() -> None:
     calls = [call for call in world.calls if call not in ("hypothesis", "canary written")]
     assert calls == ["check", "inject kill n-1", "stale True", "stale False", "put back", "check ended"]
     assert [gate.name for gate in run.gates if gate.mandatory and not gate.passed] == ["No Data Corruption"]
-    report, lanes = build_report(run), build_journal(run)["chaos-console"]["consistency"]["lanes"]
+    report = build_report(run)
+    lanes = build_journal(run)["chaos-console"]["consistency"]["lanes"]
     assert "4,812 operations checked, 7 writes got no response, VIOLATED" in report
     assert "| 3 | r1 | read 41 | tikv2 | ok | 30.000 | 30.100 |" in report
     assert "\n".join(lanes) in report
     (marked,) = (lane for lane in lanes if "!" in lane)
     assert marked.startswith("client 3")
-    assert lanes[1][marked.index("!")] == "#"
+    assert lanes[1][marked.index("!")] == "#"  # The violation (!) is within the fault (#).
 
 
 @pytest.mark.thorough
@@ -134,12 +165,13 @@ async def test_stale_reads_experiment_is_rejected_on_simulator(tmp_path: Path, m
     session = await open_session(Options(sim=True, seed=3, speed=5, home=tmp_path, settings=Settings()))
     try:
         await session.start()
-        db, experiment = session.resources.database, load_experiment("consistency-stale-reads")
+        db = session.resources.database
+        experiment = load_experiment("consistency-stale-reads")
         run = await runner.run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
         stored = await runs.find_run(db, run.id)
     finally:
         await session.close("the test is over")
-    assert (run.exit_code, run.steady_after) == (1, True), run.why
+    assert (run.exit_code, run.steady_after) == (ExitCode.CHECK_FAILED, True), run.why
     assert "read" in {each.function for each in run.check.analysis.evidence}
     assert History(Path(stored.folder, "history-register.jsonl"), Model.REGISTER).evaluate().verdict is Verdict.VIOLATED
     assert History(Path(stored.folder, "history-set.jsonl"), Model.SET).evaluate().verdict is Verdict.VALID
@@ -160,7 +192,7 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
     """
 
     def run(worlds: Any, *options: str) -> dict[str, Any]:
-        async def play(
+        async def run_on_fake_world(
             harness: RunHarness, experiment: Any, emit: Any, run_id: str, on_sample: Any, **more: Any
         ) -> Run:
             (harness.home / "experiments" / run_id).mkdir(parents=True)
@@ -168,13 +200,13 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
             return await run_experiment(worlds(experiment) if callable(worlds) else worlds.pop(0), experiment)
 
         relax_deadlines(monkeypatch.setattr)
-        monkeypatch.setattr(exploration, "run_experiment", play)
+        monkeypatch.setattr(exploration, "run_experiment", run_on_fake_world)
         monkeypatch.setattr(exploration, "CALM_TIMEOUT_S", 0)
         monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
         code = run_command(["experiment", "explore", "--sim", "--speed", "3", "--for", "2h", "--json", *options])
-        answer = json.loads(capsys.readouterr().out)
-        assert answer["exit_code"] == code
-        return answer
+        result = json.loads(capsys.readouterr().out)
+        assert result["exit_code"] == code
+        return result
 
     return run
 
@@ -182,14 +214,14 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
 @pytest.mark.thorough
 def test_seed_repeats_the_schedule_and_a_failing_one_is_saved(explore: Any, tmp_path: Path) -> None:
     worlds = [CheckedWorld(), CheckedWorld(analysis=VIOLATED)]
-    answer = explore(worlds, "--seed", "7", "--no-shrink", "--out", str(tmp_path / "found.yaml"))
-    first, second = (each["experiment"] for each in answer["rounds"])
-    saved = check_experiment(read_document(Path(answer["saved"])))
-    assert (answer["exit_code"], saved.raw, saved.consistency) == (1, second, True)
+    result = explore(worlds, "--seed", "7", "--no-shrink", "--out", str(tmp_path / "found.yaml"))
+    first, second = (each["experiment"] for each in result["rounds"])
+    saved = check_experiment(read_document(Path(result["saved"])))
+    assert (result["exit_code"], saved.raw, saved.consistency) == (ExitCode.CHECK_FAILED, second, True)
     assert [step.injects for step in saved.method][-7:] == [True, False] * 3 + [True]
     assert first["method"] != second["method"]
     again = explore([CheckedWorld(rate=0) for _ in range(3)], "--seed", "7")
-    assert (again["exit_code"], again["saved"], again["rounds"][1]["experiment"]) == (6, None, second)
+    assert (again["exit_code"], again["saved"], again["rounds"][1]["experiment"]) == (ExitCode.NOT_RUN, None, second)
 
 
 @pytest.mark.thorough
@@ -201,20 +233,20 @@ def test_shrinking_preserves_original_failure(explore: Any) -> None:
         return CheckedWorld(analysis=VIOLATED if "try" in experiment.title and "pause" in kinds else VALID)
 
     kinds = [word for kind in ("kill", "pause", "random-merge", "shuffle-leader") for word in ("--fault", kind)]
-    answer = explore(choose_world, "--seed", "7", "--oracle", "unequal_replicas", *kinds)
-    saved = check_experiment(read_document(Path(answer["saved"])))
+    result = explore(choose_world, "--seed", "7", "--oracle", "unequal_replicas", *kinds)
+    saved = check_experiment(read_document(Path(result["saved"])))
     assert [step.kind for step in saved.method] == ["random-merge", "kill"]
     assert saved.criteria == ("violations = 0", "unequal_replicas = 0")
-    assert (answer["exit_code"], answer["shrinking_ended"]) == (1, "")
-    assert len(answer["rounds"][-1]["experiment"]["method"]) > len(saved.method)
+    assert (result["exit_code"], result["shrinking_ended"]) == (ExitCode.CHECK_FAILED, "")
+    assert len(result["rounds"][-1]["experiment"]["method"]) > len(saved.method)
 
 
 @pytest.mark.thorough
 def test_exploration_respects_guard_and_campaign_budget(explore: Any, tmp_path: Path) -> None:
-    assert explore([], "--read-only")["exit_code"] == 3
+    assert explore([], "--read-only")["exit_code"] == ExitCode.REFUSED
     (tmp_path / "c.yaml").write_text(
         "title: T\nexperiments: [tier-client]\nbudget: {blast_radius: {target_seconds: 40}}"
     )
-    answer = explore([], "--budget", str(tmp_path / "c.yaml"), "--fault", "kill")
-    assert (answer["exit_code"], answer["rounds"]) == (6, [])
-    assert answer["ended"].startswith("blast radius: 0 of 40 target-seconds")
+    result = explore([], "--budget", str(tmp_path / "c.yaml"), "--fault", "kill")
+    assert (result["exit_code"], result["rounds"]) == (ExitCode.NOT_RUN, [])
+    assert result["ended"].startswith("blast radius: 0 of 40 target-seconds")

@@ -1,5 +1,5 @@
 """Compare the console with the released `chaos` on small files: validity, status, deviation, and the order in which
-activities and controls were called, which the modules of `corpus/` write to a watch log."""
+activities and controls were called, which the modules of `corpus/` write to a call log."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from console.experiments.parser import ExperimentDocument, FileProblem, ReadingE
 from console.experiments.protocol import Execution
 from console.experiments.validation import check_experiment
 from console.extras.converters.importer import convert_experiment
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 
 from .fake_world import FakeWorld
@@ -71,14 +72,15 @@ def add_our_block(path: Path, folder: Path, **changes: Any) -> Path:
     """Write a file of the corpus with the console's block, for both commands."""
     data = {**dict(read_document(path).data), **changes}
     data["extensions"] = [*data.get("extensions", []), CONSOLE_BLOCK]
-    whole = folder / f"{path.stem}.json"
-    whole.write_text(json.dumps(data, indent=1))
-    return whole
+    output_path = folder / f"{path.stem}.json"
+    output_path.write_text(json.dumps(data, indent=1))
+    return output_path
 
 
 def summarize_journal(data: Mapping[str, Any]) -> dict[str, Any]:
     """Return the parts of a journal that must be equal: how it ended, and every activity with its status."""
-    states, declared = data["steady_states"], "steady-state-hypothesis" in data["experiment"]
+    states = data["steady_states"]
+    declared = "steady-state-hypothesis" in data["experiment"]
     return {
         "status": data["status"],
         "deviated": data["deviated"],
@@ -101,61 +103,61 @@ REVERT_NAME = "put back"  # the console's own revert, which the journal of `chao
 
 
 async def run_with_chaos(file: Path, folder: Path, *options: str) -> tuple[dict[str, Any], list[str]]:
-    """Run the released command and return its journal and watch log."""
-    watch_log, path = folder / "theirs", folder / "journal.json"
+    """Run the released command and return its journal and call log."""
+    call_log, path = folder / "theirs", folder / "journal.json"
     process = await asyncio.create_subprocess_exec(
         str(CHAOS_COMMAND), "--no-version-check", "run", "--journal-path", str(path), *options, str(file), cwd=folder,
-        env={**os.environ, "DIARY": str(watch_log)}, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
+        env={**os.environ, "DIARY": str(call_log)}, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
     )  # fmt: skip
     out, _ = await process.communicate()
     assert path.exists(), out.decode()
-    return json.loads(path.read_text()), read_lines(watch_log)
+    return json.loads(path.read_text()), read_lines(call_log)
 
 
 async def run_with_console(
-    file: Path, folder: Path, monkeypatch: pytest.MonkeyPatch, **asked: Any
+    file: Path, folder: Path, monkeypatch: pytest.MonkeyPatch, **overrides: Any
 ) -> tuple[Run, list[str]]:
-    """Run the file with the console and return the run and its watch log."""
-    watch_log = folder / "ours"
-    monkeypatch.setenv("DIARY", str(watch_log))
+    """Run the file with the console and return the run and its call log."""
+    call_log = folder / "ours"
+    monkeypatch.setenv("DIARY", str(call_log))
     document = read_document(file)
-    experiment = check_experiment(document, asked)
+    experiment = check_experiment(document, overrides)
     assert isinstance(experiment, Experiment), experiment
     world = ToolkitWorld()
     world.toolkit = ToolkitProcess(experiment.raw, experiment.runtime)
     try:
         assert await world.toolkit.list_complaints() == []
         await world.toolkit.open()
-        course = await Execution(experiment, world, lambda what, said: None).run()
+        run_state = await Execution(experiment, world, lambda what, said: None).run()
     finally:
         await world.toolkit.close()
     return evaluate_run(
-        course,
+        run_state,
         RunSetting(
             "r1", "lab", "LIVE", began_wall=100.0, ended_wall=160.0, environments=["test"], rerun_command="again"
         ),
-    ), read_lines(watch_log)
+    ), read_lines(call_log)
 
 
-def read_lines(watch_log: Path) -> list[str]:
-    return watch_log.read_text().splitlines() if watch_log.exists() else []
+def read_lines(call_log: Path) -> list[str]:
+    return call_log.read_text().splitlines() if call_log.exists() else []
 
 
 async def run_with_both(
-    path: Path, folder: Path, monkeypatch: pytest.MonkeyPatch, *options: str, **asked: Any
+    path: Path, folder: Path, monkeypatch: pytest.MonkeyPatch, *options: str, **overrides: Any
 ) -> tuple[Run, list[str], list[str]]:
-    """Run the same file with both and check that their journals agree; return the run and both diaries."""
+    """Run the same file with both and check that their journals agree; return the run and both call logs."""
     file = add_our_block(path, folder)
     (released, theirs), (run, ours) = await asyncio.gather(
-        run_with_chaos(file, folder, *options), run_with_console(file, folder, monkeypatch, **asked)
+        run_with_chaos(file, folder, *options), run_with_console(file, folder, monkeypatch, **overrides)
     )
     assert summarize_journal(build_journal(run)) == summarize_journal(released), run.why
     return run, ours, theirs
 
 
-def remove_repeats(watch_log: list[str]) -> list[str]:
+def remove_repeats(call_log: list[str]) -> list[str]:
     """Return each line once: some activities are repeated as often as time allows."""
-    return [line for n, line in enumerate(watch_log) if line not in watch_log[:n]]
+    return [line for n, line in enumerate(call_log) if line not in call_log[:n]]
 
 
 @pytest.mark.parametrize("path", VALID_FILES, ids=lambda p: p.stem)
@@ -192,12 +194,12 @@ async def test_fail_fast_ends_the_method_without_a_deviation(
         },
     )
     options = ("--hypothesis-strategy", strategy, "--fail-fast", "--hypothesis-frequency", "0.2")
-    asked = {"hypothesis": strategy, "fail_fast": True, "frequency_s": 0.2}
-    run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch, *options, **asked)
+    overrides = {"hypothesis": strategy, "fail_fast": True, "frequency_s": 0.2}
+    run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch, *options, **overrides)
     assert "two" not in ours
     assert "two" not in theirs
     assert remove_repeats(ours) == remove_repeats(theirs)
-    assert (run.status, run.exit_code) == (Status.REJECTED, 1)
+    assert (run.status, run.exit_code) == (Status.REJECTED, ExitCode.CHECK_FAILED)
     assert any(not state.met for state in run.during)
     assert "hypothesis failed during the method" in run.why
 
@@ -245,7 +247,7 @@ async def test_file_that_chaostoolkit_rejects_is_rejected(path: Path, tmp_path: 
     document = read_document(file)
     found = add_complaints(document, check_experiment(document), await list_complaints(document.data))
     assert isinstance(found, list), "it should not have been accepted"
-    assert all(isinstance(p, FileProblem) and p.exit_code == 2 for p in found)
+    assert all(isinstance(p, FileProblem) and p.exit_code == ExitCode.USAGE for p in found)
     assert str(found[0]).startswith(f"{file}:")
     assert found[0].field
 
@@ -260,18 +262,18 @@ def list_paths(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ..
     inner: Iterable[tuple[Any, Any]] = (
         value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
     )
-    for key, held in inner:
-        yield from list_paths(held, (*path, key))
+    for key, child in inner:
+        yield from list_paths(child, (*path, key))
 
 
 def replace_value(data: Any, path: tuple[Any, ...], value: Any) -> dict[str, Any]:
     """Return a copy of the file with another value at one path."""
-    whole: dict[str, Any] = copy.deepcopy(data)
-    holder: Any = whole
+    changed: dict[str, Any] = copy.deepcopy(data)
+    holder: Any = changed
     for key in path[:-1]:
         holder = holder[key]
     holder[path[-1]] = value
-    return whole
+    return changed
 
 
 @pytest.mark.parametrize("path", [library.find_experiment("domain-n-1"), CORPUS_FOLDER / "valid" / "controls.yaml",

@@ -11,6 +11,7 @@ import pytest_asyncio
 
 from console.detect.crashes import OrderedEnd
 from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.exit_codes import ExitCode
 from console.observe.record import read_record
 from console.session.factory import open_session
 from console.session.live import Session
@@ -25,6 +26,7 @@ from tests.tikv.crash_logs import SNAPSHOT_WORDS
 
 from .served import ConsoleRunner, build_short_experiment, open_runner, wait_until
 
+INSTANCE_COUNT = 7  # three PD members, three stores and the client
 pytestmark = pytest.mark.thorough
 
 TIMEOUT_S = 60
@@ -46,8 +48,8 @@ async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
     listeners = server.call(lambda world: world.engine.bus.listeners)
     count = len(listeners)
     await opened.start()
-    assert await opened.wait_until(lambda: server.kube or len(listeners) > count, TIMEOUT_S)  # it hears the events
-    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, TIMEOUT_S)
+    assert await opened.wait_until(lambda: server.kube or len(listeners) > count, TIMEOUT_S)  # subscribed to events
+    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == INSTANCE_COUNT, TIMEOUT_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "state" / "console.db")
@@ -59,8 +61,8 @@ def panic_under_supervisor(world: World, name: str) -> None:
     panic(world.engine, container)
 
 
-def list_named(diagnosed: object, component: str) -> list[str]:
-    return [j.diagnosis.fault for j in diagnosed if j.diagnosis.component == component and j.incident.facts]
+def list_diagnosed_faults(diagnosed: object, component: str) -> list[str]:
+    return [each.diagnosis.fault for each in diagnosed if each.diagnosis.component == component and each.incident.facts]
 
 
 @pytest.mark.parametrize("server", PLATFORMS, indirect=True)
@@ -69,25 +71,27 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
     assert await session.wait_until(lambda: session.view().cluster.crashes, TIMEOUT_S)
     assert await session.wait_until(lambda: server.call(lambda w: w.find_container("tikv1").running), TIMEOUT_S)
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", TIMEOUT_S)
-    diagnosis = next(j.diagnosis for j in session.diagnosed if j.diagnosis.fault == "crash")
+    diagnosis = next(each.diagnosis for each in session.diagnosed if each.diagnosis.fault == "crash")
     assert diagnosis.narrative.startswith(f"tikv1 crashed: {SNAPSHOT_WORDS}.")
     assert diagnosis.action.startswith("Back up tikv1's logs and data")
 
     server.call(lambda world: world.crash(world.find_container("tikv1")))
-    assert await session.wait_until(lambda: list_named(session.diagnosed, "tikv1") == ["crash", "kill"], TIMEOUT_S)
+    assert await session.wait_until(
+        lambda: list_diagnosed_faults(session.diagnosed, "tikv1") == ["crash", "kill"], TIMEOUT_S
+    )
     assert len(await session.list_crashes(0.0, allows_kills=True)) == 1
-    unordered = await session.list_crashes(0.0, allows_kills=False)
-    assert unordered[1].summary == "tikv1 crashed: it exited with code 137, not caused by an injected fault"
+    unexpected = await session.list_crashes(0.0, allows_kills=False)
+    assert unexpected[1].summary == "tikv1 crashed: it exited with code 137, not caused by an injected fault"
     assert (
-        await session.list_crashes(0.0, [OrderedEnd("tikv1", 0.0, session.now())], allows_kills=False) == unordered[:1]
+        await session.list_crashes(0.0, [OrderedEnd("tikv1", 0.0, session.now())], allows_kills=False) == unexpected[:1]
     )
 
-    reverted = OrderedEnd("tikv1", 0.0, session.now(), revert_began=unordered[0].t - 0.001)
-    assert await session.list_crashes(0.0, [reverted], allows_kills=False) == unordered
+    reverted = OrderedEnd("tikv1", 0.0, session.now(), revert_began=unexpected[0].t - 0.001)
+    assert await session.list_crashes(0.0, [reverted], allows_kills=False) == unexpected
 
     await session.ticket_writer.write_tickets(include_unsettled=True)
-    alike = await tickets.find_similar_tickets(session.resources.db, session.ticket_writer.lab, "tikv1", "crashed")
-    (ticket,) = (t for t in alike if t.symptom == "crashed")
+    similar = await tickets.find_similar_tickets(session.resources.db, session.ticket_writer.lab, "tikv1", "crashed")
+    (ticket,) = (t for t in similar if t.symptom == "crashed")
     assert any(line.startswith("log of tikv1: ") and "[FATAL]" in line for line in ticket.evidence)
 
     await session.close("the record is read")
@@ -95,7 +99,7 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
         replay = DiagnosisPipeline(blind=blind)
         for obs in read_record(session.resources.recording.path).observations:
             replay.feed(obs)
-        assert list_named(replay.diagnosed, "tikv1") == ["crash", "kill"]
+        assert list_diagnosed_faults(replay.diagnosed, "tikv1") == ["crash", "kill"]
 
 
 async def test_pd_panic_is_reported(server: SimServer, session: Session) -> None:
@@ -109,7 +113,8 @@ async def test_pd_panic_is_reported(server: SimServer, session: Session) -> None
 
 
 @pytest.fixture
-def buggy(tmp_path: Path) -> Iterator[tuple[SimServer, ConsoleRunner]]:
+def buggy_cluster(tmp_path: Path) -> Iterator[tuple[SimServer, ConsoleRunner]]:
+    """A simulator whose stores panic on a snapshot and restart, and a CLI runner for it."""
     with SimServer(seed=3, speed=10.0, warmup=30.0, bug=PlantedBug.SNAPSHOT_PANIC) as started:
         for store in started.call(lambda world: list(world.stores.values())):
             store.container.limits.restart_policy = "always"
@@ -118,12 +123,12 @@ def buggy(tmp_path: Path) -> Iterator[tuple[SimServer, ConsoleRunner]]:
 
 
 def test_a_crash_after_the_revert_rejects_the_experiment(
-    buggy: tuple[SimServer, ConsoleRunner], tmp_path: Path
+    buggy_cluster: tuple[SimServer, ConsoleRunner], tmp_path: Path
 ) -> None:
     file = tmp_path / "kill.json"
     file.write_text(json.dumps(build_short_experiment("domain-n-1", duration=2)))
-    code, output = buggy[1].run("experiment", "run", str(file), "--live")
-    assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (1, True), output
+    code, output = buggy_cluster[1].run("experiment", "run", str(file), "--live")
+    assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (ExitCode.CHECK_FAILED, True), output
     (folder,) = (tmp_path / "state" / "experiments").iterdir()
     report = (folder / "report.md").read_text()
     assert "**Status: HYPOTHESIS_REJECTED**" in report
@@ -132,18 +137,18 @@ def test_a_crash_after_the_revert_rejects_the_experiment(
     assert json.loads((folder / "report.json").read_text())["chaos-console"]["crashes"][0]["place"] == "raft.rs:701"
 
 
-def test_a_crash_ends_an_exploration(buggy: tuple[SimServer, ConsoleRunner]) -> None:
-    code, output = buggy[1].run(
+def test_a_crash_ends_an_exploration(buggy_cluster: tuple[SimServer, ConsoleRunner]) -> None:
+    code, output = buggy_cluster[1].run(
         "experiment", "explore", "--live", "--raw", "--fault", "restart", "--for", "25s", "--seed", "1"
     )
-    assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (1, True), output
+    assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (ExitCode.CHECK_FAILED, True), output
 
 
-def test_a_crash_rejects_a_recorded_history(buggy: tuple[SimServer, ConsoleRunner], tmp_path: Path) -> None:
-    server, runner = buggy
+def test_a_crash_rejects_a_recorded_history(buggy_cluster: tuple[SimServer, ConsoleRunner], tmp_path: Path) -> None:
+    server, runner = buggy_cluster
     recording = runner.start("history", "record", "--raw", "--for", "4s", "--json")
     wait_until(lambda: any((tmp_path / "state").glob("histories/*/*.jsonl")), "history", TIMEOUT_S)
     server.call(lambda world: panic(world.engine, world.find_container("tikv0")))
     output = recording.communicate(timeout=TIMEOUT_S)[0]
-    assert recording.returncode == 1, output
+    assert recording.returncode == ExitCode.CHECK_FAILED, output
     assert json.loads(output)["crashes"][0]["component"] == "tikv0"

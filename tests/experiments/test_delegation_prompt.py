@@ -46,10 +46,15 @@ def check_data(data: object) -> Experiment:
 
 def test_free_form_prompt_becomes_an_experiment() -> None:
     draft = draft_experiment(PROMPT)
-    e = check_data(draft.data)
-    assert (e.title, e.environment, e.duration_s, e.max_targets) == ("Lose the busiest store", "staging", 90, 1)
-    assert (e.target, [s.kind for s in e.method]) == ("store-with-most-leaders", ["pause"])
-    assert e.rollback_plan == ("unpause it", "wait for steady state")
+    experiment = check_data(draft.data)
+    assert (experiment.title, experiment.environment, experiment.duration_s, experiment.max_targets) == (
+        "Lose the busiest store",
+        "staging",
+        90,
+        1,
+    )
+    assert (experiment.target, [s.kind for s in experiment.method]) == ("store-with-most-leaders", ["pause"])
+    assert experiment.rollback_plan == ("unpause it", "wait for steady state")
     assert len(draft.gaps) == 1
     assert "boss" in draft.gaps[0]
     assert "happy" in draft.notes[0]
@@ -57,15 +62,19 @@ def test_free_form_prompt_becomes_an_experiment() -> None:
 
 @pytest.mark.parametrize("path", library.list_files(), ids=lambda p: p.stem)
 def test_brief_survives_the_round_trip(path: Path) -> None:
-    e = check_experiment(read_document(path))
-    assert isinstance(e, Experiment)
-    ours = draft_experiment(build_brief(e, None)).data["extensions"][0]
-    assert ours["hypothesis"].rstrip(".") == " ".join(e.hypothesis.split()).rstrip(".")
-    assert (ours["target_component"], ours["environment"], ours["experiment_type"]) == (e.target, e.environment, e.type)
-    assert ours["blast_radius"] == {"max_targets": e.max_targets}
-    assert ours["success_criteria"] == [str(c) for c in e.criteria]
-    assert ours["duration"] == e.duration_s
-    assert not list_manual_steps(e)
+    experiment = check_experiment(read_document(path))
+    assert isinstance(experiment, Experiment)
+    extension = draft_experiment(build_brief(experiment, None)).data["extensions"][0]
+    assert extension["hypothesis"].rstrip(".") == " ".join(experiment.hypothesis.split()).rstrip(".")
+    assert (extension["target_component"], extension["environment"], extension["experiment_type"]) == (
+        experiment.target,
+        experiment.environment,
+        experiment.type,
+    )
+    assert extension["blast_radius"] == {"max_targets": experiment.max_targets}
+    assert extension["success_criteria"] == [str(c) for c in experiment.criteria]
+    assert extension["duration"] == experiment.duration_s
+    assert not list_manual_steps(experiment)
 
 
 @pytest.mark.parametrize("text", ["", "#", "x" * 100_000, "# a\n" * 5000, "\x1b[2J \ud800", "Duration: 9999 min"])
@@ -85,16 +94,18 @@ def test_fault_can_be_given_by_its_name(word: str) -> None:
 
 @pytest.mark.thorough
 def test_brief_without_abort_conditions_reports_no_abort_gap() -> None:
-    without = [
-        e
+    without_abort = [
+        experiment
         for p in library.list_files()
-        if isinstance(e := check_experiment(read_document(p)), Experiment) and not e.abort_if
+        if isinstance(experiment := check_experiment(read_document(p)), Experiment) and not experiment.abort_if
     ]
-    assert without
-    assert not [g for e in without for g in draft_experiment(build_brief(e, None)).gaps if "abort" in g]
+    assert without_abort
+    assert not [
+        g for experiment in without_abort for g in draft_experiment(build_brief(experiment, None)).gaps if "abort" in g
+    ]
 
 
-LABELLED = """## Chaos Experiment: Lose a store
+LABELED_PROMPT = """## Chaos Experiment: Lose a store
 
 **Experiment Type:** Schedule
 **Target Component:** tikv1
@@ -132,27 +143,36 @@ When Dr. No's store is gone, the system should:
 
 @pytest.mark.parametrize(
     "text",
-    [LABELLED, re.sub(r"\*\*(.+):\*\* ?", r"### \1\n\n", LABELLED), "\x1b[1m" + LABELLED.replace(" ", "\xa0")],
+    [
+        LABELED_PROMPT,
+        re.sub(r"\*\*(.+):\*\* ?", r"### \1\n\n", LABELED_PROMPT),
+        "\x1b[1m" + LABELED_PROMPT.replace(" ", "\xa0"),
+    ],
     ids=["labels", "headings", "pasted"],
 )
 def test_every_section_is_imported_or_reported(text: str) -> None:
     draft = draft_experiment(text)
-    e = check_data(draft.data)
-    assert (e.title, e.type, e.environment) == ("Lose a store", "Schedule", "test")
-    assert (e.target, e.max_targets, e.duration_s, e.method[0].kind) == ("tikv1", 1, 300, "kill")
-    assert e.hypothesis.endswith("Go on serving.")
-    assert e.criteria == ("detection <= 60s", "recovery < 120s")
-    assert (e.abort_if, e.abort_after) == (("moving > 120s",), ("errors > 50%",))
-    assert e.context == {"monitoring": ("the board",)}
-    assert list_manual_steps(e) == ["Tell the night shift"]
+    experiment = check_data(draft.data)
+    assert (experiment.title, experiment.type, experiment.environment) == ("Lose a store", "Schedule", "test")
+    assert (experiment.target, experiment.max_targets, experiment.duration_s, experiment.method[0].kind) == (
+        "tikv1",
+        1,
+        300,
+        "kill",
+    )
+    assert experiment.hypothesis.endswith("Go on serving.")
+    assert experiment.criteria == ("detection <= 60s", "recovery < 120s")
+    assert (experiment.abort_if, experiment.abort_after) == (("moving > 120s",), ("errors > 50%",))
+    assert experiment.context == {"monitoring": ("the board",)}
+    assert list_manual_steps(experiment) == ["Tell the night shift"]
     assert ["Nobody complains" in gap for gap in draft.gaps] == [True]
-    assert "Rack 10 only" in e.description
-    assert "A cake" in e.description
+    assert "Rack 10 only" in experiment.description
+    assert "A cake" in experiment.description
     assert draft.notes
 
 
 def test_non_numeric_duration_is_reported_as_gap() -> None:
-    draft = draft_experiment(LABELLED.replace("5 minutes", "until it is well"))
+    draft = draft_experiment(LABELED_PROMPT.replace("5 minutes", "until it is well"))
     assert any(gap.startswith("duration") for gap in draft.gaps)
 
 
@@ -161,9 +181,9 @@ def test_target_and_abort_conditions_are_parsed_from_prose() -> None:
         "# A loss\n## Failure Injection\nKill the store with the most leaders.\n"
         "## Safety\nAbort if: rebalancing takes more than 2 minutes; throughput drops below 50%"
     )
-    (own,) = draft.data["extensions"]
-    assert own["target_component"] == "store-with-most-leaders"
-    assert own["abort_if"] == ["moving > 120s", "throughput < 50%"]
+    (extension,) = draft.data["extensions"]
+    assert extension["target_component"] == "store-with-most-leaders"
+    assert extension["abort_if"] == ["moving > 120s", "throughput < 50%"]
 
 
 def test_prose_is_parsed_where_a_field_is_missing() -> None:
@@ -171,10 +191,14 @@ def test_prose_is_parsed_where_a_field_is_missing() -> None:
         "## Context\nAdd 200ms of latency to tikv0 for two minutes on staging. I expect throughput to stay above 50%. "
         "Stop if errors go over 5% or rebalancing takes longer than 2 minutes."
     )
-    (own,), arguments = draft.data["extensions"], draft.data["method"][0]["provider"]["arguments"]
+    (extension,) = draft.data["extensions"]
+    arguments = draft.data["method"][0]["provider"]["arguments"]
     assert arguments == {"kind": "latency", "target": "tikv0", "duration": 120, "params": {"delay": 200}}
-    assert (draft.data["title"], own["environment"]) == ("latency on tikv0", "staging")
-    assert (own["abort_if"], own["success_criteria"]) == (["errors > 5%", "moving > 120s"], ["throughput > 50%"])
+    assert (draft.data["title"], extension["environment"]) == ("latency on tikv0", "staging")
+    assert (extension["abort_if"], extension["success_criteria"]) == (
+        ["errors > 5%", "moving > 120s"],
+        ["throughput > 50%"],
+    )
 
 
 @pytest.mark.parametrize("text", ["Do not run it on staging.", "Kill tikv1 on staging, then in production."])
@@ -208,14 +232,14 @@ def test_prompt_with_deliverables_becomes_valid_experiment() -> None:
         "- Abort If: Error rate >5% after connection restored\n\n"
         "EXPECTED OUTPUT:\n- A full report\n- N-1 pass or fail\n- recovery < 60 s\n"
     )
-    e = check_data(draft.data)
+    experiment = check_data(draft.data)
     assert not draft.gaps
-    assert (e.title, e.type, e.target, e.max_targets) == (
+    assert (experiment.title, experiment.type, experiment.target, experiment.max_targets) == (
         "Test how the stores cope",
         "Infrastructure",
         "hottest-store",
         1,
     )
-    assert (e.criteria, e.abort_after) == (("recovery < 60s",), ("errors >5%",))
-    assert "A full report; N-1 pass or fail" in e.description
+    assert (experiment.criteria, experiment.abort_after) == (("recovery < 60s",), ("errors >5%",))
+    assert "A full report; N-1 pass or fail" in experiment.description
     assert sum("not specified" in note for note in draft.notes) == 2

@@ -14,32 +14,36 @@ from console.util.safe_output import clean_structure
 from tests.detect.builders import REFUSED_ANSWER, Stream
 from tests.support.builders import build_run_measures
 
-INJECTED_AT, REVERTED_AT = 10, 40
+INJECTED_AT = 10
+REVERTED_AT = 40
 REFUSED_LINE = '[2026/01/01] [INFO] ["[health check] check health error"] [store=tikv1:20160] [connection refused]'
 
 
 def watch_kill(lines, *, regions=12, has_log=True):
-    """Return the effects of a store that is dead for 30 s. `lines`: of the client's log, by second."""
-    stream, cluster, watch = Stream(), Cluster(), EffectWatch()
+    """Return the effects of a store that is down for 30s. `lines` maps each second to a client log line."""
+    stream = Stream()
+    cluster = Cluster()
+    watch = EffectWatch()
     for t in range(50):
         is_dead = INJECTED_AT <= t < REVERTED_AT
         stream.states["tikv1"] = "exited" if is_dead else "running"
         stream.leaders = {"tikv0": 6, "tikv2": 6} if is_dead else {}
         stream.broken = {("tikv1", "status"): REFUSED_ANSWER} if is_dead else {}
-        said = [Observation(t, "ycsb", "line", clean_structure(lines[t]))] if t in lines else []
-        said.append(Observation(t, "pd0", "regions", {"status": 200, "body": {"count": regions}}))
-        for obs in (*said, *stream.run(t, t + 1)):
+        observations = [Observation(t, "ycsb", "line", clean_structure(lines[t]))] if t in lines else []
+        observations.append(Observation(t, "pd0", "regions", {"status": 200, "body": {"count": regions}}))
+        for obs in (*observations, *stream.run(t, t + 1)):
             cluster = fold(cluster, obs) if has_log or obs.src != "ycsb" else cluster
         watch.add_cluster(cluster, injected=t >= INJECTED_AT, reverted=t >= REVERTED_AT)
     return SimpleNamespace(effects=watch.summarize_effects(INJECTED_AT), intended=("tikv1",))
 
 
 def evaluate(criterion, run):
+    """Return whether the criterion passed, or None if it was not measured."""
     return parse_criterion(criterion).evaluate(build_run_measures((), effects=run.effects)).passed
 
 
 def test_bursts_of_errors_since_the_injection_are_added_up():
-    run = watch_kill(dict.fromkeys((1, 11, 12, 30), REFUSED_LINE))
+    run = watch_kill(dict.fromkeys((1, 11, 12, 30), REFUSED_LINE))  # Second 1 is before the injection.
     assert "| tikv1 | refused | failed at once | 3 | 1.0s | 20.0s |" in build_connections_section(run)
     assert evaluate("logged_secrets = 0", run) is True
 
@@ -60,6 +64,8 @@ def test_store_table_shows_down_store_and_redistributed_load():
     assert "| tikv0 | healthy | 4 → 6 |" in text
 
 
-@pytest.mark.parametrize(("regions", "spare"), [(12, 0), (16, 2)])
+@pytest.mark.parametrize(
+    ("regions", "spare"), [(12, 0), (16, 2)], ids=["stores hold every region", "stores lack some regions"]
+)
 def test_store_with_every_region_is_not_a_spare(regions, spare):
     assert evaluate(f"spare_stores = {spare}", watch_kill({}, regions=regions)) is True

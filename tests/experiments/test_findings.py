@@ -13,6 +13,7 @@ from console.experiments import library
 from console.experiments.file_format import add_lab
 from console.experiments.parser import parse_document
 from console.experiments.validation import check_experiment
+from console.model.exit_codes import ExitCode
 from console.model.scratch import ScratchSpec
 from console.util.structs import replace
 
@@ -31,7 +32,10 @@ def test_finding_has_control_experiment_and_is_documented(name: str) -> None:
     assert f"experiment run {name}`" in MANUAL.read_text()
 
 
-@pytest.mark.parametrize(("option", "code"), [("--sim", 2), ("--project=shop", 2), ("--read-only", 3)])
+@pytest.mark.parametrize(
+    ("option", "code"),
+    [("--sim", ExitCode.USAGE), ("--project=shop", ExitCode.USAGE), ("--read-only", ExitCode.REFUSED)],
+)
 def test_scratch_lab_experiment_rejects_conflicting_options(
     option: str, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,6 +11,7 @@ import yaml
 
 from console.experiments.parser import parse_document
 from console.experiments.validation import check_experiment
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.storage import Database, started_runs
 from console.storage.leases import ProcessIdentity, identify_this_process
@@ -26,28 +27,30 @@ def test_a_killed_run_is_listed_and_reverted(tmp_path: Path) -> None:
     """After SIGKILL during the fault, the watchdog reverts it, and `experiment runs` says INTERRUPTED."""
     home, file = tmp_path / "state", tmp_path / "hang.yaml"
     file.write_text(yaml.safe_dump(build_short_experiment("infra-dependency-timeout", duration=60)))
-    with serve_cluster(home) as served:
-        console = served.start("experiment", "run", str(file), "--live")
-        served.kill_at(console, "injected")
+    with serve_cluster(home) as runner:
+        console = runner.start("experiment", "run", str(file), "--live")
+        runner.kill_at(console, "injected")
 
         def list_states() -> list[str]:
             with sqlite3.connect(home / "console.db") as db:
                 return [s for (s,) in db.execute("SELECT state FROM injections")]
 
         assert list_states() != ["reverted"]
-        code, output = served.run("experiment", "runs", "--json")
+        code, output = runner.run("experiment", "runs", "--json")
         (listed,) = json.loads(output)
-        assert (code, listed["status"], listed["folder"]) == (0, "INTERRUPTED", "")
+        assert (code, listed["status"], listed["folder"]) == (ExitCode.OK, "INTERRUPTED", "")
         assert f"process {console.pid} exited before the run finished" in listed["why"]
         assert Path(listed["record"]).exists()
-        code, output = served.run("experiment", "report", listed["id"])
-        assert (code, "INTERRUPTED" in output) == (6, True)
+        code, output = runner.run("experiment", "report", listed["id"])
+        assert (code, "INTERRUPTED" in output) == (ExitCode.NOT_RUN, True)
         wait_until(lambda: list_states() == ["reverted"], "end of the injection")
-        code, output = served.run("verify", listed["id"], "--json")
+        code, output = runner.run("verify", listed["id"], "--json")
         verified = json.loads(output)
         assert verified["healthy"] is True, output
         checks = {c["check"]: c["passed"] for c in verified["checks"]}
-        assert (code, checks["injections"], checks["files"], checks["traces"]) == (0, True, None, True), output
+        assert (code, checks["injections"], checks["files"], checks["traces"]) == (ExitCode.OK, True, None, True), (
+            output
+        )
         assert all(checks[name] for name in ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2"))
 
 
@@ -70,8 +73,8 @@ def load_short_experiment() -> Experiment:
 )
 async def test_run_status_follows_its_process(tmp_path: Path, process: ProcessIdentity, alive: bool) -> None:
     db = await Database.open(tmp_path / "console.db")
-    place = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
-    await started_runs.add_begun_run(db, "r1", load_short_experiment(), place, 1.0, "/nowhere")
+    location = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
+    await started_runs.add_begun_run(db, "r1", load_short_experiment(), location, 1.0, "/nowhere")
     await db.execute("UPDATE runs_begun SET pid=?, process=?, boot=?", (process.pid, process.start, process.boot))
     (found,) = await started_runs.list_unfinished_runs(db)
     assert (found.process.alive, found.status) == (alive, "RUNNING" if alive else "INTERRUPTED")

@@ -15,6 +15,7 @@ from console.experiments.parser import FileProblem, parse_document
 from console.experiments.validation import check_experiment
 from console.faults.kind import InjectionSpec
 from console.model.cluster import Cluster, StoreMetrics
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Status
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.platforms.docker.faults.overload import Overload
@@ -28,13 +29,13 @@ RAMP_TEXT = library.find_experiment("load-ramp").read_text()  # type: ignore[uni
 SCRAPE_S = 5.0
 
 
-def list_acts(world: FakeWorld) -> list[str]:
+def list_actions(world: FakeWorld) -> list[str]:
     """Return the actions on the world, without the checks of the hypothesis."""
     return [c for c in world.calls if c != "hypothesis"]
 
 
-def check_data(whole: dict[str, Any]) -> Experiment | list[FileProblem]:
-    return check_experiment(parse_document(yaml.safe_dump(whole, sort_keys=False).encode(), "ramp.yaml"))
+def check_data(data: dict[str, Any]) -> Experiment | list[FileProblem]:
+    return check_experiment(parse_document(yaml.safe_dump(data, sort_keys=False).encode(), "ramp.yaml"))
 
 
 def read_ramp() -> Experiment:
@@ -45,43 +46,43 @@ def read_ramp() -> Experiment:
 
 @dataclass
 class LoadedWorld(FakeWorld):
-    """A world of three stores that are asked every five seconds.
+    """Three stores that serve at most `max_ops` ops/s together. Their request counters are scraped every 5s."""
 
-    Together they answer at most `most` operations/s, with `cost` requests each. They report no counts if `served` is
-    False.
-    """
-
-    most: float = 8000.0
-    cost: float = 1.5
-    served: bool = True
-    silent_at: float = 1e9
-    extra: float = 0.0
+    max_ops: float = 8000.0
+    requests_per_op: float = 1.5
+    has_counters: bool = True
+    scrapes_stop_at: float = 1e9
+    extra_ops: float = 0.0
     requests: float = 0.0
-    reported: tuple[float, float] = (0.0, 0.0)
+    last_scrape: tuple[float, float] = (0.0, 0.0)  # time and request count
     loss: float = 0.0
     blame: tuple[str, ...] = ("ycsb",)
-    starts: float = 1.0
+    process_start_time: float = 1.0
     restart_at: float = 1e9
-    ends: bool = False
+    load_ends_early: bool = False
 
     @property
     def all_ops(self) -> float:
-        return min(self.most, self.ops + self.extra)
+        return min(self.max_ops, self.ops + self.extra_ops)
 
     async def sleep(self, seconds: float) -> None:
         after = self.t + max(seconds, 0.01)
-        self.requests += self.all_ops * self.cost * (after - self.t)
+        self.requests += self.all_ops * self.requests_per_op * (after - self.t)
         if self.t < self.restart_at <= after:
-            self.requests, self.starts = 0.0, 2.0
-        if after - self.reported[0] >= SCRAPE_S and after < self.silent_at:
-            self.reported = (after, self.requests)
+            self.requests = 0.0
+            self.process_start_time = 2.0
+        if after - self.last_scrape[0] >= SCRAPE_S and after < self.scrapes_stop_at:
+            self.last_scrape = (after, self.requests)
         await super().sleep(seconds)
 
     def cluster(self) -> Cluster:
         found = super().cluster()
         steps = tuple(build_traffic(t=self.t - n, ops=self.ops, mean_us=1500) for n in range(60, -1, -1))
-        at, n = self.reported
-        values = {"process_start_time_seconds": self.starts, **({"grpc_n": n / 3} if self.served else {})}
+        at, n = self.last_scrape
+        values = {
+            "process_start_time_seconds": self.process_start_time,
+            **({"grpc_n": n / 3} if self.has_counters else {}),
+        }
         stores = {k: replace(s, metrics=StoreMetrics(at, values, {})) for k, s in found.stores.items()}
         probes = {**found.probes, "tikv1": found.probes["tikv0"]}
         return replace(found, stores=stores, probes=probes, workload=replace(found.workload, intervals=steps))
@@ -90,14 +91,14 @@ class LoadedWorld(FakeWorld):
         done = await super().inject(request)
         rate = request.params.get("rate", 0)
         self.calls[-1] += f" {rate:g}"
-        self.extra = rate or 1e9
+        self.extra_ops = rate or 1e9
         return done
 
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
-        return not self.ends
+        return not self.load_ends_early
 
     async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
-        self.extra = 0.0
+        self.extra_ops = 0.0
         return await super().revert(reason)
 
 
@@ -106,9 +107,9 @@ async def test_each_step_offers_percentage_of_measured_peak() -> None:
     world = LoadedWorld()
     run = await run_experiment(world, read_ramp())
     assert run.status is Status.CONFIRMED, run.why
-    rates = (0, 5400, 5800, 6200, 6600)
-    wanted = [c for rate in rates for c in (f"inject overload load {rate}", "put back")]
-    assert list_acts(world) == wanted
+    rates = (0, 5400, 5800, 6200, 6600)  # unlimited, then each step minus the client's 1,000
+    expected = [c for rate in rates for c in (f"inject overload load {rate}", "put back")]
+    assert list_actions(world) == expected
     assert [load.percent for load in run.loads] == [None, 80, 85, 90, 95]
     assert [load.offered for load in run.loads] == [None, 6400, 6800, 7200, 7600]
     assert [load.reached for load in run.loads] == pytest.approx([8000, 6400, 6800, 7200, 7600], rel=0.01)
@@ -131,25 +132,25 @@ async def test_extra_load_is_minimal_if_client_exceeds_step_rate() -> None:
     """The second client is limited to 1 op/s, because a rate of 0 means unlimited."""
     world = LoadedWorld(ops=7900)
     await run_experiment(world, read_ramp())
-    assert [c.split()[-1] for c in list_acts(world) if c.startswith("inject")] == ["0", "1", "1", "1", "1"]
+    assert [c.split()[-1] for c in list_actions(world) if c.startswith("inject")] == ["0", "1", "1", "1", "1"]
 
 
 UNMEASURED_CASES: list[tuple[str, Callable[[], LoadedWorld], str, int]] = [
     (
         "no counts",
-        lambda: LoadedWorld(served=False),
+        lambda: LoadedWorld(has_counters=False),
         "could not be measured: no request counters from tikv0",
         0,
     ),
     (
-        "it ends",
-        lambda: LoadedWorld(ends=True),
+        "load ends early",
+        lambda: LoadedWorld(load_ends_early=True),
         "find-the-peak: could not be measured: the workload stopped early",
         1,
     ),
     (
-        "they stop",
-        lambda: LoadedWorld(silent_at=18),
+        "scrapes stop",
+        lambda: LoadedWorld(scrapes_stop_at=18),
         "find-the-peak: could not be measured: fewer than two request counter samples from tikv0, tikv1, tikv2",
         1,
     ),
@@ -157,15 +158,15 @@ UNMEASURED_CASES: list[tuple[str, Callable[[], LoadedWorld], str, int]] = [
 
 
 @pytest.mark.parametrize(
-    ("world", "why", "injected"), [u[1:] for u in UNMEASURED_CASES], ids=[u[0] for u in UNMEASURED_CASES]
+    ("build_world", "why", "injected"), [u[1:] for u in UNMEASURED_CASES], ids=[u[0] for u in UNMEASURED_CASES]
 )
-async def test_unmeasurable_peak_fails_the_run(world: Callable[[], LoadedWorld], why: str, injected: int) -> None:
-    made = world()
-    run = await run_experiment(made, read_ramp())
-    assert (run.status, run.exit_code, run.rollback) == (Status.FAILED, 6, Outcome.COMPLETE)
+async def test_unmeasurable_peak_fails_the_run(build_world: Callable[[], LoadedWorld], why: str, injected: int) -> None:
+    world = build_world()
+    run = await run_experiment(world, read_ramp())
+    assert (run.status, run.exit_code, run.rollback) == (Status.FAILED, ExitCode.NOT_RUN, Outcome.COMPLETE)
     assert why in run.why
-    assert len([c for c in list_acts(made) if c.startswith("inject")]) == injected
-    assert not injected or list_acts(made)[-1] == "put back"
+    assert len([c for c in list_actions(world) if c.startswith("inject")]) == injected
+    assert not injected or list_actions(world)[-1] == "put back"
 
 
 async def test_store_restart_does_not_distort_measured_peak() -> None:
@@ -177,40 +178,40 @@ async def test_store_restart_does_not_distort_measured_peak() -> None:
 async def test_incomplete_revert_ends_the_ramp() -> None:
     world = LoadedWorld(outcome=Outcome.PARTIAL)
     run = await run_experiment(world, read_ramp())
-    assert run.exit_code == 4
+    assert run.exit_code == ExitCode.ROLLBACK
     assert "before-80-percent: rollback PARTIAL" in run.why
     assert len(run.loads) == 1
 
 
 async def test_the_steps_can_be_evaluated_without_the_peak() -> None:
     """If the peak does not last, the hypothesis is rejected because too little of the offered load was served."""
-    whole = yaml.safe_load(RAMP_TEXT)
-    whole["extensions"][0]["success_criteria"] = ["steps_reached >= 95%", "steps_latency < 2 ms", "steps_errors <= 0%"]
-    found = check_data(whole)
+    data = yaml.safe_load(RAMP_TEXT)
+    data["extensions"][0]["success_criteria"] = ["steps_reached >= 95%", "steps_latency < 2 ms", "steps_errors <= 0%"]
+    found = check_data(data)
     assert isinstance(found, Experiment)
 
-    class Tired(LoadedWorld):
+    class DegradingWorld(LoadedWorld):
         async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
-            self.most = 6500
+            self.max_ops = 6500
             return await super().revert(reason)
 
-    run = await run_experiment(Tired(), found)
+    run = await run_experiment(DegradingWorld(), found)
     assert run.status is Status.REJECTED
     assert run.why == "steps_reached >= 95% failed: 85.5%"
     assert [v.passed for v in run.verdicts] == [False, True, True]
 
 
 def find_problem(change: Callable[[dict[str, Any]], None]) -> FileProblem:
-    whole = yaml.safe_load(RAMP_TEXT)
-    change(whole)
-    found = check_data(whole)
+    data = yaml.safe_load(RAMP_TEXT)
+    change(data)
+    found = check_data(data)
     assert isinstance(found, list), "it should not have been accepted"
     return found[0]
 
 
-def get_arguments(whole: dict[str, Any], n: int = 2) -> dict[str, Any]:
+def get_arguments(data: dict[str, Any], n: int = 2) -> dict[str, Any]:
     """Return the arguments of the n-th step; the third is the first with a percentage of the peak."""
-    found: dict[str, Any] = whole["method"][n]["provider"]["arguments"]
+    found: dict[str, Any] = data["method"][n]["provider"]["arguments"]
     return found
 
 
@@ -222,7 +223,7 @@ PERCENT_MISTAKES: list[tuple[str, Callable[[dict[str, Any]], None], str]] = [
     ("no peak", lambda w: w["method"].pop(0), "requires a measured peak"),
     ("a rate", lambda w: get_arguments(w, 0).update(params={"rate": 500}), "requires a measured peak"),
     (
-        "still in",
+        "peak load still active",
         lambda w: w["method"].pop(1),
         "'find-the-peak' is still active: add a revert_all step in between",
     ),
@@ -231,12 +232,12 @@ PERCENT_MISTAKES: list[tuple[str, Callable[[dict[str, Any]], None], str]] = [
 ]
 
 
-@pytest.mark.parametrize(("change", "said"), [m[1:] for m in PERCENT_MISTAKES], ids=[m[0] for m in PERCENT_MISTAKES])
-def test_each_mistake_has_its_own_message(change: Callable[[dict[str, Any]], None], said: str) -> None:
+@pytest.mark.parametrize(("change", "message"), [m[1:] for m in PERCENT_MISTAKES], ids=[m[0] for m in PERCENT_MISTAKES])
+def test_each_mistake_has_its_own_message(change: Callable[[dict[str, Any]], None], message: str) -> None:
     found = find_problem(change)
-    assert (found.exit_code, found.code) == (2, "INVALID")
+    assert (found.exit_code, found.code) == (ExitCode.USAGE, "INVALID")
     assert found.field.endswith("/percent_of_peak")
-    assert said in found.message
+    assert message in found.message
 
 
 def test_mistake_names_the_line_of_its_argument() -> None:

@@ -59,6 +59,7 @@ async def log_password(session: Session) -> None:
 
 
 async def damage_app_data(_: Session) -> None:
+    """Make the verify command fail. `open_scenario` has replaced it with a mock."""
     VerifyCommand.run.return_value = VerifyAttempt("exit code 1")
 
 
@@ -88,11 +89,11 @@ APP = ApplicationSettings("sim:healthy", verify="audit")
 SCENARIOS = {
     "healthy": Scenario(),
     "healthy-app": Scenario(app=APP),
-    "healthy-ramp": Scenario("overload", "load", 15),
+    "healthy-ramp": Scenario("overload", "load", duration_s=15),
     "store-kill": Scenario("kill", "tikv1"),
     "store-pause": Scenario("pause", "tikv1"),
     "store-partition": Scenario("partition", "tikv1"),
-    "store-repair": Scenario("stop", "tikv1", 120, {"down_time": 40}, ClusterSpec(stores=4)),
+    "store-repair": Scenario("stop", "tikv1", duration_s=120, params={"down_time": 40}, cluster=ClusterSpec(stores=4)),
     "store-crash": Scenario(side_effect=crash_store),
     "spare-store": Scenario("kill", "tikv1", cluster=ClusterSpec(stores=4)),
     "pd-kill": Scenario("kill", cluster=ClusterSpec(bug=PlantedBug.TIMESTAMP_FALLBACK)),
@@ -103,8 +104,8 @@ SCENARIOS = {
     "logged-password": Scenario(side_effect=log_password),
     "stuck-app": Scenario("pause", app=ApplicationSettings("sim:stuck")),
     "damaged-app": Scenario(app=APP, side_effect=damage_app_data),
-    "slow-ramp": Scenario("overload", "load", 15, side_effect=delay_stores),
-    "failing-ramp": Scenario("overload", "load", 58, side_effect=lose_quorum_after_peak),
+    "slow-ramp": Scenario("overload", "load", duration_s=15, side_effect=delay_stores),
+    "failing-ramp": Scenario("overload", "load", duration_s=58, side_effect=lose_quorum_after_peak),
     **{
         bug: Scenario("kill", "tikv1", cluster=ClusterSpec(bug=bug))
         for bug in (PlantedBug.DOUBLE_SWAP, PlantedBug.LOST_ROW, PlantedBug.STALE_FOLLOWER)
@@ -188,7 +189,7 @@ async def open_scenario(scenario: Scenario) -> AsyncIterator[Session]:
             await scenario.side_effect(session)
 
     with patch.object(VerifyCommand, "run", return_value=VerifyAttempt()):  # A process cannot run in virtual time.
-        async with open_virtual_session(1, cluster=scenario.cluster, application=scenario.app) as session:
+        async with open_virtual_session(seed=1, cluster=scenario.cluster, application=scenario.app) as session:
             session.resources.db = session.resources.actor.db
             await asyncio.sleep(WARMUP_S)
             async with run_meanwhile("side effect", apply_side_effect()):

@@ -8,10 +8,13 @@ from tests.support.builders import build_run_measures
 
 
 @pytest.mark.parametrize(
-    ("changes", "seconds"),
+    ("change_times", "seconds"),
     [((), 0), ((3, 5), 0), ((13,), 3), ((13, 20, 28), 18), ((13, 50), 3), ((50, 56), 7), ((12, 85), 5)],
+    ids=["no change", "baseline only", "one change", "close changes", "distant changes", "late changes", "in recovery"],
 )
-def test_moves_count_even_if_no_operator_was_seen(changes, seconds):
-    phases = ["baseline"] * 11 + ["fault"] * 70 + ["recovery"] * 10
-    samples = [Sample(t, phase, moving_s=0.0, placement=sum(t >= c for c in changes)) for t, phase in enumerate(phases)]
+def test_moves_count_even_if_no_operator_was_seen(change_times, seconds):
+    phases = ["baseline"] * 11 + ["fault"] * 70 + ["recovery"] * 10  # one sample per second
+    samples = [
+        Sample(t, phase, moving_s=0.0, placement=sum(t >= c for c in change_times)) for t, phase in enumerate(phases)
+    ]
     assert _find_longest_move(build_run_measures(samples)) == seconds

@@ -14,18 +14,19 @@ from .fake_world import FakeWorld, run_experiment
 
 
 @pytest.mark.parametrize(
-    ("later", "seconds", "message"),
+    ("ops_during_fault", "seconds", "message"),
     [
-        ([90, 80, 100], 0, ""),
+        ([90, 80, 100], 0, ""),  # one value per second; the baseline is 100
         ([0, 0, 0, 100, 100], 3, "Clients stalled for 3s"),
         ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Clients stalled for 3s (5s total)"),
         ([0, 0, 100, 0, 0, 0, 100], 6, "Clients stalled for 6s (averaging 17% of baseline)"),
         ([45, 35, 40, 100, 100, 100, 100], 3, "Clients dropped to 40 ops/s (baseline 100) for 3s"),
         ([*[40] * 20, 100, 100, 100, 100], 0, "Clients dropped to 40 ops/s (baseline 100) for 20s"),
     ],
+    ids=["no impact", "one stall", "two stalls", "merged stalls", "short drop", "long slowdown"],
 )
-def test_the_longest_outage_is_named(later: list[float], seconds: float | None, message: str) -> None:
-    assert summarize_outage(summarize(build_cluster(later))) == (seconds, message)
+def test_the_longest_outage_is_named(ops_during_fault: list[float], seconds: float | None, message: str) -> None:
+    assert summarize_outage(summarize(build_cluster(ops_during_fault))) == (seconds, message)
 
 
 def test_an_outage_that_was_not_measured_is_not_zero() -> None:

@@ -20,6 +20,7 @@ from console.model.cluster import Cluster, SourceHealth, Workload
 from console.model.consistency import CheckState
 from console.model.election_advice import ElectionSettings
 from console.model.election_settings import RaftSettings
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime, Status, Step
 from console.model.fault import Outcome, Refusal, Revert
 from console.model.impact_summary import ImpactSummary
@@ -37,10 +38,10 @@ async def test_confirmed_run_has_all_phases_and_consistent_metrics() -> None:
     """All phases run in order, and the report, journal and plot show the same values."""
     world = FakeWorld()
     run = await run_experiment(world)
-    assert (run.status, run.rollback, run.exit_code) == (Status.CONFIRMED, Outcome.COMPLETE, 0), run.why
+    assert (run.status, run.rollback, run.exit_code) == (Status.CONFIRMED, Outcome.COMPLETE, ExitCode.OK), run.why
     assert [m.what for m in run.marks] == ["steady state", "injected", "putting back", "put back", "recovered"]
     assert world.calls == ["hypothesis", "canary written", "inject kill n-1", "put back", "hypothesis"]
-    assert run.detection_s == pytest.approx(0.3)
+    assert run.detection_s == pytest.approx(0.3)  # FakeWorld opens its incident after 0.3s.
     assert {s.phase for s in run.samples} == {"baseline", "fault", "recovery"}
     assert all(g.passed for g in run.gates if g.mandatory)
     text = build_report(run)
@@ -59,10 +60,10 @@ async def test_confirmed_run_has_all_phases_and_consistent_metrics() -> None:
         False,
         True,
     )
-    picture = draw_plot("N-1", build_journal(run)["chaos-console"])
-    assert picture.startswith("<svg")
-    assert picture.rstrip().endswith("</svg>")
-    assert "injected" in picture
+    svg = draw_plot("N-1", build_journal(run)["chaos-console"])
+    assert svg.startswith("<svg")
+    assert svg.rstrip().endswith("</svg>")
+    assert "injected" in svg
 
 
 async def test_cluster_that_stays_unhealthy_is_rejected_with_its_diagnosis() -> None:
@@ -81,14 +82,26 @@ async def test_recovery_is_not_evaluated_after_destructive_fault() -> None:
 
 
 ENDINGS: list[tuple[str, Callable[[], FakeWorld], Status, int, str]] = [
-    ("throughput", lambda: FakeWorld(loss=0.9), Status.REJECTED, 1, "throughput >= 50% failed: 10%"),
-    ("no recovery", lambda: FakeWorld(sick_after=True), Status.REJECTED, 1, "recovery < 120 s"),
-    ("partial", lambda: FakeWorld(outcome=Outcome.PARTIAL), Status.FAILED, 4, "Rollback Complete"),
-    ("failed", lambda: FakeWorld(outcome=Outcome.FAILED), Status.FAILED, 4, "Rollback Complete"),
-    ("refused", lambda: FakeWorld(refusal=Refusal("QUORUM", "no")), Status.FAILED, 3, "QUORUM: no"),
-    ("halted", lambda: FakeWorld(halt_at=20), Status.FAILED, 6, "the kill switch"),
-    ("data lost", lambda: FakeWorld(canary=(False, "2 of 8 missing")), Status.FAILED, 6, "2 of 8 missing"),
-    ("unknown data", lambda: FakeWorld(canary=(None, "no client")), Status.FAILED, 6, "no client"),
+    (
+        "throughput",
+        lambda: FakeWorld(loss=0.9),
+        Status.REJECTED,
+        ExitCode.CHECK_FAILED,
+        "throughput >= 50% failed: 10%",
+    ),
+    ("no recovery", lambda: FakeWorld(sick_after=True), Status.REJECTED, ExitCode.CHECK_FAILED, "recovery < 120 s"),
+    ("partial", lambda: FakeWorld(outcome=Outcome.PARTIAL), Status.FAILED, ExitCode.ROLLBACK, "Rollback Complete"),
+    ("failed", lambda: FakeWorld(outcome=Outcome.FAILED), Status.FAILED, ExitCode.ROLLBACK, "Rollback Complete"),
+    ("refused", lambda: FakeWorld(refusal=Refusal("QUORUM", "no")), Status.FAILED, ExitCode.REFUSED, "QUORUM: no"),
+    ("halted", lambda: FakeWorld(halt_at=20), Status.FAILED, ExitCode.NOT_RUN, "the kill switch"),
+    (
+        "data lost",
+        lambda: FakeWorld(canary=(False, "2 of 8 missing")),
+        Status.FAILED,
+        ExitCode.NOT_RUN,
+        "2 of 8 missing",
+    ),
+    ("unknown data", lambda: FakeWorld(canary=(None, "no client")), Status.FAILED, ExitCode.NOT_RUN, "no client"),
 ]
 
 
@@ -115,44 +128,44 @@ REASONS: list[tuple[FakeWorld, dict[str, Any], str]] = [
 async def test_revert_reason_says_why_the_faults_ended(world: FakeWorld, changes: dict[str, Any], reason: str) -> None:
     run = await run_experiment(world, build_experiment(**changes))
     assert world.revert_reason.startswith(reason)
-    (said,) = [m.message for m in run.marks if m.what == "putting back"]
-    assert said == f"1 injection: {world.revert_reason}"
+    (message,) = [m.message for m in run.marks if m.what == "putting back"]
+    assert message == f"1 injection: {world.revert_reason}"
 
 
 async def test_unsteady_cluster_gets_no_injection() -> None:
     """Without a steady baseline no experiment begins."""
     world = FakeWorld()
     run = await run_experiment(world, build_experiment(steady_state={"latency_ms": 1}))
-    assert (run.exit_code, run.refused, run.rollback) == (3, "NOT_STEADY", Outcome.COMPLETE)
+    assert (run.exit_code, run.refused, run.rollback) == (ExitCode.REFUSED, "NOT_STEADY", Outcome.COMPLETE)
     assert "latency 1.5ms is over 1ms" in run.why
     assert world.calls == []
 
 
 @pytest.mark.parametrize(("is_confirmed", "status"), [(False, Status.CONFIRMED), (True, Status.FAILED)])
 async def test_baseline_waits_only_for_unconfirmed_incident(is_confirmed: bool, status: Status) -> None:
-    class DoubtedWorld(FakeWorld):
+    class EarlyIncidentWorld(FakeWorld):
         def list_incidents(self) -> Sequence[Incident]:
             silence = Finding(Vantage.PROBE, Symptom.SILENT, "tikv0", 0.0, 0.0, "silent")
             early = Incident("i0", 0.0, 0.0, (silence,), ("tikv0",), is_confirmed=is_confirmed)
             return [early] if self.t < 30 else super().list_incidents()
 
-    run = await run_experiment(DoubtedWorld())
+    run = await run_experiment(EarlyIncidentWorld())
     assert run.status is status, run.why
 
 
 async def test_run_without_load_generator_skips_canary_check() -> None:
     world = FakeWorld(canary_missing="no load generator is running", has_client=False)
     run = await run_experiment(world)
-    assert (run.exit_code, run.refused) == (0, "")
+    assert (run.exit_code, run.refused) == (ExitCode.OK, "")
     (gate,) = [g for g in run.gates if g.name == "No Data Corruption"]
     assert (gate.passed, gate.message) == (True, "not checked: no load generator is running")
 
 
-@pytest.mark.parametrize(("has_client", "needs_canary"), [(True, False), (False, True)], ids=["unwritable", "insisted"])
+@pytest.mark.parametrize(("has_client", "needs_canary"), [(True, False), (False, True)], ids=["unwritable", "required"])
 async def test_run_without_canary_records_is_refused(has_client: bool, needs_canary: bool) -> None:
     world = FakeWorld(canary_missing="no load generator is running", has_client=has_client)
     run = await run_experiment(world, build_experiment(**({"canary": True} if needs_canary else {})))
-    assert (run.exit_code, run.refused, run.rollback) == (3, "NO_CANARY", Outcome.COMPLETE)
+    assert (run.exit_code, run.refused, run.rollback) == (ExitCode.REFUSED, "NO_CANARY", Outcome.COMPLETE)
     assert "no load generator is running; skip this check with `--no-canary`" in run.why
     assert "inject kill n-1" not in world.calls
 
@@ -160,7 +173,9 @@ async def test_run_without_canary_records_is_refused(has_client: bool, needs_can
 async def test_abort_condition_ends_the_run_and_is_named() -> None:
     world = FakeWorld(loss=0.9)
     run = await run_experiment(world, build_experiment(abort_if=["throughput < 20% for 3 s"]))
-    assert (run.status, run.exit_code) == (Status.REJECTED, 1), "the measurements reject the hypothesis"
+    assert (run.status, run.exit_code) == (Status.REJECTED, ExitCode.CHECK_FAILED), (
+        "the measurements reject the hypothesis"
+    )
     assert "abort condition: throughput < 20% for 3s" in run.why
     assert world.reverted_at is not None
     assert world.injected is not None
@@ -172,31 +187,31 @@ async def test_abort_condition_can_apply_only_after_restore() -> None:
     after = {"if": "throughput < 50% for 5 s", "phase": "after_restore"}
     world = FakeWorld(loss=0.9, sick_after=True)
     run = await run_experiment(world, build_experiment(abort_if=[after]))
-    assert (run.status, run.exit_code, run.rollback) == (Status.REJECTED, 1, Outcome.COMPLETE)
+    assert (run.status, run.exit_code, run.rollback) == (Status.REJECTED, ExitCode.CHECK_FAILED, Outcome.COMPLETE)
     assert "abort condition after the restore: throughput < 50% for 5s" in run.why
     assert world.injected is not None
     assert world.reverted_at is not None
     assert world.reverted_at - world.injected == pytest.approx(40, abs=2), "the fault lasted as long as it was meant to"
     assert world.t - world.reverted_at < 20, "the run did not wait the full two minutes"
-    well = await run_experiment(FakeWorld(), build_experiment(abort_if=["errors > 50%", after]))
-    assert well.status is Status.CONFIRMED, well.why
+    recovered = await run_experiment(FakeWorld(), build_experiment(abort_if=["errors > 50%", after]))
+    assert recovered.status is Status.CONFIRMED, recovered.why
 
 
 async def test_failing_activity_ends_the_run_and_reverts_all() -> None:
-    whole = yaml.safe_load(EXPERIMENT_TEXT)
-    whole["method"].append({"type": "action", "name": "theirs", "provider": {"type": "process", "path": "false"}})
-    found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "x.yaml"))
+    data = yaml.safe_load(EXPERIMENT_TEXT)
+    data["method"].append({"type": "action", "name": "theirs", "provider": {"type": "process", "path": "false"}})
+    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml"))
     assert isinstance(found, Experiment)
     world = FakeWorld()
     run = await run_experiment(world, found)
-    assert (run.status, run.exit_code) == (Status.FAILED, 6)
+    assert (run.status, run.exit_code) == (Status.FAILED, ExitCode.NOT_RUN)
     assert "theirs does not work" in run.why
     assert world.calls[-2:] == ["put back", "hypothesis"]
 
 
 async def test_cancelled_run_reverts_first() -> None:
     world = FakeWorld()
-    execution = Execution(build_experiment(), world, lambda what, said: None)
+    execution = Execution(build_experiment(), world, lambda what, message: None)
     task = asyncio.create_task(execution.run())
     while world.injected is None:  # noqa: ASYNC110 - the fake clock moves when others sleep
         await asyncio.sleep(0)
@@ -254,13 +269,13 @@ async def test_outage_is_reported_with_its_cost() -> None:
     (gap,) = [s for s in run.unexpected if "stalled" in s]
     seconds = sum(not interval.ops for interval in world.intervals)
     assert gap.startswith(f"clients stalled for {seconds:.0f}s")
-    assert f"{round(seconds * 1000):,}" in gap
+    assert f"{round(seconds * 1000):,}" in gap  # The baseline is 1,000 ops/s.
     assert any("add a success criterion for throughput" in a for a in run.advice)
     assert gap in build_report(run)
-    low = await run_experiment(FakeWorld(loss=0.7), build_experiment(success_criteria=["throughput >= 10%"]))
-    assert any("clients slowed for" in s for s in low.unexpected)
-    assert any("balance leaders" in a for a in low.advice)
-    assert not any("success criterion" in a for a in low.advice)
+    slowed = await run_experiment(FakeWorld(loss=0.7), build_experiment(success_criteria=["throughput >= 10%"]))
+    assert any("clients slowed for" in s for s in slowed.unexpected)
+    assert any("balance leaders" in a for a in slowed.advice)
+    assert not any("success criterion" in a for a in slowed.advice)
     assert not (await run_experiment(FakeWorld(loss=0.1))).unexpected
 
 
@@ -286,7 +301,7 @@ async def test_settings_are_recommended_only_for_a_stall_that_they_account_for(d
 async def test_missing_metric_fails_run_without_rejecting_it() -> None:
     """An abort caused by a missing metric fails the run but does not reject the hypothesis."""
 
-    class Blind(FakeWorld):
+    class StaleMonitoringWorld(FakeWorld):
         def cluster(self) -> Cluster:
             seen = super().cluster()
             if self.injected is None or self.reverted_at is not None:
@@ -294,8 +309,8 @@ async def test_missing_metric_fails_run_without_rejecting_it() -> None:
             old = SourceHealth("docker", ok=True, since=self.injected, at=self.injected, last_ok=self.injected)
             return replace(seen, sources={"docker": old})
 
-    run = await run_experiment(Blind())
-    assert (run.status, run.exit_code) == (Status.FAILED, 6)
+    run = await run_experiment(StaleMonitoringWorld())
+    assert (run.status, run.exit_code) == (Status.FAILED, ExitCode.NOT_RUN)
     assert "stale" in run.why
 
 
@@ -329,16 +344,16 @@ async def test_controls_wrap_every_level() -> None:
 
 
 async def test_control_interrupts_the_run_and_faults_are_reverted() -> None:
-    class Controlled(FakeWorld):
+    class InterruptingWorld(FakeWorld):
         async def apply_controls(
             self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None
         ) -> None:
             if (level, scope) == ("activity", "after"):
                 raise RunInterruptedError("it has been enough")
 
-    world = Controlled()
+    world = InterruptingWorld()
     run = await run_experiment(world)
-    assert (run.status, run.exit_code, run.rollback) == (Status.FAILED, 6, Outcome.COMPLETE)
+    assert (run.status, run.exit_code, run.rollback) == (Status.FAILED, ExitCode.NOT_RUN, Outcome.COMPLETE)
     assert "interrupted by a control" in run.why
     assert world.reverted_at is not None
     assert build_journal(run)["status"] == "interrupted"
@@ -346,22 +361,22 @@ async def test_control_interrupts_the_run_and_faults_are_reverted() -> None:
 
 @pytest.mark.parametrize("strategy", ["never", "deviated"])
 async def test_injections_are_reverted_with_any_rollback_strategy(strategy: str) -> None:
-    whole = yaml.safe_load(EXPERIMENT_TEXT)
-    whole["runtime"] = {"rollbacks": {"strategy": strategy}}
-    found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "x.yaml"))
+    data = yaml.safe_load(EXPERIMENT_TEXT)
+    data["runtime"] = {"rollbacks": {"strategy": strategy}}
+    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml"))
     assert isinstance(found, Experiment)
     world = FakeWorld()
     run = await run_experiment(world, found)
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE)
     assert world.reverted_at is not None
-    (said,) = [m.message for m in run.marks if m.what == "rollbacks"]
-    assert said.endswith("injected faults are always reverted")
+    (message,) = [m.message for m in run.marks if m.what == "rollbacks"]
+    assert message.endswith("injected faults are always reverted")
 
 
 async def test_dry_run_injects_nothing_and_evaluates_no_criteria() -> None:
-    e = build_experiment()
+    experiment = build_experiment()
     world = FakeWorld()
-    run = await run_experiment(world, replace(e, runtime=Runtime(dry="actions")))
+    run = await run_experiment(world, replace(experiment, runtime=Runtime(dry="actions")))
     assert (run.status, world.injected) == (Status.CONFIRMED, None)
     assert "nothing was injected: a dry run (actions); no criteria were evaluated" in run.why
     assert "Dry run: actions were skipped" in build_report(run)

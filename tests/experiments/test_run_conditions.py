@@ -16,39 +16,43 @@ from .fake_world import FakeWorld, run_experiment
 
 
 @dataclass
-class CatchingUp(FakeWorld):
-    until: float = 0.0
+class CatchingUpWorld(FakeWorld):
+    """A client that runs at 10,000 ops/s at first, then at 3,000. `target` is its go-ycsb rate limit."""
+
+    catch_up_s: float = 0.0
     target: str = ""
 
     def cluster(self) -> Cluster:
-        self.ops = 10_000.0 if self.t < self.until else 3_000.0
+        self.ops = 10_000.0 if self.t < self.catch_up_s else 3_000.0
         cluster = super().cluster()
         return replace(cluster, workload=replace(cluster.workload, properties={"target": self.target}))
 
 
-@pytest.mark.parametrize(("until", "target"), [(7, ""), (90, "3000")])
-async def test_catch_up_does_not_count_as_baseline(until: float, target: str) -> None:
-    run = await run_experiment(CatchingUp(until=until, target=target))
+@pytest.mark.parametrize(("catch_up_s", "target"), [(7, ""), (90, "3000")])
+async def test_catch_up_does_not_count_as_baseline(catch_up_s: float, target: str) -> None:
+    run = await run_experiment(CatchingUpWorld(catch_up_s=catch_up_s, target=target))
     assert run.status is Status.CONFIRMED
     assert measure_run_baseline(run.samples) == 3_000
     assert "settling" in [mark.what for mark in run.marks]
 
 
-class Growing(FakeWorld):
+class GrowingLoadWorld(FakeWorld):
     def cluster(self) -> Cluster:
         self.ops = 100 * 1.05**self.t
         return super().cluster()
 
 
 async def test_unsettled_throughput_prevents_the_injection() -> None:
-    world = Growing()
+    world = GrowingLoadWorld()
     run = await run_experiment(world)
     assert "throughput went from" in run.why
     assert world.injected is None
 
 
 @dataclass
-class Starved(FakeWorld):
+class LaggingConsoleWorld(FakeWorld):
+    """The console lags for `seconds`, starting 5s after the injection."""
+
     seconds: float = 0.0
 
     def cluster(self) -> Cluster:
@@ -58,19 +62,19 @@ class Starved(FakeWorld):
         return replace(cluster, observer=replace(cluster.observer, sick_until=self.t + 3, late_ms=2500))
 
 
-@pytest.mark.parametrize("loss", [0.1, 0.9])
+@pytest.mark.parametrize("loss", [0.1, 0.9], ids=["would confirm", "would reject"])
 async def test_poor_monitoring_neither_confirms_nor_rejects(loss: float) -> None:
-    run = await run_experiment(Starved(seconds=15, loss=loss))
+    run = await run_experiment(LaggingConsoleWorld(seconds=15, loss=loss))
     assert run.status is Status.FAILED
     assert "monitoring was degraded" in run.why
     assert "console lag 2.5s" in run.why
 
 
 async def test_brief_console_starvation_does_not_fail_the_run() -> None:
-    assert (await run_experiment(Starved(seconds=3))).status is Status.CONFIRMED
+    assert (await run_experiment(LaggingConsoleWorld(seconds=3))).status is Status.CONFIRMED
 
 
-class WithoutPd(FakeWorld):
+class PdLostAfterRevertWorld(FakeWorld):
     def cluster(self) -> Cluster:
         cluster = super().cluster()
         lost = {name: {"status": Probe(reach=Reach.REFUSED, misses=5)} for name in cluster.members}
@@ -78,5 +82,5 @@ class WithoutPd(FakeWorld):
 
 
 async def test_cluster_without_its_majority_has_not_recovered() -> None:
-    run = await run_experiment(WithoutPd())
+    run = await run_experiment(PdLostAfterRevertWorld())
     assert "only 0 of 3 PD members are healthy" in run.why

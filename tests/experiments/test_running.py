@@ -13,6 +13,7 @@ from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.in_session import install_experiments
 from console.experiments.validation import check_experiment
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Status
 from console.model.fault import Outcome
 from console.model.session_api import RefusedError
@@ -36,26 +37,26 @@ EXPERIMENT_NAMES = WITHOUT_TIDB if ALL_EXPERIMENTS else list(SAMPLE)
 async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The run is confirmed, all mandatory gates pass, and no fault remains active."""
     relax_deadlines(monkeypatch.setattr)
-    e = load_experiment(name)
+    experiment = load_experiment(name)
     options = Options(
-        sim=True, seed=3, speed=2, home=tmp_path, settings=Settings(safety=SafetySettings(limit=e.max_targets))
+        sim=True, seed=3, speed=2, home=tmp_path, settings=Settings(safety=SafetySettings(limit=experiment.max_targets))
     )
     session = await open_session(options)
     try:
         await session.start()
-        if e.widens:  # the smaller experiment comes first
+        if experiment.widens:  # the smaller experiment comes first
             smaller = await run_experiment(
                 RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda what, said: None
             )
             assert smaller.status is Status.CONFIRMED, smaller.why
-        run = await run_experiment(RunHarness(session, tmp_path), e, lambda what, said: None)
+        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
         if name == "domain-replica-repair":  # tests/faults/test_down_time.py has a fourth store
             assert "requires a spare store" in run.why
             return
         if name in ("infra-api-latency", "infra-packet-loss"):  # The simulated client has only eight threads.
             assert [each.criterion for each in run.verdicts if not each.passed] == ["throughput >= 50%"]
             return
-        if e.stale_reads:
+        if experiment.stale_reads:
             assert run.why.startswith("consistency violation")
             return
         assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
@@ -71,14 +72,14 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
 
 async def test_two_targets_need_a_confirmed_run_with_one(tmp_path: Path) -> None:
     """A wider experiment needs a confirmed smaller one: without it nothing is injected."""
-    e = load_experiment("domain-n-2")
+    experiment = load_experiment("domain-n-2")
     session = await open_session(
         Options(sim=True, seed=3, speed=2, home=tmp_path, settings=Settings(safety=SafetySettings(limit=2)))
     )
     try:
         await session.start()
-        run = await run_experiment(RunHarness(session, tmp_path), e, lambda what, said: None)
-        assert (run.exit_code, run.refused) == (3, "BLAST_RADIUS")
+        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
+        assert (run.exit_code, run.refused) == (ExitCode.REFUSED, "BLAST_RADIUS")
         assert not session.view().injections
     finally:
         await session.close("the test is over")
@@ -86,15 +87,15 @@ async def test_two_targets_need_a_confirmed_run_with_one(tmp_path: Path) -> None
 
 async def test_invalid_chaostoolkit_file_is_refused_before_any_action(tmp_path: Path) -> None:
     """A rollback's missing module is found before the fault is injected, not when it is to be reverted."""
-    whole = dict(load_experiment("domain-n-1").raw)
+    data = dict(load_experiment("domain-n-1").raw)
     undo = {"type": "action", "name": "undo", "provider": {"type": "python", "module": "not_there", "func": "f"}}
-    e = check_experiment(ExperimentDocument("x.yaml", {**whole, "rollbacks": [undo]}))
-    assert isinstance(e, Experiment)
+    experiment = check_experiment(ExperimentDocument("x.yaml", {**data, "rollbacks": [undo]}))
+    assert isinstance(experiment, Experiment)
     session = await open_session(Options(sim=True, seed=3, speed=5, home=tmp_path, settings=Settings()))
     try:
         await session.start()
-        run = await run_experiment(RunHarness(session, tmp_path), e, lambda what, said: None)
-        assert (run.exit_code, run.refused) == (3, "INVALID")
+        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
+        assert (run.exit_code, run.refused) == (ExitCode.REFUSED, "INVALID")
         assert "rollbacks/0/provider/module: could not find Python module 'not_there'" in run.why
         assert not session.view().injections
     finally:

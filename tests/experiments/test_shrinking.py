@@ -21,7 +21,7 @@ async def test_shrinking_keeps_only_the_necessary_faults(seed: int) -> None:
         return needed <= set(part)
 
     assert await shrink(faults, still_fails) == sorted(needed)
-    assert all(tried)
+    assert all(tried)  # No attempt is empty or repeated.
     assert len(tried) == len(set(map(tuple, tried)))
 
 

@@ -30,7 +30,7 @@ def build_run(status: Status, rollback: Outcome) -> Run:
 def test_client_impact_comes_from_the_records_of_this_run() -> None:
     injections = (Injection("x1", "lab", "kill", ()),)
     records = [
-        FaultRecord("kill pd0", 10, injections),
+        FaultRecord("kill pd0", 10, injections),  # before the run, whose first sample is at 100s
         FaultRecord("kill tikv1", 110, injections, reverted=150, healthy=152),
     ]
     impact = summarize_result(build_run(Status.CONFIRMED, Outcome.COMPLETE), records).client_impact

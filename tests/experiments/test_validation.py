@@ -18,6 +18,7 @@ from console.experiments.file_format import REQUIRED_FIELDS, add_approval
 from console.experiments.parser import FileProblem, ReadingError, parse_document, read_document
 from console.experiments.validation import check_experiment
 from console.extras.converters.importer import FILL_IN, convert_experiment
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 
 EXPERIMENT_TEXT = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]
@@ -26,29 +27,29 @@ CONSOLE_BLOCK = yaml.safe_load(EXPERIMENT_TEXT)["extensions"][0]
 
 def build_data(**changes: Any) -> dict[str, Any]:
     """Return the N-1 experiment with fields of the console's block changed; None removes one."""
-    whole: dict[str, Any] = yaml.safe_load(EXPERIMENT_TEXT)
-    block = whole["extensions"][0]
+    data: dict[str, Any] = yaml.safe_load(EXPERIMENT_TEXT)
+    block = data["extensions"][0]
     for name, value in changes.items():
         if value is None:
             del block[name]
         else:
             block[name] = value
-    return whole
+    return data
 
 
-def list_problems(whole: dict[str, Any]) -> list[FileProblem]:
-    found = check_experiment(parse_document(yaml.safe_dump(whole, sort_keys=False).encode(), "x.yaml"))
+def list_problems(data: dict[str, Any]) -> list[FileProblem]:
+    found = check_experiment(parse_document(yaml.safe_dump(data, sort_keys=False).encode(), "x.yaml"))
     assert not isinstance(found, Experiment), "it should not have been accepted"
     return found
 
 
-def find_only_problem(whole: dict[str, Any]) -> FileProblem:
-    (found,) = list_problems(whole)
+def find_only_problem(data: dict[str, Any]) -> FileProblem:
+    (found,) = list_problems(data)
     return found
 
 
 @pytest.mark.parametrize("path", library.list_files(), ids=lambda p: p.stem)
-def test_every_file_of_the_library_can_be_run(path: Path) -> None:
+def test_every_library_experiment_is_valid(path: Path) -> None:
     found = check_experiment(read_document(path))
     assert isinstance(found, Experiment), found
     assert found.failure_type in ("latency", "error", "crash", "resource")
@@ -61,11 +62,11 @@ def test_library_covers_every_type_and_scope() -> None:
     """It has every type and scope; N-1, N-2, most critical, each tier, load and more."""
     found = [check_experiment(read_document(p)) for p in library.list_files()]
     assert len(found) >= 20
-    whole = [e for e in found if isinstance(e, Experiment)]
-    assert {e.type for e in whole} == {"Infrastructure", "Schedule", "Data"}
+    experiments = [e for e in found if isinstance(e, Experiment)]
+    assert {e.type for e in experiments} == {"Infrastructure", "Schedule", "Data"}
     scopes = {"db-failure", "service-degradation", "load", "dependency", "recovery-time", "blast-radius"}
-    assert {e.scope for e in whole} == scopes
-    names = {e.name for e in whole}
+    assert {e.scope for e in experiments} == scopes
+    names = {e.name for e in experiments}
     wanted = {"domain-n-1", "domain-n-2", "domain-n-1-critical", "domain-super-spreader", "blast-measure"}
     assert wanted | {"tier-control-plane", "tier-storage", "tier-client"} <= names
 
@@ -86,41 +87,46 @@ def test_operator_can_approve_an_experiment() -> None:
 @pytest.mark.parametrize("field", REQUIRED_FIELDS)
 def test_each_required_field_has_its_own_message(field: str) -> None:
     found = find_only_problem(build_data(**{field: None}))
-    assert (found.field, found.exit_code) == (field, 2)
+    assert (found.field, found.exit_code) == (field, ExitCode.USAGE)
     assert "missing" in found.message
 
 
 @pytest.mark.parametrize(
-    ("changes", "exit_code", "code", "said"),
+    ("changes", "exit_code", "code", "message"),
     [
-        ({"duration": 601}, 2, "INVALID", "from 1 to 600"),
-        ({"duration": "long"}, 2, "INVALID", "'long'"),
-        ({"sucess_criteria": ["errors < 1%"]}, 2, "INVALID", "did you mean success_criteria?"),
-        ({"weather": "fine"}, 2, "INVALID", "unknown field; valid fields: abort_if"),
-        ({"steady_state": {"latency": 5}}, 2, "INVALID", "did you mean latency_ms?"),
-        ({"blast_radius": {"max_targets": 1, "max_target": 2}}, 2, "INVALID", "expected only"),
-        ({"hypothesis": "Killing a store is fine"}, 2, "INVALID", "should"),
-        ({"environment": "production"}, 3, "ENV_PRODUCTION", "never allowed in production"),
-        ({"environment": "moon"}, 2, "INVALID", "test, staging, production"),
-        ({"experiment_type": "Data"}, 3, "DATA_MODIFY", "approved_by"),
-        ({"security": True}, 3, "SECURITY", "approved_by"),
-        ({"blast_radius": {"max_targets": 0}}, 2, "INVALID", "max_targets"),
-        ({"success_criteria": ["mood > 3"]}, 2, "INVALID", "unknown metric 'mood'"),
-        ({"success_criteria": ["detection < 5 %"]}, 2, "INVALID", "measured in s"),
-        ({"abort_if": ["errors"]}, 2, "INVALID", "entry 1"),
-        ({"abort_if": ["errors > 1%", {"if": "errors"}]}, 2, "INVALID", "entry 2: abort condition 'errors'"),
-        ({"abort_if": [{"if": "errors > 1%", "phase": "lunch"}]}, 2, "INVALID", "fault, after_restore"),
-        ({"abort_if": [{"when": "errors > 1%"}]}, 2, "INVALID", "{if: CONDITION"),
-        ({"abort_if": "errors > 1%"}, 2, "INVALID", "a list of conditions"),
-        ({"steady_state": {"speed": 1}}, 2, "INVALID", "latency_ms"),
-        ({"files": ["nowhere.md"]}, 2, "INVALID", "does not exist"),
-        ({"rollback_plan": "revert"}, 2, "INVALID", "list"),
+        ({"duration": 601}, ExitCode.USAGE, "INVALID", "from 1 to 600"),
+        ({"duration": "long"}, ExitCode.USAGE, "INVALID", "'long'"),
+        ({"sucess_criteria": ["errors < 1%"]}, ExitCode.USAGE, "INVALID", "did you mean success_criteria?"),
+        ({"weather": "fine"}, ExitCode.USAGE, "INVALID", "unknown field; valid fields: abort_if"),
+        ({"steady_state": {"latency": 5}}, ExitCode.USAGE, "INVALID", "did you mean latency_ms?"),
+        ({"blast_radius": {"max_targets": 1, "max_target": 2}}, ExitCode.USAGE, "INVALID", "expected only"),
+        ({"hypothesis": "Killing a store is fine"}, ExitCode.USAGE, "INVALID", "should"),
+        ({"environment": "production"}, ExitCode.REFUSED, "ENV_PRODUCTION", "never allowed in production"),
+        ({"environment": "moon"}, ExitCode.USAGE, "INVALID", "test, staging, production"),
+        ({"experiment_type": "Data"}, ExitCode.REFUSED, "DATA_MODIFY", "approved_by"),
+        ({"security": True}, ExitCode.REFUSED, "SECURITY", "approved_by"),
+        ({"blast_radius": {"max_targets": 0}}, ExitCode.USAGE, "INVALID", "max_targets"),
+        ({"success_criteria": ["mood > 3"]}, ExitCode.USAGE, "INVALID", "unknown metric 'mood'"),
+        ({"success_criteria": ["detection < 5 %"]}, ExitCode.USAGE, "INVALID", "measured in s"),
+        ({"abort_if": ["errors"]}, ExitCode.USAGE, "INVALID", "entry 1"),
+        (
+            {"abort_if": ["errors > 1%", {"if": "errors"}]},
+            ExitCode.USAGE,
+            "INVALID",
+            "entry 2: abort condition 'errors'",
+        ),
+        ({"abort_if": [{"if": "errors > 1%", "phase": "lunch"}]}, ExitCode.USAGE, "INVALID", "fault, after_restore"),
+        ({"abort_if": [{"when": "errors > 1%"}]}, ExitCode.USAGE, "INVALID", "{if: CONDITION"),
+        ({"abort_if": "errors > 1%"}, ExitCode.USAGE, "INVALID", "a list of conditions"),
+        ({"steady_state": {"speed": 1}}, ExitCode.USAGE, "INVALID", "latency_ms"),
+        ({"files": ["nowhere.md"]}, ExitCode.USAGE, "INVALID", "does not exist"),
+        ({"rollback_plan": "revert"}, ExitCode.USAGE, "INVALID", "list"),
     ],
 )
-def test_each_mistake_has_its_own_message(changes: dict[str, Any], exit_code: int, code: str, said: str) -> None:
+def test_each_mistake_has_its_own_message(changes: dict[str, Any], exit_code: int, code: str, message: str) -> None:
     found = find_only_problem(build_data(**changes))
     assert (found.exit_code, found.code) == (exit_code, code)
-    assert said in found.message
+    assert message in found.message
 
 
 def test_600_seconds_pass_and_601_do_not() -> None:
@@ -153,7 +159,7 @@ def test_json_is_accepted_like_yaml() -> None:
 
 
 @pytest.mark.parametrize(
-    ("argument", "value", "said"),
+    ("argument", "value", "message"),
     [
         ("kind", "meltdown", "unknown fault type"),
         ("duration", 601, "from 1 to 600"),
@@ -161,10 +167,10 @@ def test_json_is_accepted_like_yaml() -> None:
         ("params", "delay=200", "must be a mapping"),
     ],
 )
-def test_injections_are_checked_too(argument: str, value: Any, said: str) -> None:
-    whole = build_data()
-    whole["method"][0]["provider"]["arguments"][argument] = value
-    assert said in find_only_problem(whole).message
+def test_injections_are_checked_too(argument: str, value: Any, message: str) -> None:
+    data = build_data()
+    data["method"][0]["provider"]["arguments"][argument] = value
+    assert message in find_only_problem(data).message
 
 
 def test_all_problems_are_reported_in_file_order() -> None:
@@ -200,31 +206,31 @@ ANY_VALUES = st.recursive(
 @given(st.sampled_from(sorted(set(CONSOLE_BLOCK) - {"name"})), ANY_VALUES)
 def test_no_extension_value_breaks_the_check(field: str, value: Any) -> None:
     """Whatever a field holds, the check ends without an exception."""
-    whole = build_data()
-    whole["extensions"][0][field] = value
+    data = build_data()
+    data["extensions"][0][field] = value
     with contextlib.suppress(ReadingError):  # raised for a number beyond the range of counters
-        check_experiment(parse_document(json.dumps(whole).encode(), "x.json"))
+        check_experiment(parse_document(json.dumps(data).encode(), "x.json"))
 
 
 def test_foreign_file_is_imported() -> None:
-    theirs = {
+    foreign_data = {
         "title": "Theirs",
         "description": "x",
         "steady-state-hypothesis": {"title": "it answers", "probes": []},
         "method": [{"type": "action", "name": "a", "provider": {"type": "process", "path": "true"}}],
         "rollbacks": [{"type": "action", "name": "undo it", "provider": {"type": "process", "path": "true"}}],
     }
-    text = convert_experiment(parse_document(json.dumps(theirs).encode(), "theirs.json"))
-    whole = yaml.safe_load(text)
-    assert {k: whole[k] for k in theirs} == theirs
+    text = convert_experiment(parse_document(json.dumps(foreign_data).encode(), "theirs.json"))
+    data = yaml.safe_load(text)
+    assert {k: data[k] for k in foreign_data} == foreign_data
     assert FILL_IN in text
-    fields = {p.field for p in list_problems(whole)}
+    fields = {p.field for p in list_problems(data)}
     assert {"experiment_type", "target_component", "hypothesis", "environment"} <= fields
-    block = whole["extensions"][0]
+    block = data["extensions"][0]
     assert block["rollback_plan"] == ["undo it"]
     block |= {"experiment_type": "Infrastructure", "hypothesis": "When x, it should y", "environment": "test"}
     block["target_component"] = "tikv1"
-    assert isinstance(check_experiment(parse_document(yaml.safe_dump(whole).encode(), "x.yaml")), Experiment)
+    assert isinstance(check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml")), Experiment)
 
 
 def build_file(**changes: Any) -> dict[str, Any]:
@@ -233,7 +239,7 @@ def build_file(**changes: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("changes", "field", "said"),
+    ("changes", "field", "message"),
     [
         ({"runtime": "default"}, "runtime", "expected a mapping"),
         (
@@ -246,10 +252,10 @@ def build_file(**changes: Any) -> dict[str, Any]:
         ({"runtime": {"hypothesis": {"fail_fast": 1}}}, "runtime/hypothesis/fail_fast", "must be true or false"),
     ],
 )
-def test_unknown_strategy_is_named(changes: dict[str, Any], field: str, said: str) -> None:
+def test_unknown_strategy_is_named(changes: dict[str, Any], field: str, message: str) -> None:
     found = find_only_problem(build_file(**changes))
-    assert (found.field, found.exit_code) == (field, 2)
-    assert said in found.message
+    assert (found.field, found.exit_code) == (field, ExitCode.USAGE)
+    assert message in found.message
 
 
 def test_command_line_overrides_the_strategies_of_the_file() -> None:
@@ -269,27 +275,27 @@ def test_command_line_overrides_the_strategies_of_the_file() -> None:
 def test_variables_are_substituted_in_pauses_and_injections(monkeypatch: pytest.MonkeyPatch) -> None:
     """Variables work in pauses and in injections, and values of the command line win over the file's."""
     monkeypatch.setenv("REST", "3")
-    whole = build_file(configuration={"settle": 2, "rest": {"type": "env", "key": "REST"}, "kind": "kill", "long": 30})
-    step = whole["method"][0]
+    data = build_file(configuration={"settle": 2, "rest": {"type": "env", "key": "REST"}, "kind": "kill", "long": 30})
+    step = data["method"][0]
     step["pauses"] = {"before": "${settle}", "after": "${rest}"}
     step["provider"]["arguments"] |= {"kind": "${kind}", "duration": "${long}"}
-    raw = yaml.safe_dump(whole).encode()
+    raw = yaml.safe_dump(data).encode()
     found = check_experiment(parse_document(raw, "x.yaml"))
     assert isinstance(found, Experiment), found
-    (s,) = found.method
-    assert (s.before_s, s.after_s, s.kind, s.duration_s) == (2.0, 3.0, "kill", 30.0)
+    (parsed,) = found.method
+    assert (parsed.before_s, parsed.after_s, parsed.kind, parsed.duration_s) == (2.0, 3.0, "kill", 30.0)
     found = check_experiment(parse_document(raw, "x.yaml"), {"variables": {"configuration": {"settle": 5}}})
     assert isinstance(found, Experiment), found
     assert found.method[0].before_s == 5.0
-    del whole["configuration"]["settle"]
-    assert find_only_problem(whole).field == "method/0/pauses"
+    del data["configuration"]["settle"]
+    assert find_only_problem(data).field == "method/0/pauses"
 
 
 @pytest.mark.parametrize("changes", [{"runtime": None}, {"extensions": None}, {"rollbacks": None}, {"runtime": {}}])
 def test_import_treats_null_as_absent(changes: dict[str, Any]) -> None:
-    whole = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(build_file(**changes)).encode(), "x.yaml")))
-    assert whole["runtime"]["rollbacks"]["strategy"] == "always"
-    assert whole["extensions"][0]["name"] == "chaos-console"
+    data = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(build_file(**changes)).encode(), "x.yaml")))
+    assert data["runtime"]["rollbacks"]["strategy"] == "always"
+    assert data["extensions"][0]["name"] == "chaos-console"
 
 
 @pytest.mark.parametrize(("name", "value"), [("runtime", "default"), ("extensions", 5), ("runtime", [])])
@@ -299,6 +305,6 @@ def test_file_that_cannot_take_the_extension_is_a_one_line_error(name: str, valu
 
 
 def test_a_rollback_that_is_a_reference_keeps_its_name() -> None:
-    theirs = {**build_file(), "rollbacks": [{"ref": "note"}, {"name": "back"}, 5], "extensions": []}
-    whole = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(theirs).encode(), "x.yaml")))
-    assert whole["extensions"][0]["rollback_plan"] == ["note", "back"]
+    foreign_data = {**build_file(), "rollbacks": [{"ref": "note"}, {"name": "back"}, 5], "extensions": []}
+    data = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(foreign_data).encode(), "x.yaml")))
+    assert data["extensions"][0]["rollback_plan"] == ["note", "back"]

@@ -29,7 +29,7 @@ async def fill_disk(hand: Hand) -> None:
 async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, hands: Hands) -> None:
     """A fault that cannot be journaled is refused. An active fault is still reverted, with a note."""
     hand = await hands(limit=2)
-    picture = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     injection = await hand.inject_or_fail("pause", "tikv1")
     await fill_disk(hand)
     began = await bed.read_time()
@@ -41,18 +41,18 @@ async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, hands: H
     assert result.injection == injection.id
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert "the journal could not be written" in result.detail
-    assert await bed.snapshot_service("tikv1") == picture
+    assert await bed.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("step", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
+@pytest.mark.parametrize("clock_jump_s", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
 async def test_wall_clock_change_does_not_affect_expiry(
-    bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch, step: float
+    bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch, clock_jump_s: float
 ) -> None:
     """Expiry uses the boot clock, so setting the wall clock neither ends nor extends a fault."""
-    real = time.time
-    short = await hand.inject_or_fail("pause", "tikv1", 2)
-    monkeypatch.setattr(time, "time", lambda: real() + step)
+    real_time = time.time
+    short = await hand.inject_or_fail("pause", "tikv1", duration_s=2)
+    monkeypatch.setattr(time, "time", lambda: real_time() + clock_jump_s)
     assert hand.actor.list_due() == []
 
     async def is_due() -> bool:
@@ -79,13 +79,13 @@ async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Se
 @pytest.mark.thorough
 async def test_reboot_makes_all_injections_due(bed: Bed, hands: Hands) -> None:
     """After a reboot, no process owns the earlier injections."""
-    one = await hands()
-    injection = await one.inject_or_fail("pause", "tikv1", 300)
-    db = await Database.open(one.database)
+    before_reboot = await hands()
+    injection = await before_reboot.inject_or_fail("pause", "tikv1", duration_s=300)
+    db = await Database.open(before_reboot.database)
     await db.execute("UPDATE injections SET boot = 'an earlier one'")
     await db.close()
-    two = await hands()
-    await two.actor.refresh()
-    assert [i.id for i in two.actor.list_due()] == [injection.id]
-    await two.actor.revert_injections([injection.id])
-    assert map_states(two.database) == {injection.id: InjectionState.REVERTED.value}
+    after_reboot = await hands()
+    await after_reboot.actor.refresh()
+    assert [i.id for i in after_reboot.actor.list_due()] == [injection.id]
+    await after_reboot.actor.revert_injections([injection.id])
+    assert map_states(after_reboot.database) == {injection.id: InjectionState.REVERTED.value}

@@ -28,11 +28,11 @@ async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, hands: Hands)
     after = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in services}
     assert all(after[s] > before[s] for s in services)
     steps = [c for c in await bed.list_changes(began) if c.split()[0] in ("die", "start")]
-    gone: set[str] = set()
+    down: set[str] = set()
     for step in steps:
         action, name = step.split()
-        gone = gone | {name} if action == "die" else gone - {name}
-        assert len(gone) <= 1, steps
+        down = down | {name} if action == "die" else down - {name}
+        assert len(down) <= 1, steps
     assert set(map_states(hand.database).values()) == {"reverted"}
 
 
@@ -49,15 +49,15 @@ async def test_rolling_restart_stops_while_the_clients_stall(
 
     monkeypatch.setattr(process, "read_summaries", read_stuck_client)
     monkeypatch.setattr(process, "RECOVERY_TIMEOUT_S", timeout_s)
-    rest = {s: await bed.snapshot_service(s) for s in ("tikv1", "tikv2")}
-    before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in ("tikv0", *rest)}
+    skipped = {s: await bed.snapshot_service(s) for s in ("tikv1", "tikv2")}
+    before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in ("tikv0", *skipped)}
     began = await bed.read_time()
     refused = await hand.inject("rolling-restart", "all-stores", grace=1)
     assert isinstance(refused, Refusal)
     reason = "throughput is 0 ops/s (baseline 100)"
     assert f"tikv0 has not recovered within {timeout_s:g}s: {reason}" in refused.reason
     assert "tikv1, tikv2: skipped" in refused.reason
-    assert {s: await bed.snapshot_service(s) for s in rest} == rest
+    assert {s: await bed.snapshot_service(s) for s in skipped} == skipped
     after = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in before}
     assert [s for s in before if after[s] != before[s]] == ["tikv0"]
     if bed.kind != "real":  # a real engine remembers its last 256 events only
@@ -76,6 +76,7 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
     summaries = [Summary(0.0, 0)]
 
     async def read_old_client(_: object) -> list[Summary]:
+        """Report 100 ops/s, but only 6 from tikv0's restart until the client's own restart."""
         is_stuck = await read_start("tikv0") != before["tikv0"] and await read_start("ycsb") == before["ycsb"]
         seconds, count = summaries[-1]
         summaries.append(Summary(seconds + 1, count + (6 if is_stuck else 100)))
@@ -95,7 +96,7 @@ async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, hands: Ha
     """Quorum loss must be requested, allowed and within the blast radius. All targets are reverted."""
     narrow, wide = await hands(), await hands(limit=2)
 
-    async def ask(hand: object, target: str, allow: bool) -> object:
+    async def inject_quorum_loss(hand: object, target: str, allow: bool) -> object:
         request = InjectionRequest("quorum-loss", target, {}, 60, allow_quorum_loss=allow)
         return await hand.actor.inject(request, read_monitored_cluster)  # type: ignore[attr-defined]
 
@@ -104,17 +105,17 @@ async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, hands: Ha
         (narrow, "majority", True, "BLAST_RADIUS"),
         (wide, "pd1", True, "WRONG_TARGET"),
     ):
-        refused = await ask(hand, target, allow)
+        refused = await inject_quorum_loss(hand, target, allow)
         assert isinstance(refused, Refusal)
         assert refused.code == code
-    pictures = {s: await bed.snapshot_service(s) for s in ("pd0", "pd1", "pd2")}
-    done = await ask(wide, "majority", allow=True)
+    snapshots = {s: await bed.snapshot_service(s) for s in ("pd0", "pd1", "pd2")}
+    done = await inject_quorum_loss(wide, "majority", allow=True)
     assert not isinstance(done, Refusal), done
     states = [(await bed.inspect(s))["State"]["Status"] for s in ("pd0", "pd1", "pd2")]
     assert sorted(states) == ["paused", "paused", "running"]
     results = await wide.actor.revert_all("enough", disarm=False)
     assert [r.outcome for r in results] == [Outcome.COMPLETE] * 2, results
-    assert {s: await bed.snapshot_service(s) for s in pictures} == pictures
+    assert {s: await bed.snapshot_service(s) for s in snapshots} == snapshots
 
 
 @pytest.mark.thorough
@@ -125,16 +126,16 @@ async def test_game_master_hides_the_fault_until_its_revert(bed: Bed, sessions: 
         lambda: bool(session.view().cluster.instances and session.view().cluster.leader), 20
     )
     await session.operations.check_availability()
-    reported = len(session.timeline.events)
+    earlier_event_count = len(session.timeline.events)
     done = await session.operations.inject(InjectionRequest("game-master", "random", duration_s=60))
     assert not isinstance(done, Refusal), done
     (real,) = session.resources.actor.live  # type: ignore[union-attr]
     (shown,) = session.view().active
     assert (done[0].kind, shown.kind, shown.component) == ("hidden", "hidden", "hidden")
     assert real.component not in repr((done, shown, session.view().latest_record))
-    ours = [e.text for e in session.timeline.events[reported:] if e.source == "operator"]
-    assert ours
-    assert not any(real.kind in t or real.component in t for t in ours)
+    operator_events = [e.text for e in session.timeline.events[earlier_event_count:] if e.source == "operator"]
+    assert operator_events
+    assert not any(real.kind in t or real.component in t for t in operator_events)
     await session.operations.revert(real.id)
     assert f"hidden fault: {real.kind} on {real.component}" in [e.text for e in session.timeline.events]
     assert session.view().injections[-1].kind == real.kind

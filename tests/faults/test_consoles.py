@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Refusal
 from console.session.live import Session
 from console.storage.leases import CONSOLE_LEASE, find_holder
@@ -26,28 +27,28 @@ async def test_fault_expires_automatically(bed: Bed, sessions: Sessions, kind: s
     """At the end of its duration the fault is reverted without an operator."""
     session = await sessions()
     await wait_until_observed(session)
-    picture = await bed.snapshot_service(target)
+    before = await bed.snapshot_service(target)
     injection = await inject_or_fail(session, kind, target, bed.lasting_s)
-    assert await bed.snapshot_service(target) != picture
+    assert await bed.snapshot_service(target) != before
 
     async def is_reverted() -> bool:
         return map_states(session.resources.recording.path.parents[1] / "console.db")[injection.id] == "reverted"  # type: ignore[union-attr]
 
     await bed.wait_until(is_reverted, "the end of the injection")
-    assert await bed.snapshot_service(target) == picture
+    assert await bed.snapshot_service(target) == before
     texts = [e.text for e in session.view().timeline]
     assert f"{injection.kind} on {injection.component} expired" in texts
     assert any(": COMPLETE, reverted" in t for t in texts)
 
 
-async def _wait_for_the_end(session: Session) -> None:
-    """Wait for the fault to expire."""
+async def _do_nothing(session: Session) -> None:
+    """Leave the fault to end automatically."""
 
 
 REASONS: list[tuple[str, dict[str, Any], Callable[[Session], Awaitable[object]]]] = [
     ("requested", {}, lambda session: session.operations.revert(session.view().active[0].id)),
-    ("duration expired", {"duration_s": 6}, _wait_for_the_end),
-    ("abort condition: stores < 3", {"abort_if": ("stores < 3",)}, _wait_for_the_end),
+    ("duration expired", {"duration_s": 6}, _do_nothing),
+    ("abort condition: stores < 3", {"abort_if": ("stores < 3",)}, _do_nothing),
     ("kill switch", {}, lambda session: session.operations.revert_all("kill switch")),
     ("quit", {}, lambda session: session.close("quit")),
 ]
@@ -103,13 +104,13 @@ async def test_second_console_is_read_only(bed: Bed, sessions: Sessions) -> None
 
 @pytest.mark.thorough
 async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Sessions) -> None:
-    """After `:detach` the next console finds the fault and can revert it; its own duration ends it."""
+    """After `:detach` the next console finds the fault and can revert it."""
     first = await sessions()
     await wait_until_observed(first)
     injection = await inject_or_fail(first, "pause", "tikv1", 60)
-    left, said = await first.operations.detach()
-    assert left
-    assert said.startswith("still active: pause on tikv1; auto-revert within ")
+    is_detached, message = await first.operations.detach()
+    assert is_detached
+    assert message.startswith("still active: pause on tikv1; auto-revert within ")
     assert await first.close("quit") == ()
     assert (await bed.inspect("tikv1"))["State"]["Paused"]
     second = await sessions(record=False)
@@ -123,11 +124,11 @@ async def test_refusal_names_the_owner_of_the_lab(bed: Bed, sessions: Sessions, 
     """The message gives the process that holds the lease, its owner and the next step."""
     await sessions(record=False)
     refused = await shell.run("experiment", "rehearse", "tier-client", *shell.cluster_options)
-    assert (refused.code, refused.out) == (3, "")
+    assert (refused.code, refused.out) == (ExitCode.REFUSED, "")
     (line,) = refused.err.strip().splitlines()
     assert line.startswith("chaos-console: READ_ONLY: this lab is locked by console ")
-    for said in (f"(process {os.getpid()} of ", "`q` in that console", "`chaos-console revert`"):
-        assert said in line
+    for message in (f"(process {os.getpid()} of ", "`q` in that console", "`chaos-console revert`"):
+        assert message in line
 
 
 @pytest.mark.thorough
@@ -135,11 +136,11 @@ async def test_closing_the_session_reverts_its_faults(bed: Bed, sessions: Sessio
     """Quitting reverts the faults, and its report agrees with docker."""
     session = await sessions()
     await wait_until_observed(session)
-    picture = await bed.snapshot_service("pd1")
+    before = await bed.snapshot_service("pd1")
     await inject_or_fail(session, "kill", "pd1")
     results = await session.close("quit")
     assert [r.outcome.value for r in results] == ["COMPLETE"]
-    assert await bed.snapshot_service("pd1") == picture
+    assert await bed.snapshot_service("pd1") == before
     assert await session.close("quit again") == results
 
 
@@ -162,13 +163,15 @@ async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions
     await first.operations.revert_all("too loud")
     assert (await bed.inspect("tikv0"))["State"]["Status"] == "running"
 
-    async def wait_for_arming(engaged: bool) -> Any:
-        await bed.wait_until(lambda: _is_same(bool(second.view().disarmed), engaged), "the lever on the other console")
+    async def wait_for_kill_switch(engaged: bool) -> Any:
+        await bed.wait_until(
+            lambda: _is_same(bool(second.view().disarmed), engaged), "the kill switch on the other console"
+        )
 
-    await wait_for_arming(engaged=True)
+    await wait_for_kill_switch(engaged=True)
     assert "too loud" in second.view().disarmed
     assert await first.operations.arm("quiet now") is None
-    await wait_for_arming(engaged=False)
+    await wait_for_kill_switch(engaged=False)
     await inject_or_fail(first, "pause", "tikv0")
 
 

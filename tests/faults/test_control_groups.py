@@ -13,9 +13,11 @@ from .fixtures import KINDS, Hand
 SYSTEMD = {"CgroupVersion": "2", "CgroupDriver": "systemd"}
 
 
-def pretend(hand: Hand, monkeypatch: pytest.MonkeyPatch, info: dict[str, Any], parent: str = "") -> None:
+def patch_engine(hand: Hand, monkeypatch: pytest.MonkeyPatch, info: dict[str, Any], parent: str = "") -> None:
+    """Override fields of `docker info`, and every container's cgroup parent."""
     engine = hand.actor.lab.engine
-    read_info, inspect = engine.read_info, engine.inspect
+    read_info = engine.read_info
+    inspect = engine.inspect
 
     async def read_other_info() -> dict[str, Any]:
         return {**await read_info(), **info}
@@ -29,7 +31,7 @@ def pretend(hand: Hand, monkeypatch: pytest.MonkeyPatch, info: dict[str, Any], p
 
 
 @pytest.mark.parametrize(
-    ("info", "parent", "members"),
+    ("info", "parent", "procs_file"),
     [
         ({"CgroupVersion": "1"}, "", None),
         ({"CgroupVersion": "2"}, "", "/cgroup/docker/{}/cgroup.procs"),
@@ -40,14 +42,14 @@ def pretend(hand: Hand, monkeypatch: pytest.MonkeyPatch, info: dict[str, Any], p
     ids=["version 1", "version 2", "systemd", "a slice", "systemd with version 1"],
 )
 async def test_target_cgroup_is_found(
-    info: dict[str, str], parent: str, members: str | None, hand: Hand, monkeypatch: pytest.MonkeyPatch
+    info: dict[str, str], parent: str, procs_file: str | None, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pretend(hand, monkeypatch, info, parent)
+    patch_engine(hand, monkeypatch, info, parent)
     lab = hand.actor.lab
     assert [(await KINDS[kind].check_availability(lab)).ok for kind in ("cpu-stress", "disk-slow")] == [True, True]
     target = next(c for c in await lab.list_instances() if c.service == "tikv1")
     undo = await KINDS["cpu-stress"].plan(lab, target, InjectionSpec("test", {"workers": 2}, 60))
-    assert undo.get("members") == (members and members.format(target.id))
+    assert undo.get("members") == (procs_file and procs_file.format(target.id))
 
 
 @pytest.mark.parametrize("kind", ["cpu-stress", "disk-slow"])
@@ -58,7 +60,7 @@ async def test_target_cgroup_is_found(
 async def test_fault_is_unavailable_without_cgroup_access(
     kind: str, info: dict[str, Any], reason: str, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pretend(hand, monkeypatch, info)
+    patch_engine(hand, monkeypatch, info)
     availability = await KINDS[kind].check_availability(hand.actor.lab)
     assert not availability.ok
     assert reason in availability.reason

@@ -34,7 +34,8 @@ async def test_correlation_id_links_intent_injection_and_revert(
 ) -> None:
     monkeypatch.setenv("SSH_CONNECTION", "10.0.0.7 50000 10.0.0.1 22")
     read_login.cache_clear()
-    log, root = LogLines(), logging.getLogger("console")
+    log = LogLines()
+    root = logging.getLogger("console")
     root.addHandler(log)
     root.setLevel(logging.INFO)
     try:
@@ -51,11 +52,11 @@ async def test_correlation_id_links_intent_injection_and_revert(
         root.setLevel(logging.NOTSET)
         read_login.cache_clear()
     rows = await audit.read_rows(session.resources.database)
-    words = {r.action: json.loads(r.data).get("correlation") for r in rows}
-    assert {"session", "inject", "revert", "refused", "disarm", "arm", "note"} <= set(words)
-    assert words["inject"] == words["revert"], "the revert is correlated with its injection"
-    assert len({words[a] for a in ("inject", "refused", "disarm", "arm")}) == 4
+    id_by_action = {r.action: json.loads(r.data).get("correlation") for r in rows}
+    assert {"session", "inject", "revert", "refused", "disarm", "arm", "note"} <= set(id_by_action)
+    assert id_by_action["inject"] == id_by_action["revert"], "the revert is correlated with its injection"
+    assert len({id_by_action[a] for a in ("inject", "refused", "disarm", "arm")}) == 4
     assert json.loads(rows[0].data)["login"]["ssh"] == "10.0.0.7 50000 10.0.0.1 22"
-    said = [e["message"] for e in log.entries if e.get("correlation") == words["inject"]]
+    messages = [e["message"] for e in log.entries if e.get("correlation") == id_by_action["inject"]]
     for part in ("engine: pause ", "engine: unpause ", f"injected {first.id}", f"reverted {first.id}: COMPLETE"):
-        assert any(part in line for line in said), (part, said)
+        assert any(part in line for line in messages), (part, messages)

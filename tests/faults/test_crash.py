@@ -20,7 +20,7 @@ from .shell import Shell
 
 
 def name_case(case: Case) -> str:
-    """Return the name of a case for the test's id."""
+    """Return the test ID of a case, which is (fault type, target role, crash step)."""
     return f"{'-'.join(case)}-seed{CRASH_SEED}"
 
 
@@ -29,19 +29,19 @@ def name_case(case: Case) -> str:
 async def test_next_start_reverts_the_fault(bed: Bed, sessions: Sessions, tmp_path: Path, case: Case) -> None:
     """The console is killed at one step without a watchdog; then another is started."""
     shell = Shell(bed, tmp_path / "state")
-    was = await snapshot_cluster(bed, case[0])
+    before = await snapshot_cluster(bed, case[0])
     await crash_console(bed, shell, case, watched=False)
     console = await sessions(record=False)
     await wait_until_reverted(bed, shell)
     await console.close("seen")  # so that helpers of the new console do not count as leftovers of the dead one
-    await wait_until_restored(bed, case[0], was)
+    await wait_until_restored(bed, case[0], before)
 
 
 @parametrize_first_quick("case", draw_crashes(2, watched=True), ids=name_case)
 async def test_watchdog_reverts_the_fault(bed: Bed, shell: Shell, case: Case) -> None:
     """The console is killed at one step, and no other is started."""
-    was = await snapshot_cluster(bed, case[0])
+    before = await snapshot_cluster(bed, case[0])
     await crash_console(bed, shell, case, watched=True)
     if case[2] != "intent":  # at that step there is neither a fault nor a watchdog yet
         await wait_until_reverted(bed, shell)
-    await wait_until_restored(bed, case[0], was)
+    await wait_until_restored(bed, case[0], before)

@@ -10,6 +10,7 @@ from itertools import combinations
 
 import pytest
 
+from console.model.exit_codes import ExitCode
 from console.platforms.docker.faults.shaping import exclude_addresses
 from console.sim.physics.world import World
 
@@ -21,6 +22,7 @@ ZONE_B = {"pd1", "tikv1", "tikv4"}
 
 @pytest.fixture
 def bed(request: pytest.FixtureRequest) -> Iterator[SimBed]:
+    """Six stores in three zones, or in as many zones as the indirect parameter says."""
     bed = SimBed(stores=6, zones=getattr(request, "param", 3))
     yield bed
     bed.close()
@@ -38,7 +40,7 @@ def list_broken_links(world: World) -> set[frozenset[str]]:
 @pytest.mark.thorough
 async def test_zone_needs_a_confirmation_that_is_audited(shell: Shell) -> None:
     refused = await shell.run("inject", "pause", "zone:b", *shell.cluster_options)
-    assert refused.code == 3
+    assert refused.code == ExitCode.REFUSED
     assert "BLAST_RADIUS: zone b has 3 targets; the limit is 1: confirm with --exceed-limit" in refused.err
 
     injected = await shell.run("inject", "pause", "zone:zone-b", "--exceed-limit", "--json", *shell.cluster_options)
@@ -46,7 +48,7 @@ async def test_zone_needs_a_confirmation_that_is_audited(shell: Shell) -> None:
     assert "exceed-limit" in (await shell.run("audit", "list")).out
 
     second = await shell.run("inject", "latency", "zone:a", "--exceed-limit", *shell.cluster_options)
-    assert (second.code, "3 already faulted" in second.err) == (3, True)
+    assert (second.code, "3 already faulted" in second.err) == (ExitCode.REFUSED, True)
 
     reverted = await shell.run("revert", injected.data[1]["id"], "--json")
     assert {(each["target"], each["outcome"]) for each in reverted.data} == {(name, "COMPLETE") for name in ZONE_B}
@@ -55,7 +57,7 @@ async def test_zone_needs_a_confirmation_that_is_audited(shell: Shell) -> None:
 @pytest.mark.thorough
 async def test_confirmation_does_not_apply_to_other_selectors(shell: Shell) -> None:
     result = await shell.run("inject", "pause", "tikv1,tikv4", "--exceed-limit", *shell.cluster_options)
-    assert (result.code, "applies only to one host or zone" in result.err) == (2, True)
+    assert (result.code, "applies only to one host or zone" in result.err) == (ExitCode.USAGE, True)
 
 
 @pytest.mark.thorough
@@ -63,16 +65,16 @@ async def test_confirmation_does_not_apply_to_other_selectors(shell: Shell) -> N
 @pytest.mark.parametrize("confirmation", [(), ("--exceed-limit",)])
 async def test_quorum_guard_applies_to_a_zone(shell: Shell, confirmation: tuple[str, ...]) -> None:
     result = await shell.run("inject", "kill", "zone:a", *confirmation, *shell.cluster_options)
-    assert result.code == 3
+    assert result.code == ExitCode.REFUSED
     assert "QUORUM: zone a holds 2 of 3 PD members" in result.err
 
 
 @pytest.mark.thorough
 async def test_partitioned_zone_stays_connected_internally(bed: SimBed, shell: Shell) -> None:
     result = await shell.run("inject", "partition", "zone:b", "--exceed-limit", *shell.cluster_options)
-    assert result.code == 0, result.err
+    assert result.code == ExitCode.OK, result.err
     broken = await asyncio.to_thread(bed.server.call, list_broken_links)
-    assert len(broken) == 3 * 6
+    assert len(broken) == 3 * 6  # each of zone b's servers to each of the other six
     assert all(len(link & ZONE_B) == 1 for link in broken)
 
     assert len((await shell.run("revert", "zone:b", "--json")).data) == 3

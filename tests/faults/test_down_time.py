@@ -21,8 +21,9 @@ from tests.experiments.stored_runs import load_experiment
 
 
 def read_settings(world: World) -> tuple[str, set[object]]:
-    of_stores = {value for store in world.stores.values() for value in store.config.values()}
-    return world.pd.config.parts["schedule"]["max-store-down-time"], of_stores
+    """Return PD's max-store-down-time, and all setting values that were changed on any store."""
+    store_values = {value for store in world.stores.values() for value in store.config.values()}
+    return world.pd.config.parts["schedule"]["max-store-down-time"], store_values
 
 
 @pytest.mark.parametrize(
@@ -41,14 +42,14 @@ def read_settings(world: World) -> tuple[str, set[object]]:
 def test_unsupported_down_time_is_refused_before_any_change(
     stores: int, target: str, seconds: int, reason: str
 ) -> None:
-    async def play() -> None:
-        async with open_virtual_session(1, cluster=ClusterSpec(stores=stores)) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=stores)) as session:
             await session.wait_until(lambda: session.now() > 3, 10)
             refusal = await session.operations.inject(InjectionRequest("stop", target, {"down_time": seconds}))
             assert refusal == Refusal("NOT_HERE", reason)
             assert read_settings(get_world_lab(session).world) == ("30m0s", set())
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.thorough
@@ -56,31 +57,31 @@ def test_unsupported_down_time_is_refused_before_any_change(
 def test_tikv_older_than_7_4_is_refused(monkeypatch: pytest.MonkeyPatch, kind: str, params: dict) -> None:
     monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.1.6")
 
-    async def play() -> None:
-        async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4)) as session:
             await session.wait_until(lambda: session.now() > 3, 10)
             refusal = await session.operations.inject(InjectionRequest(kind, "tikv1", params))
             assert "this fault requires TiKV 7.4" in str(refusal)
             assert read_settings(get_world_lab(session).world) == ("30m0s", set())
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "params"), [("stop", {"down_time": 60}), ("long-absence", {}), ("eviction", {})])
 def test_revert_does_not_modify_replaced_cluster(kind: str, params: dict) -> None:
-    async def play() -> None:
-        async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4)) as session:
             lab = get_world_lab(session)
             await session.wait_until(lambda: session.now() > 3, 10)
             (injection,) = await session.operations.inject(InjectionRequest(kind, "tikv1", params))
-            lab.world.pd.id += 1
+            lab.world.pd.id += 1  # A new cluster ID means that the cluster was replaced.
             before = read_settings(lab.world)[0], dict(lab.world.stores[1].config), await list_evicted_stores(lab)
             (revert,) = await session.operations.revert_injections([injection.id], "the test")
             assert (revert.outcome, "the cluster was replaced" in revert.detail) == (Outcome.COMPLETE, True)
             assert before == (read_settings(lab.world)[0], lab.world.stores[1].config, await list_evicted_stores(lab))
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.thorough
@@ -89,13 +90,14 @@ def test_revert_restores_previous_settings(monkeypatch: pytest.MonkeyPatch, is_t
     async def lose_target(*_: Any) -> None:
         raise TargetGoneError("it was removed")
 
-    async def play() -> None:
-        async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4)) as session:
             lab = get_world_lab(session)
             lab.world.pd.config.update_values({"schedule.max-store-down-time": "1h"})
             await session.wait_until(lambda: session.now() > 3, 10)
             done = await session.operations.inject(InjectionRequest("stop", "tikv1", {"down_time": 60}))
             assert not isinstance(done, Refusal), done
+            # The stores get max-peer-down-duration, and half of it as peer-stale-state-check-interval.
             assert read_settings(lab.world) == ("1m0s", {"60s", "30s"})
             if is_target_gone:
                 monkeypatch.setattr(get_platform(lab).kinds["stop"], "revert", lose_target)
@@ -103,16 +105,17 @@ def test_revert_restores_previous_settings(monkeypatch: pytest.MonkeyPatch, is_t
             assert revert.outcome is Outcome.COMPLETE
             assert read_settings(lab.world) == ("1h0m0s", {"10m", "5m"})
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.thorough
 def test_replica_repair_experiment_is_confirmed(tmp_path: Path) -> None:
-    async def play() -> None:
-        async with open_virtual_session(1, cluster=ClusterSpec(stores=4, regions=8)) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4, regions=8)) as session:
             assert session.resources.actor is not None
             experiment = load_experiment("domain-replica-repair")
             run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
+        # The stopped store had six replicas, and none is left to repair.
         assert (run.status, run.effects.lost_replicas) == (Status.CONFIRMED, (6, 0)), run.why
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())

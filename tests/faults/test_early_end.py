@@ -17,7 +17,7 @@ from .fixtures import Hand, Hands
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("kind", "command", "why"),
+    ("kind", "command", "reason"),
     [
         ("kill", "start", "tikv1 was restarted"),
         ("pause", "unpause", "it was reverted externally: tikv1 is running"),
@@ -26,7 +26,7 @@ from .fixtures import Hand, Hands
     ],
 )
 async def test_external_docker_command_ends_fault_early(
-    bed: Bed, hand: Hand, kind: str, command: str, why: str
+    bed: Bed, hand: Hand, kind: str, command: str, reason: str
 ) -> None:
     injection = await hand.inject_or_fail(kind, "tikv1")
     assert await revert_procedure.find_early_end(hand.actor.lab, injection) == ""
@@ -36,7 +36,7 @@ async def test_external_docker_command_ends_fault_early(
         return bool(hand.actor.list_due())
 
     await bed.wait_until(is_due, "the early end")
-    assert hand.actor.get_early_end(injection.id) == why
+    assert hand.actor.get_early_end(injection.id) == reason
 
 
 @pytest.mark.thorough
@@ -52,5 +52,5 @@ async def test_watchdog_closes_externally_reverted_fault(hands: Hands) -> None:
     actor = hand.actor
     injection = await hand.inject_or_fail("eviction", "tikv1")
     await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
-    assert await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), 60) == 1
+    assert await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), 60) == 1  # one revert
     assert "ended early: it was reverted externally" in (await actor.journal.get(injection.id)).note

@@ -1,4 +1,7 @@
-"""Test that active faults are reverted after an engine outage."""
+"""Test that active faults are reverted after an engine outage.
+
+The `behind` fixture is an actor that reaches the engine through a proxy. `behind.door.shut()` starts the outage.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,8 @@ async def test_failed_revert_is_retried_until_the_engine_answers(
     """The revert reports FAILED, the injection stays in the journal, and the next revert succeeds."""
     if kind in bed.cannot:
         pytest.skip(bed.cannot[kind])
-    actor, was = behind.hand.actor, await bed.snapshot_service(target)
+    actor = behind.hand.actor
+    before = await bed.snapshot_service(target)
     injection = await behind.hand.inject_or_fail(kind, target)
     await behind.door.shut()
     (result,) = await actor.revert_all("the kill switch", disarm=False)
@@ -36,7 +40,7 @@ async def test_failed_revert_is_retried_until_the_engine_answers(
     await behind.door.open()
     (result,) = await actor.revert_all("again", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service(target) == was
+    assert await bed.snapshot_service(target) == before
     assert await bed.list_helpers() == []
     assert map_states(behind.hand.database) == {injection.id: "reverted"}
 
@@ -44,45 +48,45 @@ async def test_failed_revert_is_retried_until_the_engine_answers(
 @pytest.mark.thorough
 async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, behind: ActorBehindRelay) -> None:
     """If the engine returns soon enough, one revert suffices."""
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     await behind.hand.inject_or_fail("pause", "tikv1")
     await behind.door.shut()
-    pressed = asyncio.create_task(behind.hand.actor.revert_all("the kill switch", disarm=False))
+    reverting = asyncio.create_task(behind.hand.actor.revert_all("the kill switch", disarm=False))
     await asyncio.sleep(0.5)
     await behind.door.open()
-    (result,) = await pressed
+    (result,) = await reverting
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv1") == was
+    assert await bed.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
 async def test_watchdog_retries_until_engine_returns(bed: Bed, behind: ActorBehindRelay) -> None:
     """Without a console and an engine, the watchdog waits until the engine returns."""
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     injection = await behind.hand.inject_or_fail("pause", "tikv1")
     await behind.door.shut()
     stop = asyncio.Event()
-    watching = asyncio.create_task(run_watchdog(behind.lab, behind.db, stop=stop, idle_s=0.5))
+    watchdog = asyncio.create_task(run_watchdog(behind.lab, behind.db, stop=stop, idle_s=0.5))
 
     async def has_begun() -> bool:
         return map_states(behind.hand.database)[injection.id] == "reverting"
 
     await bed.wait_until(has_begun, "the watchdog's first attempt")
     await asyncio.sleep(1)
-    assert not watching.done()
+    assert not watchdog.done()
     await behind.door.open()
 
     async def is_reverted() -> bool:
         return map_states(behind.hand.database)[injection.id] == "reverted"
 
     await bed.wait_until(is_reverted, "the watchdog's success", 60)
-    await asyncio.wait_for(watching, 30)
-    assert await bed.snapshot_service("tikv1") == was
+    await asyncio.wait_for(watchdog, 30)
+    assert await bed.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
 async def test_injection_is_refused_without_an_engine(bed: Bed, behind: ActorBehindRelay) -> None:
-    """The injection is refused in one sentence, and nothing is written to the journal."""
+    """The injection is refused, and nothing is written to the journal."""
     await behind.hand.actor.list_availability()
     await behind.door.shut()
     refused = await behind.hand.inject("pause", "tikv1")
@@ -94,19 +98,19 @@ async def test_injection_is_refused_without_an_engine(bed: Bed, behind: ActorBeh
 @pytest.mark.thorough
 async def test_session_survives_an_engine_outage(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
     """The view reports the outage, and recovers when the engine does."""
-    door = Doorway(bed.docker_host, tmp_path)
-    await door.open()
-    session = await sessions(address=door.url, record=False)
+    proxy = Doorway(bed.docker_host, tmp_path)
+    await proxy.open()
+    session = await sessions(address=proxy.url, record=False)
     assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, 20)
     assert session.resources.actor is not None
     await session.resources.actor.list_availability()  # finished first: a helper could not be removed without an engine
-    await door.shut()
+    await proxy.shut()
     assert await session.wait_until(lambda: not session.view().cluster.sources["docker"].ok, 20)
     refused = await session.operations.inject(InjectionRequest("pause", "tikv1"))
     assert isinstance(refused, Refusal)
-    await door.open()
+    await proxy.open()
     assert await session.wait_until(lambda: session.view().cluster.sources["docker"].ok, 30)
     assert not isinstance(await session.operations.inject(InjectionRequest("pause", "tikv1")), Refusal)
     await session.close("done")
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "running"
-    await door.shut()
+    await proxy.shut()

@@ -20,21 +20,23 @@ JOURNAL_STEPS = ["intent", "applying", "applied", "verified", "reverting", "reve
 
 async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
     """Return the state of the target before the injection."""
-    given = {p.name: p.default for p in KINDS[kind].spec.params}
-    params = {**given, **bed.params.get(kind, {})}
-    reported = await bed.read_pd_state() if KINDS[kind].spec.family == "control plane" else {}
-    return InjectedFault(bed, target, "", await bed.inspect(target), reported, await bed.read_time(), params)
+    defaults = {p.name: p.default for p in KINDS[kind].spec.params}
+    params = {**defaults, **bed.params.get(kind, {})}
+    pd_state = await bed.read_pd_state() if KINDS[kind].spec.family == "control plane" else {}
+    return InjectedFault(bed, target, "", await bed.inspect(target), pd_state, await bed.read_time(), params)
 
 
 @parametrize_first_quick(("kind", "target"), CASES)
 async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: str, target: str) -> None:
     """Docker, HTTP requests and iptables-save confirm both the effect and the restored state."""
     target = (await bed.read_pd_state())["leader"] if kind == "leader-transfer" else target
-    able = await hand.actor.check_availability(kind, hand.actor.lab.hosts[-1:])  # the targets run on the last host
-    assert able.ok == (kind not in bed.cannot), (able, bed.cannot.get(kind))
-    before, picture = await observe_before(bed, kind, target), await bed.snapshot_all()
-    if not able.ok:
-        await check_refusal(bed, hand, kind, target, "UNAVAILABLE", able.reason)
+    # The targets run on the last host.
+    availability = await hand.actor.check_availability(kind, hand.actor.lab.hosts[-1:])
+    assert availability.ok == (kind not in bed.cannot), (availability, bed.cannot.get(kind))
+    before = await observe_before(bed, kind, target)
+    snapshot = await bed.snapshot_all()
+    if not availability.ok:
+        await check_refusal(bed, hand, kind, target, "UNAVAILABLE", availability.reason)
         return
     if kind == "memory" and not before.before["HostConfig"]["Memory"]:
         await check_refusal(bed, hand, kind, target, "NOT_HERE", "no memory limit")
@@ -53,7 +55,7 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: st
         assert injection.state is InjectionState.VERIFIED
     (result,) = await hand.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_all() == picture
+    assert await bed.snapshot_all() == snapshot
     assert await bed.list_helpers() == []
     if target != "ycsb":
         assert await bed.probe_port(target) == 200
@@ -73,12 +75,12 @@ def test_every_kind_has_an_effect_check() -> None:
 async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, hand: Hand) -> None:
     """A target that ignores SIGTERM is killed after the grace period, and is still restarted."""
     await bed.make_stubborn("tikv2")
-    picture = await bed.snapshot_service("tikv2")
+    snapshot = await bed.snapshot_service("tikv2")
     injection = await hand.inject_or_fail("stop", "tikv2", grace=1)
-    assert (await bed.inspect("tikv2"))["State"]["ExitCode"] == 137
+    assert (await bed.inspect("tikv2"))["State"]["ExitCode"] == 137  # 128 + SIGKILL
     (result,) = await hand.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv2") == picture
+    assert await bed.snapshot_service("tikv2") == snapshot
 
 
 @pytest.mark.thorough

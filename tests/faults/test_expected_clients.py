@@ -21,8 +21,10 @@ PD_ELECTION = "transactions wait for TSO until PD elects a new leader"
 
 
 def build_cluster(leaders: tuple[int, ...] = (6, 3, 0), ticks_s: tuple[float, ...] = (1, 1, 1)) -> Cluster:
+    """Return a cluster led by pd0. The tuples have one value per store, so tikv2 has no leaders by default."""
     stores = {}
     for number, (count, tick_s) in enumerate(zip(leaders, ticks_s, strict=True)):
+        # These are the TiKV defaults, with an election timeout of 10 to 20 ticks.
         metrics = StoreMetrics(0, dict(zip(RAFT_FIGURES, (tick_s, 2, 10, 10, 20, 9), strict=True)), {})
         name = f"tikv{number}"
         stores[name] = Store(name, build_pd_store(number, "", leaders=count, regions=9), metrics=metrics)
@@ -68,7 +70,7 @@ def predict(kind: str, targets: str, cluster: Cluster | None = None, effect: Eff
         ("quorum-loss", "pd1,pd2", "expected: transactions stall until the revert"),
         ("latency", "tikv1", "expected: slower requests to its regions"),
         ("loss", "tidb0", "expected: slower queries through tidb0"),
-        ("latency", "tikv2", ""),
+        ("latency", "tikv2", ""),  # no prediction
         ("latency", "pd1", ""),
         ("kill", "tiflash0", ""),
         ("isolate-pd", "tikv0,tikv1", ""),

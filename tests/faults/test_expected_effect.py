@@ -67,5 +67,5 @@ def test_store_without_leaders_has_little_effect() -> None:
 
 
 @pytest.mark.parametrize("kind", FAULTS)
-def test_unknown_target_use_predicts_no_effect(kind: str) -> None:
+def test_unknown_target_usage_gives_no_prediction(kind: str) -> None:
     assert predict_effect(FAULTS[kind], list_defaults(kind), TargetUse("tikv1")).text == ""

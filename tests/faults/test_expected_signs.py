@@ -10,10 +10,14 @@ from console.model.component import Role
 from .fixtures import KINDS
 
 
-@pytest.mark.parametrize(("sent", "sees_it"), [(90_000.0, False), (200_000.0, True), (None, True)])
-def test_cap_above_current_traffic_predicts_no_symptoms(sent: float | None, sees_it: bool) -> None:
-    container = Instance("lab-tikv1-1", "tikv1", Role.STORE, stats=InstanceStats(1.0, tx_rate=sent))
+@pytest.mark.parametrize(
+    ("bytes_per_s", "has_symptoms"),
+    [(90_000.0, False), (200_000.0, True), (None, True)],
+    ids=["below the 1,000 kbit cap", "above the cap", "unknown traffic"],
+)
+def test_cap_above_current_traffic_predicts_no_symptoms(bytes_per_s: float | None, has_symptoms: bool) -> None:
+    container = Instance("lab-tikv1-1", "tikv1", Role.STORE, stats=InstanceStats(1.0, tx_rate=bytes_per_s))
     kind = KINDS["bandwidth"]
-    signs = kind.predict_signs(Cluster(instances={"tikv1": container}), ["tikv1"], {"rate": 1000.0})
+    symptoms = kind.predict_signs(Cluster(instances={"tikv1": container}), ["tikv1"], {"rate": 1000.0})
     expected = "none currently: tikv1 sent 720 kbit/s, less than the cap"
-    assert signs == (kind.spec.signature if sees_it else expected)
+    assert symptoms == (kind.spec.signature if has_symptoms else expected)

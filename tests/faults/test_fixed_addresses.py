@@ -30,9 +30,11 @@ SPEC = InjectionSpec("test", {}, 60)
 class StubEngine:
     """An engine with one network, which chooses another subnet each time."""
 
-    def __init__(self, *, lost_races: int = 0, bits: int = 16, has_ranges: bool = True, refusal: str = "") -> None:
-        self.lost_races = lost_races
-        self.bits = bits
+    def __init__(
+        self, *, subnet_conflicts: int = 0, prefix_length: int = 16, has_ranges: bool = True, refusal: str = ""
+    ) -> None:
+        self.subnet_conflicts = subnet_conflicts
+        self.prefix_length = prefix_length
         self.has_ranges = has_ranges
         self.refusal = refusal  # of a container with a fixed address
         self.subnets = iter(range(18, 32))
@@ -45,10 +47,10 @@ class StubEngine:
         return self.network
 
     async def create_network(self, name: str, ipam: Any = None, labels: Any = None) -> None:
-        if ipam and self.lost_races:
-            self.lost_races -= 1
+        if ipam and self.subnet_conflicts:
+            self.subnet_conflicts -= 1
             raise EngineError("Pool overlaps with other one on this address space", 403)
-        pool = ipam["Config"][0] if ipam else {"Subnet": f"172.{next(self.subnets)}.0.0/{self.bits}"}
+        pool = ipam["Config"][0] if ipam else {"Subnet": f"172.{next(self.subnets)}.0.0/{self.prefix_length}"}
         pool = pool if self.has_ranges else {"Subnet": pool["Subnet"]}
         self.network = {"IPAM": {"Config": [{"Subnet": "fd00::/64"}, pool]}, "Labels": labels}
 
@@ -79,6 +81,7 @@ class StubEngine:
 
 
 async def build_lab(engine: StubEngine, stores: int = 1) -> list[InstanceFacts]:
+    """Build or rebuild a lab, and return its servers: three PD members, then the stores."""
     spec = ScratchSpec(stores)
     ports = dict.fromkeys(spec.server_names, ServerPorts(1, 2))
     record = ScratchRecord(LAB, "docker", spec, ports, {"pd": "pd", "tikv": "tikv"}, "")
@@ -93,10 +96,10 @@ async def build_lab(engine: StubEngine, stores: int = 1) -> list[InstanceFacts]:
     ("quirks", "host"),
     [
         ({}, "172.18.0.5"),
-        ({"lost_races": 2}, "172.20.0.5"),
-        ({"lost_races": 99}, "tikv0"),
-        ({"bits": 27}, "172.18.0.5"),
-        ({"bits": 28}, "tikv0"),
+        ({"subnet_conflicts": 2}, "172.20.0.5"),
+        ({"subnet_conflicts": 99}, "tikv0"),
+        ({"prefix_length": 27}, "172.18.0.5"),
+        ({"prefix_length": 28}, "tikv0"),
         ({"has_ranges": False}, "tikv0"),
         ({"refusal": "static ip is not supported"}, "tikv0"),
     ],

@@ -21,14 +21,15 @@ from .fixtures import KINDS
 
 
 def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), **more: object) -> GuardInput:
-    boxes = tuple(build_container(n) for n in SERVICE_NAMES)
+    """Return a request on a healthy cluster that was last observed at 100s, which is now."""
+    containers = tuple(build_container(n) for n in SERVICE_NAMES)
     base = GuardInput(
         fault=KINDS[kind].spec,
         params={p.name: p.default for p in KINDS[kind].spec.params},
         duration_s=60,
-        targets=tuple(b for b in boxes if b.service in targets),
+        targets=tuple(container for container in containers if container.service in targets),
         selector=",".join(targets),
-        instances=boxes,
+        instances=containers,
         cluster=Cluster(sources={"docker": SourceHealth("docker", ok=True, since=0, at=100, last_ok=100)}),
         live=(),
         availability=Availability(ok=True),
@@ -37,8 +38,8 @@ def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), *
     return replace(base, **more)
 
 
-def find_refusal_code(s: GuardInput) -> str | None:
-    refusal = find_refusal(s)
+def find_refusal_code(situation: GuardInput) -> str | None:
+    refusal = find_refusal(situation)
     return refusal.code if refusal else None
 
 
@@ -46,10 +47,16 @@ def build_live_injection(service: str, state: InjectionState = InjectionState.VE
     return Injection("x1", "lab", "pause", (Target(service, service * 8, service, ""),), state=state)
 
 
-def change_container(s: GuardInput, service: str, **more: object) -> GuardInput:
-    boxes = tuple(replace(b, **more) if b.service == service else b for b in s.instances)
-    wanted = {t.service for t in s.targets}
-    return replace(s, instances=boxes, targets=tuple(b for b in boxes if b.service in wanted))
+def change_container(situation: GuardInput, service: str, **more: object) -> GuardInput:
+    containers = tuple(
+        replace(container, **more) if container.service == service else container for container in situation.instances
+    )
+    wanted = {t.service for t in situation.targets}
+    return replace(
+        situation,
+        instances=containers,
+        targets=tuple(container for container in containers if container.service in wanted),
+    )
 
 
 def test_valid_request_is_allowed() -> None:
@@ -86,14 +93,14 @@ REFUSED_SITUATIONS = {
 def test_network_fault_on_shared_namespace_is_refused() -> None:
     """With host networking, the fault would also drop the operator's SSH connection."""
     for kind in ("flapping", "partition", "latency"):
-        hosts = find_refusal(change_container(build_situation(kind), "tikv1", network_mode="host"))
-        assert hosts is not None
-        assert "the entire host" in hosts.reason
-        joined = find_refusal(
+        host_refusal = find_refusal(change_container(build_situation(kind), "tikv1", network_mode="host"))
+        assert host_refusal is not None
+        assert "the entire host" in host_refusal.reason
+        shared_refusal = find_refusal(
             change_container(build_situation(kind), "tikv1", network_mode="container:" + "pd1" * 8, networks={})
         )
-        assert joined is not None
-        assert "shares a network namespace with pd1" in joined.reason
+        assert shared_refusal is not None
+        assert "shares a network namespace with pd1" in shared_refusal.reason
     assert find_refusal(change_container(build_situation("kill"), "tikv1", network_mode="host")) is None
 
 
@@ -105,16 +112,19 @@ def test_leftover_container_does_not_count_against_quorum() -> None:
         n: Store(n, build_pd_store(i, f"{n}:20160", leaders=1, regions=1))
         for i, n in enumerate(("tikv0", "tikv1", "tikv2"))
     }
-    boxes = {b.service: Instance(b.name, b.service, b.role, b.state) for b in (*base.instances, old)}
-    cluster = replace(base.cluster, stores=known, instances=boxes)
+    containers = {
+        container.service: Instance(container.name, container.service, container.role, container.state)
+        for container in (*base.instances, old)
+    }
+    cluster = replace(base.cluster, stores=known, instances=containers)
     assert find_refusal(replace(base, instances=(*base.instances, old), cluster=cluster)) is None
 
 
-@pytest.mark.parametrize("wanted", REFUSAL_CODES)
-def test_every_refusal_has_code_and_one_line_reason(wanted: str) -> None:
-    refusal = find_refusal(REFUSED_SITUATIONS[wanted])
+@pytest.mark.parametrize("code", REFUSAL_CODES)
+def test_every_refusal_has_code_and_one_line_reason(code: str) -> None:
+    refusal = find_refusal(REFUSED_SITUATIONS[code])
     assert refusal is not None
-    assert refusal.code == wanted
+    assert refusal.code == code
     assert refusal.reason
     assert "\n" not in refusal.reason
 
@@ -159,7 +169,7 @@ def test_monitoring_that_went_quiet_is_stale() -> None:
 
 
 @pytest.mark.parametrize(
-    "unwell",
+    "unhealthy",
     [
         {"stores": {"tikv0": Store("tikv0")}, "probes": {"tikv0": {"status": Probe(Reach.REFUSED, at=1)}}},
         {
@@ -171,10 +181,11 @@ def test_monitoring_that_went_quiet_is_stale() -> None:
             }
         },
     ],
+    ids=["probe refused", "disconnected in PD"],
 )
-def test_unhealthy_store_counts_against_quorum(unwell: dict[str, object]) -> None:
+def test_unhealthy_store_counts_against_quorum(unhealthy: dict[str, object]) -> None:
     base = build_situation()
-    cluster = replace(base.cluster, **unwell)
+    cluster = replace(base.cluster, **unhealthy)
     assert find_refusal_code(replace(base, cluster=cluster)) == "QUORUM"
 
 
@@ -196,13 +207,15 @@ def test_preview_counts_the_remaining_stores() -> None:
     assert describe_quorum_effect(build_situation("client-paused", ("ycsb",))) == "quorum is unaffected"
 
 
-@pytest.mark.parametrize("how", [{"running": False, "state": "exited"}, {"paused": True, "state": "paused"}])
-def test_preview_counts_a_lost_store_once(how: dict[str, object]) -> None:
+@pytest.mark.parametrize("state_fields", [{"running": False, "state": "exited"}, {"paused": True, "state": "paused"}])
+def test_preview_counts_a_lost_store_once(state_fields: dict[str, object]) -> None:
     assert (
-        describe_quorum_effect(change_container(build_situation("stop"), "tikv1", **how))
+        describe_quorum_effect(change_container(build_situation("stop"), "tikv1", **state_fields))
         == "2 of 3 stores remain; quorum holds"
     )
-    assert "tikv0 is already down" in describe_quorum_effect(change_container(build_situation("stop"), "tikv0", **how))
+    assert "tikv0 is already down" in describe_quorum_effect(
+        change_container(build_situation("stop"), "tikv0", **state_fields)
+    )
 
 
 def test_preview_warns_of_an_allowed_quorum_loss() -> None:
@@ -223,31 +236,35 @@ def test_no_sequence_of_requests_gets_past_a_limit(requests: list[tuple[str, set
     injected: list[Injection] = []
     down: set[str] = set()
     for kind, targets in requests:
-        s = build_situation(kind, tuple(sorted(targets)), live=tuple(injected), limit=limit)
+        situation = build_situation(kind, tuple(sorted(targets)), live=tuple(injected), limit=limit)
         for service in down:
-            s = change_container(s, service, running=False, state="exited")
+            situation = change_container(situation, service, running=False, state="exited")
         # One kind takes its targets in turn, one at a time, and the other counts as no target.
-        if find_refusal(s) is not None or s.fault.one_by_one or s.fault.is_background:
+        if find_refusal(situation) is not None or situation.fault.one_by_one or situation.fault.is_background:
             continue
-        injected += [build_live_injection(t.service) for t in s.targets]
-        down |= {t.service for t in s.targets} if s.fault.removes_target else set()
-        carrying = {t.container_id for i in injected for t in i.targets}
-        assert len(carrying) <= limit
-        assert len(carrying) == len(injected), "nothing carries two faults"
+        injected += [build_live_injection(t.service) for t in situation.targets]
+        down |= {t.service for t in situation.targets} if situation.fault.removes_target else set()
+        faulted = {t.container_id for i in injected for t in i.targets}
+        assert len(faulted) <= limit
+        assert len(faulted) == len(injected), "nothing carries two faults"
         assert sum(n.startswith("tikv") for n in down) <= 1
         assert sum(n.startswith("pd") for n in down) <= 1
 
 
 def test_region_majority_counts_its_own_replicas() -> None:
     """Every store is Up, but region 7 has only two replicas left."""
-    thin = RegionPeers((RegionVoters(7, frozenset(("tikv1", "tikv2"))),))
-    refused = find_refusal(build_situation("kill", ("tikv1",), peers=thin))
+    two_replicas = RegionPeers((RegionVoters(7, frozenset(("tikv1", "tikv2"))),))
+    refused = find_refusal(build_situation("kill", ("tikv1",), peers=two_replicas))
     assert refused is not None
     assert (refused.code, "region 7 would lose quorum" in refused.reason) == ("QUORUM", True)
-    assert "at most 0 of 2 may be lost" in describe_quorum_effect(build_situation("kill", ("tikv1",), peers=thin))
-    assert find_refusal(build_situation("kill", ("tikv0",), peers=thin)) is None
-    assert find_refusal(build_situation("kill", ("tikv1",), peers=thin, allow_quorum_loss=True)) is None
-    assert find_refusal(build_situation("cpu", ("tikv1",), peers=thin)) is None, "no replica becomes unavailable"
+    assert "at most 0 of 2 may be lost" in describe_quorum_effect(
+        build_situation("kill", ("tikv1",), peers=two_replicas)
+    )
+    assert find_refusal(build_situation("kill", ("tikv0",), peers=two_replicas)) is None
+    assert find_refusal(build_situation("kill", ("tikv1",), peers=two_replicas, allow_quorum_loss=True)) is None
+    assert find_refusal(build_situation("cpu", ("tikv1",), peers=two_replicas)) is None, (
+        "no replica becomes unavailable"
+    )
 
 
 def test_unread_regions_count_as_under_replicated() -> None:

@@ -19,13 +19,13 @@ async def refuse_creation(*_: object) -> str:
 
 async def inject_if_possible(bed: Bed, hand: Hand, kind: str, duration_s: float = 60) -> str:
     """Inject the fault into a store and return its id; skip the test where the kind cannot work."""
-    here = (await hand.actor.list_availability())[kind]
-    if not here.ok:
-        pytest.skip(f"{kind} cannot work on this engine: {here.reason}")
+    availability = (await hand.actor.list_availability())[kind]
+    if not availability.ok:
+        pytest.skip(f"{kind} cannot work on this engine: {availability.reason}")
     if kind == "memory" and not (await bed.inspect("tikv1"))["HostConfig"]["Memory"]:
         pytest.skip("the store has no memory limit")
-    given = {p.name: p.default for p in KINDS[kind].spec.params}
-    return (await hand.inject_or_fail(kind, "tikv1", duration_s, **{**given, **bed.params.get(kind, {})})).id
+    defaults = {p.name: p.default for p in KINDS[kind].spec.params}
+    return (await hand.inject_or_fail(kind, "tikv1", duration_s, **{**defaults, **bed.params.get(kind, {})})).id
 
 
 @pytest.mark.thorough
@@ -34,12 +34,12 @@ async def test_the_revert_needs_no_new_container(
     bed: Bed, hand: Hand, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A slow or full disk may keep the engine from creating one."""
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     injection = await inject_if_possible(bed, hand, kind)
     monkeypatch.setattr(Engine, "create", refuse_creation)
     (result,) = await hand.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv1") == was
+    assert await bed.snapshot_service("tikv1") == before
     assert await bed.list_helpers() == []
 
 
@@ -49,15 +49,15 @@ async def test_revert_trusts_the_log_of_an_expired_helper(
     bed: Bed, hand: Hand, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The helper expired while no console was running."""
-    was = await bed.snapshot_service("tikv1")
-    injection = await inject_if_possible(bed, hand, kind, 1)
+    before = await bed.snapshot_service("tikv1")
+    injection = await inject_if_possible(bed, hand, kind, duration_s=1)
 
     async def has_ended() -> bool:
         (name,) = await bed.list_helpers(injection)
         return bool((await bed.inspect_named(name))["State"]["Status"] == "exited")
 
     await bed.wait_until(has_ended, "the end of the helper")
-    assert await bed.snapshot_service("tikv1") == was
+    assert await bed.snapshot_service("tikv1") == before
     monkeypatch.setattr(Engine, "create", refuse_creation)
     (result,) = await hand.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
@@ -68,11 +68,11 @@ async def test_revert_trusts_the_log_of_an_expired_helper(
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
 async def test_new_helper_reverts_the_fault_of_a_killed_one(bed: Bed, hand: Hand, kind: str) -> None:
     """The fault stays active after its helper is killed."""
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     injection = await inject_if_possible(bed, hand, kind)
     await bed.run_docker("kill", *await bed.list_helpers(injection))
-    assert await bed.snapshot_service("tikv1") != was
+    assert await bed.snapshot_service("tikv1") != before
     (result,) = await hand.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv1") == was
+    assert await bed.snapshot_service("tikv1") == before
     assert await bed.list_helpers() == []

@@ -32,7 +32,7 @@ async def test_no_store_is_hottest_before_any_request(lab: DockerLab, monkeypatc
 
 
 @pytest.mark.parametrize(
-    ("answer", "flow"),
+    ("response", "rate_by_store"),
     [
         ({"query-read-rate": {"1": 5, "2": 1}, "query-write-rate": {"2": 9}}, {1: 5, 2: 10}),
         ({"query-read-rate": {"1": 0}, "bytes-read-rate": {"1": 7.5}}, {1: 7.5}),
@@ -41,5 +41,5 @@ async def test_no_store_is_hottest_before_any_request(lab: DockerLab, monkeypatc
         (None, {}),
     ],
 )
-def test_flow_prefers_requests_to_bytes(answer: object, flow: dict[int, float]) -> None:
-    assert reduce_flow(answer) == flow
+def test_flow_prefers_requests_to_bytes(response: object, rate_by_store: dict[int, float]) -> None:
+    assert reduce_flow(response) == rate_by_store

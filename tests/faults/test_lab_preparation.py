@@ -30,7 +30,7 @@ MIB = 1 << 20
 
 
 class EmptyEngine(Engine):
-    """An engine without images. A pull reports the given steps, and a build fails."""
+    """An engine without images. A pull reports one step per second, and a build fails."""
 
     def __init__(self, steps=(), **info):
         super().__init__(find_endpoint("unix:///nonexistent.sock"))
@@ -59,7 +59,7 @@ class EmptyEngine(Engine):
         raise EngineError("apk: network unreachable")
 
 
-def downloading(mebibytes):
+def build_progress_event(mebibytes):
     return {"id": "a", "status": "Downloading", "progressDetail": {"current": mebibytes * MIB, "total": 500 * MIB}}
 
 
@@ -68,24 +68,24 @@ async def pull(steps, monkeypatch):
     monkeypatch.setattr(images, "PROGRESS_PERIOD_S", 0)
     monkeypatch.setattr(images, "read_loop_time", lambda: engine.now)
     lines = []
-    await images.pull_missing(engine, ["tikv", "tikv"], lines.append, 20)
+    await images.pull_missing(engine, ["tikv", "tikv"], lines.append, stall_s=20)
     assert engine.pulled == ["tikv"]
     return lines
 
 
 async def test_a_slow_download_outlasts_the_timeout(monkeypatch):
-    lines = await pull(map(downloading, range(500)), monkeypatch)
+    lines = await pull(map(build_progress_event, range(500)), monkeypatch)
     assert lines[-1].endswith("MiB of 500 MiB")
 
 
 async def test_repeated_events_are_not_progress(monkeypatch):
     with pytest.raises(EngineError, match=r"no progress for 20s \(7 MiB of 500 MiB\)"):
-        await pull(itertools.repeat(downloading(7), 500), monkeypatch)
+        await pull(itertools.repeat(build_progress_event(7), 500), monkeypatch)
 
 
 async def test_a_failed_helper_build_lists_the_missing_faults():
     lines = []
-    await images.provide_helper(EmptyEngine(), lines.append, 20)
+    await images.provide_helper(EmptyEngine(), lines.append, stall_s=20)
     assert "network unreachable" in lines[1]
     faults = set(lines[2].rpartition(": ")[2].split(", "))
     assert faults >= {"latency", "isolate-peers", "disk-full", "disk-hang", "cpu-stress"}
@@ -148,10 +148,10 @@ def test_split_keys_divide_the_workload_evenly():
 
 async def test_empty_regions_do_not_count_toward_the_balance():
     first, second = encode_key(b"user1"), encode_key(b"user2")
-    leaders = {b"": 3, b"r": 1, first: 1, second: 2, b"x0": 2, b"x1": 3}
+    leaders = {b"": 3, b"r": 1, first: 1, second: 2, b"x0": 2, b"x1": 3}  # region start key: leader store ID
     peers = [{"id": store, "store_id": store} for store in (1, 2, 3)]
 
-    class Pd:
+    class MockPd:
         async def request_any(self, method, path, body=None):
             if path == "/operators":
                 leaders[list(leaders)[body["region_id"] - 1]] = body["to_store_id"]
@@ -162,8 +162,8 @@ async def test_empty_regions_do_not_count_toward_the_balance():
             stores = [{"store": {"id": store, "state_name": "Up"}} for store in (1, 2, 3)]
             return PdResponse("pd0", 200, {"regions": regions, "stores": stores})
 
-    assert await advance_layout(Pd(), [first, second]) == "Balancing leaders"
-    assert await advance_layout(Pd(), [first, second]) is None
+    assert await advance_layout(MockPd(), [first, second]) == "Balancing leaders"
+    assert await advance_layout(MockPd(), [first, second]) is None
     assert {leaders[key] for key in (b"r", first, second)} == {1, 2, 3}
 
 

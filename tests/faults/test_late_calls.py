@@ -31,7 +31,7 @@ from .shell import Shell
 
 @pytest_asyncio.fixture
 async def door(bed: Bed, tmp_path: Path) -> AsyncIterator[Doorway]:
-    """An open relay to the engine."""
+    """A proxy to the engine. `hold` delays matching requests until `let_go`."""
     door = Doorway(bed.docker_host, tmp_path)
     await door.open()
     yield door
@@ -42,8 +42,8 @@ async def door(bed: Bed, tmp_path: Path) -> AsyncIterator[Doorway]:
 async def kill_during_call(shell: Shell, door: Doorway) -> None:
     """Kill a console while its call is on the way."""
     door.hold("/pause")
-    given = [str(shell.database), door.url, shell.bed.project, "pause", "tikv1", "never", "{}", "alone"]
-    process = await shell.start("-m", crashing.__name__, *given)
+    args = [str(shell.database), door.url, shell.bed.project, "pause", "tikv1", "never", "{}", "alone"]
+    process = await shell.start("-m", crashing.__name__, *args)
     async with asyncio.timeout(60):
         await door.holds.wait()
     process.send_signal(signal.SIGKILL)
@@ -51,14 +51,14 @@ async def kill_during_call(shell: Shell, door: Doorway) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("by", ["revert", "console"])
+@pytest.mark.parametrize("reverted_by", ["revert", "console"])
 async def test_call_that_lands_after_verification_is_reverted(
-    bed: Bed, shell: Shell, door: Doorway, sessions: Sessions, by: str
+    bed: Bed, shell: Shell, door: Doorway, sessions: Sessions, reverted_by: str
 ) -> None:
     """While a call is pending, `revert` and the next console give no all-clear, and each leaves a watchdog running."""
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     await kill_during_call(shell, door)
-    if by == "revert":
+    if reverted_by == "revert":
         done = await shell.run("revert")
         assert (done.code, "which may still take effect" in done.out) == (0, True), done
     else:
@@ -73,22 +73,23 @@ async def test_call_that_lands_after_verification_is_reverted(
         return {f"pause {bed.name('tikv1')}", f"unpause {bed.name('tikv1')}"} <= set(changes)
 
     await bed.wait_until(has_landed_and_reverted, "the call, and its undoing", 60)
-    assert await bed.snapshot_service("tikv1") == was
+    assert await bed.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("kind", "request_"), [("pause", "/pause"), ("cpu", "/update")])
+@pytest.mark.parametrize(("kind", "held_path"), [("pause", "/pause"), ("cpu", "/update")])
 async def test_late_engine_call_is_reverted(
-    bed: Bed, door: Doorway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, request_: str
+    bed: Bed, door: Doorway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, held_path: str
 ) -> None:
     """The console gave up waiting and reverted the fault; then the call arrives."""
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     engine = Engine(find_endpoint(door.url), deadline_s=1.5)
-    lab, path = await DockerLab.create(engine, bed.project), tmp_path / "console.db"
+    lab = await DockerLab.create(engine, bed.project)
+    path = tmp_path / "console.db"
     db = await Database.open(path)
     hand = Hand(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), path)
-    door.hold(request_)
+    door.hold(held_path)
     refused = await hand.inject(kind, "tikv1")
     assert isinstance(refused, Refusal)
     assert map_states(path).popitem()[1] == "watched", refused
@@ -96,10 +97,11 @@ async def test_late_engine_call_is_reverted(
     door.let_go()
 
     async def revert_due() -> bool:
+        """Run the due reverts, and return whether tikv1 is restored and still watched for late calls."""
         await hand.actor.revert_injections([i.id for i in hand.actor.list_due()])
         return [i.state.value for i in hand.actor.injections] == ["watched"] and await bed.snapshot_service(
             "tikv1"
-        ) == was
+        ) == before
 
     await bed.wait_until(lambda: bed.list_changes(since), "the call")
     await bed.wait_until(revert_due, "all as before", 30)

@@ -9,6 +9,7 @@ import pytest
 
 from console.faults import revert_procedure
 from console.faults.kind import Check
+from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionEvent, InjectionState, Outcome
 from console.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker import commands as lab_commands
@@ -54,7 +55,7 @@ async def test_unmarked_drift_is_detected(
 async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: Shell) -> None:
     """Every command that reads the journal reports the corruption and any drift, until `arm` acknowledges it."""
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--json")
-    assert done.code == 0, done.err
+    assert done.code == ExitCode.OK, done.err
     kill_watchdog(shell.database)  # while the watchdog has the file open, the console does not replace it
     with sqlite3.connect(shell.database) as db:
         db.execute("DELETE FROM injections")
@@ -63,19 +64,23 @@ async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: S
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
     db.close()
     with shell.database.open("r+b") as file:
-        file.write(bytes(100))
-    for words in (["injections"], ["doctor", "--docker-host", bed.docker_host]):
-        said = await shell.run(*words)
-        assert (said.code, "damaged" in said.err + said.out) == (1, True), said
-        assert "no active faults" not in said.out
+        file.write(bytes(100))  # Erase the SQLite header.
+    for args in (["injections"], ["doctor", "--docker-host", bed.docker_host]):
+        result = await shell.run(*args)
+        assert (result.code, "damaged" in result.err + result.out) == (ExitCode.CHECK_FAILED, True), result
+        assert "no active faults" not in result.out
     revert = await shell.run("revert")
-    assert (revert.code, "damaged" in revert.err, "tikv1 is paused" in revert.err) == (1, True, True)
+    assert (revert.code, "damaged" in revert.err, "tikv1 is paused" in revert.err) == (
+        ExitCode.CHECK_FAILED,
+        True,
+        True,
+    )
     refused = await shell.run("inject", "kill", "tikv2", *shell.cluster_options)
-    assert (refused.code, "DISARMED" in refused.err) == (3, True)
+    assert (refused.code, "DISARMED" in refused.err) == (ExitCode.REFUSED, True)
     await bed.run_docker("unpause", bed.name("tikv1"))
     armed = await shell.run("arm", "looked, and put it back")
-    assert (armed.code, "acknowledged: the journal was found damaged" in armed.out) == (0, True), armed
-    assert (await shell.run("injections")).code == 0
+    assert (armed.code, "acknowledged: the journal was found damaged" in armed.out) == (ExitCode.OK, True), armed
+    assert (await shell.run("injections")).code == ExitCode.OK
 
 
 @pytest.mark.thorough
@@ -84,9 +89,9 @@ async def test_revert_removes_orphaned_helper(bed: Bed, lab: DockerLab, shell: S
     db = await Database.open_in(shell.home)
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
     await db.close()
-    marks = ["--label", f"{HELPER_LABEL}=dead", "--label", f"{LAB_LABEL}={lab.id}"]
+    labels = ["--label", f"{HELPER_LABEL}=dead", "--label", f"{LAB_LABEL}={lab.id}"]
     await bed.run_docker(
-        "run", "-d", "--name", "chaos-console-hold-dead", *marks, HELPER_IMAGE, "no-such-command", code=None
+        "run", "-d", "--name", "chaos-console-hold-dead", *labels, HELPER_IMAGE, "no-such-command", code=None
     )
 
     async def has_ended() -> bool:
@@ -94,7 +99,7 @@ async def test_revert_removes_orphaned_helper(bed: Bed, lab: DockerLab, shell: S
 
     await bed.wait_until(has_ended, "its end")
     done = await shell.run("revert")
-    assert (done.code, "helper container chaos-console-hold-dead" in done.out) == (0, True), done
+    assert (done.code, "helper container chaos-console-hold-dead" in done.out) == (ExitCode.OK, True), done
     assert await bed.list_helpers() == []
 
 
@@ -169,15 +174,16 @@ async def test_a_damaged_journal_keeps_the_console_disarmed_during_a_refresh(
     hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The guard may read the state whenever a refresh waits for the database."""
-    actor, seen = hand.actor, []
+    actor = hand.actor
+    was_disarmed = []
     await actor.db.execute("INSERT INTO damages VALUES (0, '', 'file is not a database', '')")
     await actor.refresh()
     fetch_rows = actor.db.fetch_rows
 
-    async def look_and_fetch(*arguments: Any) -> Any:
-        seen.append("damaged" in actor.disarmed)
+    async def record_and_fetch(*arguments: Any) -> Any:
+        was_disarmed.append("damaged" in actor.disarmed)
         return await fetch_rows(*arguments)
 
-    monkeypatch.setattr(actor.db, "fetch_rows", look_and_fetch)
+    monkeypatch.setattr(actor.db, "fetch_rows", record_and_fetch)
     await actor.refresh()
-    assert set(seen) == {True}
+    assert set(was_disarmed) == {True}

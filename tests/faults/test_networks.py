@@ -14,28 +14,30 @@ from .journal_file import map_states
 @pytest.mark.thorough
 async def test_revert_restores_two_networks_and_a_fixed_address(bed: Bed, hand: Hand) -> None:
     """The container leaves both networks and returns to both, with its aliases and its fixed address."""
-    second = await bed.add_network()
-    await bed.run_docker("network", "connect", "--ip", bed.fixed_address, "--alias", "other", second, bed.name("tikv1"))
-    picture = await bed.snapshot_service("tikv1")
-    assert len(picture["networks"]) == 2
+    second_network = await bed.add_network()
+    await bed.run_docker(
+        "network", "connect", "--ip", bed.fixed_address, "--alias", "other", second_network, bed.name("tikv1")
+    )
+    before = await bed.snapshot_service("tikv1")
+    assert len(before["networks"]) == 2
     await hand.inject_or_fail("partition", "tikv1")
     assert (await bed.snapshot_service("tikv1"))["networks"] == {}
     (result,) = await hand.actor.revert_all("back", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv1") == picture
-    await bed.run_docker("network", "disconnect", second, bed.name("tikv1"))
+    assert await bed.snapshot_service("tikv1") == before
+    await bed.run_docker("network", "disconnect", second_network, bed.name("tikv1"))
 
 
 @pytest.mark.thorough
 async def test_revert_fails_and_names_a_removed_network(bed: Bed, hand: Hand) -> None:
     """The revert is FAILED and names the removed network; the other networks are joined again."""
-    second = await bed.add_network()
-    picture = await bed.snapshot_service("tikv1")
-    await bed.run_docker("network", "connect", second, bed.name("tikv1"))
+    second_network = await bed.add_network()
+    before = await bed.snapshot_service("tikv1")
+    await bed.run_docker("network", "connect", second_network, bed.name("tikv1"))
     injection = await hand.inject_or_fail("partition", "tikv1")
-    await bed.remove_network(second)
+    await bed.remove_network(second_network)
     (result,) = await hand.actor.revert_all("back", disarm=False)
     assert result.outcome is Outcome.FAILED
-    assert second in result.detail
+    assert second_network in result.detail
     assert map_states(hand.database) == {injection.id: "failed"}
-    assert (await bed.snapshot_service("tikv1"))["networks"] == picture["networks"]
+    assert (await bed.snapshot_service("tikv1"))["networks"] == before["networks"]

@@ -16,6 +16,8 @@ from console.tikv.pd_responses import reduce_election
 
 
 class MockLab:
+    """A lab whose PD gives the same response to every request. Store N is tikvN."""
+
     def __init__(self, status: int, body: Any) -> None:
         self.pd = self.pd_queries = self
         self.response = PdResponse("pd0", status, body, str(body))
@@ -51,20 +53,20 @@ async def test_transient_errors_are_retryable_whatever_their_text(status: int, t
 
 
 @pytest.mark.parametrize("config", ["not implements", {"recovery-duration": 600}])
-@pytest.mark.parametrize("slow", [[], [1], [2], [1, 2]])
+@pytest.mark.parametrize("slow_store_ids", [[], [1], [2], [1, 2]])
 async def test_only_an_eviction_of_the_target_is_canceled(
-    config: Any, slow: list[int], monkeypatch: pytest.MonkeyPatch
+    config: Any, slow_store_ids: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(slow_store_eviction, "POLL_S", 0)
     lab = MockLab(200, config)
     lab.failing_method = "DELETE"
     undo = {"service": "tikv1", "role": "store", **await slow_store_eviction.plan_release(lab)}
-    for number in slow:
+    for number in slow_store_ids:
         lab.stores[number].update(slow_score=90, leaders=0)
-    assert bool(await slow_store_eviction.plan_release(lab)) == (not slow)
-    assert bool(await slow_store_eviction.describe_eviction(lab, undo)) == (1 in slow)
+    assert bool(await slow_store_eviction.plan_release(lab)) == (not slow_store_ids)
+    assert bool(await slow_store_eviction.describe_eviction(lab, undo)) == (1 in slow_store_ids)
     assert all(check.ok for check in await slow_store_eviction.release_store(lab, undo))
-    assert ("DELETE" in lab.methods) == (slow == [1])
+    assert ("DELETE" in lab.methods) == (slow_store_ids == [1])
 
 
 def test_election_settings_with_go_field_names() -> None:

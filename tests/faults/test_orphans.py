@@ -25,14 +25,17 @@ HELPER_CASES = [("one-way", "tikv1"), ("bandwidth", "tikv1"), ("disk-full", "tik
 
 
 async def skip_if_unavailable(hand: Hand, kind: str) -> None:
-    here = (await hand.actor.list_availability())[kind]
-    if not here.ok:
-        pytest.skip(f"{kind} cannot work on this engine: {here.reason}")
+    availability = (await hand.actor.list_availability())[kind]
+    if not availability.ok:
+        pytest.skip(f"{kind} cannot work on this engine: {availability.reason}")
 
 
-async def list_marks(bed: Bed, lab: DockerLab) -> list[str]:
-    """List all marks that the engine and the network namespaces still show."""
-    return [*await bed.list_helpers(), *(str(o) for o, _ in await orphans.sweep(lab, (), ()))]
+async def sweep_leftovers(bed: Bed, lab: DockerLab) -> list[str]:
+    """Return the remaining helpers, and whatever another sweep finds."""
+    return [
+        *await bed.list_helpers(),
+        *(str(o) for o, _ in await orphans.sweep(lab, live_ids=(), skipped_container_ids=())),
+    ]
 
 
 @pytest.mark.thorough
@@ -43,17 +46,17 @@ async def test_orphans_are_found_without_a_journal(
     """The helper was killed before cleanup and the database is lost, so only the markers identify its leftovers."""
     await skip_if_unavailable(hand, kind)
     params = {"megabytes": 3.0} if kind == "disk-full" else {}
-    picture = await bed.snapshot_service(target)
-    injection = await hand.inject_or_fail(kind, target, 60, **params)
+    before = await bed.snapshot_service(target)
+    injection = await hand.inject_or_fail(kind, target, duration_s=60, **params)
     helper = (await bed.run_docker("ps", "-q", "--filter", f"label={HELPER_LABEL}={injection.id}")).split()
     assert helper
     await bed.run_docker("kill", *helper)  # SIGKILL: the helper cannot revert its fault
     await bed.run_docker("rm", *helper)
-    found = await orphans.sweep(lab, (), ())
+    found = await orphans.sweep(lab, live_ids=(), skipped_container_ids=())
     assert [o.injection or injection.id for o, _ in found] == [injection.id], found
-    assert [e for _, e in found] == [""]
-    assert await list_marks(bed, lab) == []
-    assert await bed.snapshot_service(target) == picture
+    assert [e for _, e in found] == [""]  # no removal error
+    assert await sweep_leftovers(bed, lab) == []
+    assert await bed.snapshot_service(target) == before
 
 
 @pytest.mark.thorough
@@ -63,12 +66,12 @@ async def test_sweep_leaves_live_injections_alone(
     """Known injections keep their helpers and rules, and so does the lab of another project."""
     await skip_if_unavailable(hand, "one-way")
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
-    injection: Injection = await hand.inject_or_fail("one-way", "tikv1", 60)
+    injection: Injection = await hand.inject_or_fail("one-way", "tikv1", duration_s=60)
     (target,) = injection.targets
-    assert await orphans.sweep(lab, {injection.id}, {target.container_id}) == []
-    assert await orphans.sweep(lab, {injection.id}, ()) == []
+    assert await orphans.sweep(lab, live_ids={injection.id}, skipped_container_ids={target.container_id}) == []
+    assert await orphans.sweep(lab, live_ids={injection.id}, skipped_container_ids=()) == []
     other = DockerLab("another engine/another", ComposeProject("another", [Engine(find_endpoint(bed.docker_host))]))
-    assert await orphans.sweep(other, (), ()) == []
+    assert await orphans.sweep(other, live_ids=(), skipped_container_ids=()) == []
     await other.engine.close()
     (found,) = await orphans.list_orphaned_helpers(lab, ())
     assert found.injection == injection.id, "and without the journal it is an orphan"
@@ -80,7 +83,7 @@ async def test_console_sweeps_at_its_start(
 ) -> None:
     """The next console has its own state directory and finds a fault that only the dead one's journal has."""
     await skip_if_unavailable(hand, "one-way")
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     await crash_console(bed, shell, ("one-way", "store", "verified"), watched=False)
     assert len(await bed.list_helpers()) == 1
     session = await sessions(home=tmp_path / "another", record=False)
@@ -91,11 +94,11 @@ async def test_console_sweeps_at_its_start(
         return await bed.list_helpers() == []
 
     await bed.wait_until(has_no_helpers, "the end of every helper")
-    await bed.wait_until(lambda: is_restored(bed, was), "its rules gone")
+    await bed.wait_until(lambda: is_restored(bed, before), "its rules gone")
 
 
-async def is_restored(bed: Bed, was: object) -> bool:
-    return await bed.snapshot_service("tikv1") == was
+async def is_restored(bed: Bed, before: object) -> bool:
+    return await bed.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
@@ -106,14 +109,16 @@ async def test_sweep_leaves_faults_of_another_data_directory_alone(
     """Two users with separate data directories share an engine. Neither removes the other's unexpired fault."""
     await skip_if_unavailable(hand, kind)
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
-    injection = await hand.inject_or_fail(kind, "tikv1", 60)
+    injection = await hand.inject_or_fail(kind, "tikv1", duration_s=60)
     other = DockerLab(lab.id, ComposeProject(lab.project, [Engine(find_endpoint(bed.docker_host))]))
     other.folder = tmp_path / "another"
-    assert await orphans.sweep(other, (), ()) == []
-    assert await orphans.list_orphans(other, (), ()) == []
+    assert await orphans.sweep(other, live_ids=(), skipped_container_ids=()) == []
+    assert await orphans.list_orphans(other, live_ids=(), skipped_container_ids=()) == []
     assert (await bed.snapshot_service("tikv1"))["traces"], "the fault is still active"
     monkeypatch.setattr(helper_owner, "is_expired", lambda labels: True)
-    assert {o.injection or injection.id for o, _ in await orphans.sweep(other, (), ())} == {injection.id}
+    assert {
+        o.injection or injection.id for o, _ in await orphans.sweep(other, live_ids=(), skipped_container_ids=())
+    } == {injection.id}
     assert (await bed.snapshot_service("tikv1"))["traces"] == []
     await other.engine.close()
 
@@ -122,15 +127,15 @@ async def test_owner_is_known_by_its_folder_lock(tmp_path: Path, monkeypatch: py
     """The data directory lock is held until the last process closes the database."""
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     db = await Database.open(theirs / "console.db")
-    marks = helper_owner.build_owner_labels(theirs, 60)
-    assert helper_owner.is_owned_elsewhere(marks, ours)
-    assert not helper_owner.is_owned_elsewhere(marks, theirs)
+    labels = helper_owner.build_owner_labels(theirs, 60)
+    assert helper_owner.is_owned_elsewhere(labels, ours)
+    assert not helper_owner.is_owned_elsewhere(labels, theirs)
     assert not helper_owner.is_owned_elsewhere(helper_owner.build_owner_labels(theirs, -1), ours), "its time is up"
     assert not helper_owner.is_owned_elsewhere({}, ours), "a helper of an older console"
     await db.close()
-    assert not helper_owner.is_owned_elsewhere(marks, ours), "the owner has exited"
-    machine, rest = marks[helper_owner.OWNER_LABEL].split(" ", 1)
-    elsewhere = {**marks, helper_owner.OWNER_LABEL: f"{machine}x {rest}"}
+    assert not helper_owner.is_owned_elsewhere(labels, ours), "the owner has exited"
+    machine, rest = labels[helper_owner.OWNER_LABEL].split(" ", 1)
+    elsewhere = {**labels, helper_owner.OWNER_LABEL: f"{machine}x {rest}"}
     assert helper_owner.is_owned_elsewhere(elsewhere, ours), "a helper from another machine is owned until it expires"
     assert not helper_owner.is_maker_alive({helper_owner.OWNER_LABEL: f"{machine} 999999999 "})
 
@@ -144,15 +149,15 @@ async def test_failed_search_is_reported(bed: Bed, lab: DockerLab, hand: Hand, m
         raise EngineError("the helper did not end in time")
 
     monkeypatch.setattr(helper, "run_once", raise_timeout)
-    found = await orphans.sweep(lab, (), ())
+    found = await orphans.sweep(lab, live_ids=(), skipped_container_ids=())
     assert {o.what for o, _ in found} == {"unseen"}
-    assert all("did not end in time" in failed for _, failed in found)
+    assert all("did not end in time" in error for _, error in found)
 
 
 def test_search_failure_is_reported_once_for_all_targets() -> None:
     helper = Orphan("helper", "c1", "chaos-console-hold-9f", "9f")
-    blind = [Orphan("unseen", f"c{n}", f"pd{n}", unchecked_reason="no such program") for n in range(3)]
-    assert describe_sweep([(helper, ""), *((o, o.unchecked_reason) for o in blind)]) == [
+    unchecked = [Orphan("unseen", f"c{n}", f"pd{n}", unchecked_reason="no such program") for n in range(3)]
+    assert describe_sweep([(helper, ""), *((o, o.unchecked_reason) for o in unchecked)]) == [  # (message, is a problem)
         ("found helper container chaos-console-hold-9f (injection 9f), not used by any active injection; removed",
          False),
         ("fault rules or files may remain in pd0, pd1, pd2, which could not be checked: no such program",

@@ -12,8 +12,8 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 
 @pytest.mark.thorough
 def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
-    async def play() -> None:
-        async with open_virtual_session(1) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1) as session:
             schedulers = get_world_lab(session).world.pd.schedule.schedulers
             before = set(schedulers)
             await asyncio.sleep(5)
@@ -26,20 +26,20 @@ def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
             assert [revert.outcome for revert in reverts] == [Outcome.COMPLETE] * 3
             assert set(schedulers) == before
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.thorough
 def test_revert_removes_scheduler_that_starts_late() -> None:
-    async def play() -> None:
-        async with open_virtual_session(1) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1) as session:
             pd = get_world_lab(session).world.pd
             name = "shuffle-region-scheduler"
             await asyncio.sleep(5)
             done = await session.operations.inject(InjectionRequest("shuffle-region", "pd-leader"))
             assert not isinstance(done, Refusal), done
             stored = pd.config.parts["schedule"]["schedulers-v2"] = [{"type": "shuffle-region", "disable": False}]
-            scheduler = pd.schedule.schedulers.pop(name)
+            scheduler = pd.schedule.schedulers.pop(name)  # configured, but not started yet
             reverting = asyncio.create_task(session.operations.revert_all("kill switch"))
             await asyncio.sleep(4)
             pd.schedule.schedulers[name] = scheduler
@@ -47,4 +47,4 @@ def test_revert_removes_scheduler_that_starts_late() -> None:
             assert [revert.outcome for revert in await reverting] == [Outcome.COMPLETE]
             assert name not in pd.schedule.schedulers
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())

@@ -26,7 +26,7 @@ DEADLINE_S = 60.0
 
 
 @pytest.fixture
-def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def paper_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     folder = tmp_path / "platforms"
     folder.mkdir()
     shutil.copy(Path(__file__).with_name("paper_platform.py"), folder / "paper.py")
@@ -37,7 +37,7 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]
 
 
 @pytest.fixture
-async def session(installed: None, tmp_path: Path) -> AsyncIterator[Session]:
+async def session(paper_platform: None, tmp_path: Path) -> AsyncIterator[Session]:
     opened = await open_session(Options(address=ADDRESS, home=tmp_path / "state"))
     await opened.start()
     assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 3, DEADLINE_S)
@@ -70,13 +70,13 @@ async def test_unsupported_fault_is_refused(session: Session) -> None:
     assert refused.code == "UNAVAILABLE"
 
 
-def test_doctor_checks_the_platform(installed: None) -> None:
+def test_doctor_checks_the_platform(paper_platform: None) -> None:
     checks = json.loads(CliRunner().invoke(doctor, ["--address", ADDRESS, "--json"]).output)
     assert {"check": "paper", "ok": True, "said": f"3 components at {ADDRESS}", "remedy": None} in checks
 
 
 @pytest.mark.parametrize("address", ["", "unix:///run/docker.sock", "ssh://root@a", "a=ssh://root@a b=tcp://b:2376"])
-def test_docker_addresses_resolve_to_docker_platform(installed: None, address: str) -> None:
+def test_docker_addresses_resolve_to_docker_platform(paper_platform: None, address: str) -> None:
     assert find_platform(address) is load_platform("docker")
 
 

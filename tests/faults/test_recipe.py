@@ -30,14 +30,14 @@ def insert_before(path: Path, anchor: str, code: str) -> None:
 @pytest.mark.thorough
 def test_documented_example_fault_works_end_to_end(tmp_path: Path) -> None:
     """An enum cannot grow at run time, so the code goes into a copy of the source, where `invented_fault.py` runs."""
-    word, row, kind_class, listed_kind, reason = read_snippets()
+    enum_member, catalog_entry, kind_class, listed_kind, unsupported_reason = read_snippets()
     source = copy_source(tmp_path)
-    insert_before(source / "model/vocabulary.py", 'PAUSE = "pause"', word)
-    insert_before(source / "model/fault_catalogue/process.py", "Fault(", row)
+    insert_before(source / "model/vocabulary.py", 'PAUSE = "pause"', enum_member)
+    insert_before(source / "model/fault_catalogue/process.py", "Fault(", catalog_entry)
     insert_before(source / "platforms/docker/platform.py", "KINDS:", kind_class)
     insert_before(source / "platforms/docker/platform.py", "*build_process_kinds(", listed_kind)
-    insert_before(source / "platforms/kubernetes/platform.py", "FaultType.PAUSE:", reason)
-    insert_before(source / "platforms/processes/platform.py", "FaultType.DNS:", reason)
+    insert_before(source / "platforms/kubernetes/platform.py", "FaultType.PAUSE:", unsupported_reason)
+    insert_before(source / "platforms/processes/platform.py", "FaultType.DNS:", unsupported_reason)
     run_tests_in(
         tmp_path,
         "tests/faults/invented_fault.py",

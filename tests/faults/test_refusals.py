@@ -56,7 +56,8 @@ async def test_a_refusal_touches_nothing(
     bed: Bed, hands: Hands, code: str, request_: InjectionRequest, policy: dict[str, Any]
 ) -> None:
     """A refusal is audited, but causes no engine event or journal entry."""
-    hand, began = await hands(**policy), await bed.read_time()
+    hand = await hands(**policy)
+    began = await bed.read_time()
     refused = await hand.actor.inject(request_, read_monitored_cluster)
     assert isinstance(refused, Refusal)
     assert refused.code == code
@@ -149,13 +150,13 @@ async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, hands: Ha
         refused = await hand.inject("pause", "tikv1")
         assert (refused.code, "smoke in the room" in refused.reason) == ("DISARMED", True)
     assert await bed.list_changes(began) == []
-    nothing = await two.actor.arm("  ")
-    assert nothing is not None
-    assert nothing.code == "NO_REASON"
+    blank_refusal = await two.actor.arm("  ")
+    assert blank_refusal is not None
+    assert blank_refusal.code == "NO_REASON"
     watcher = await hands(read_only="only looking")
-    kept = await watcher.actor.arm("because")
-    assert kept is not None
-    assert kept.code == "READ_ONLY"
+    read_only_refusal = await watcher.actor.arm("because")
+    assert read_only_refusal is not None
+    assert read_only_refusal.code == "READ_ONLY"
     assert await two.actor.arm("the smoke is gone") is None
     await one.inject_or_fail("pause", "tikv1")
     assert ("arm", "the smoke is gone") in [(a, d.get("reason")) for a, d in read_audit(one.database)]
@@ -170,7 +171,7 @@ async def test_kill_switch_without_faults_only_disarms(bed: Bed, hand: Hand) -> 
     assert (await hand.inject("pause", "tikv1")).code == "DISARMED"
 
 
-async def test_as_many_stores_may_go_as_a_region_can_lose_peers(bed: Bed, hands: Hands) -> None:
+async def test_killing_two_of_three_replicas_is_refused(bed: Bed, hands: Hands) -> None:
     """Quorum is calculated per region from PD's placement rules, not from the container count."""
     hand = await hands(limit=3)
     assert (await hand.actor.lab.pd_queries.read_placement()).layouts == Placement.from_count(3).layouts

@@ -20,7 +20,7 @@ from tests.tikv.http_server import build_http_response, serve_handler
 from .bed import SimBed
 
 
-def build_short_regions(number: int) -> bytes:
+def build_degraded_regions(number: int) -> bytes:
     """Return `number` regions of three peers, one of them down, as PD v8.5.5 lists them."""
     peers = [{"role_name": "Voter", "id": 100_000 + s, "store_id": s} for s in (1, 2, 3)]
     more = {"cpu_usage": 0, "written_bytes": 0, "read_bytes": 0, "written_keys": 0, "read_keys": 0,
@@ -34,7 +34,7 @@ def build_short_regions(number: int) -> bytes:
     return json.dumps({"count": number, "regions": rows}, separators=(",", ":")).encode()
 
 
-EMPTY_ANSWER = b'{"count":0,"regions":[]}'
+NO_REGIONS = b'{"count":0,"regions":[]}'
 
 
 STORE_NAMES = {1: "a", 2: "b", 3: "c", 4: "d"}
@@ -57,21 +57,22 @@ async def read_peers(answer: Callable[[str], bytes | None], count: int) -> tuple
     return peers, paths
 
 
-async def ask_shortage(answer: Callable[[str], bytes | None]) -> tuple[dict[int, Any], str, list[str]]:
+async def read_large_cluster(answer: Callable[[str], bytes | None]) -> tuple[dict[int, Any], str, list[str]]:
     """Return the healthy voters by region in a large cluster, why some may be missing, and the requests to PD."""
-    peers, paths = await read_peers(answer, MAX_REGIONS_READ + 1)
+    peers, paths = await read_peers(answer, count=MAX_REGIONS_READ + 1)
     assert not peers.is_complete
     return {region.id: region.voters - region.lagging for region in peers.regions}, peers.unread, paths
 
 
 def build_region(number: int, start: str, end: str, *roles: str) -> dict[str, Any]:
+    """Return a region with one peer per role, on stores a, b, c and d. The default is three voters."""
     peers = [{"store_id": store, "role_name": role} for store, role in enumerate(roles or ["Voter"] * 3, 1)]
     return {"id": number, "start_key": start, "end_key": end, "peers": peers}
 
 
 async def read_listed(*regions: dict[str, Any]) -> RegionPeers:
     listed = json.dumps({"count": len(regions), "regions": regions}).encode()
-    peers, _ = await read_peers(lambda path: build_http_response(200, listed if path == "key" else EMPTY_ANSWER), 2)
+    peers, _ = await read_peers(lambda path: build_http_response(200, listed if path == "key" else NO_REGIONS), count=2)
     return peers
 
 
@@ -85,6 +86,7 @@ async def read_listed(*regions: dict[str, Any]) -> RegionPeers:
         ([{**build_region(1, "", ""), "peers": 7}], False),
         ([], False),
     ],
+    ids=["all keys", "gap", "no last region", "no first region", "malformed peers", "empty"],
 )
 async def test_list_is_complete_only_if_it_covers_all_keys(regions: list[dict], is_complete: bool) -> None:
     assert (await read_listed(*regions)).is_complete == is_complete
@@ -103,29 +105,29 @@ async def test_joint_consensus_needs_both_quorums() -> None:
 
 
 async def test_healthy_regions_need_one_request_per_check() -> None:
-    assert await ask_shortage(lambda check: build_http_response(200, EMPTY_ANSWER)) == ({}, "", list(REGION_CHECKS))
+    assert await read_large_cluster(lambda check: build_http_response(200, NO_REGIONS)) == ({}, "", list(REGION_CHECKS))
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("number", [1, 40, MAX_REGIONS_READ])
 async def test_list_within_limit_is_read_completely(number: int) -> None:
-    listed = build_http_response(200, build_short_regions(number))
-    found, unread, _ = await ask_shortage(
-        lambda check: listed if check == "down-peer" else build_http_response(200, EMPTY_ANSWER)
+    listed = build_http_response(200, build_degraded_regions(number))
+    found, unread_reason, _ = await read_large_cluster(
+        lambda check: listed if check == "down-peer" else build_http_response(200, NO_REGIONS)
     )
-    assert (len(found), unread) == (number, "")
+    assert (len(found), unread_reason) == (number, "")
     assert found[1] == {"a", "b"}
 
 
 @pytest.mark.thorough
 async def test_oversized_list_is_reported_as_unread() -> None:
     """A large cluster that lost a store lists all of its regions."""
-    listed = build_http_response(200, build_short_regions(30_000))
-    found, unread, paths = await ask_shortage(
-        lambda check: listed if check == "pending-peer" else build_http_response(200, EMPTY_ANSWER)
+    listed = build_http_response(200, build_degraded_regions(30_000))
+    found, unread_reason, paths = await read_large_cluster(
+        lambda check: listed if check == "pending-peer" else build_http_response(200, NO_REGIONS)
     )
     assert found == {}
-    assert "30,000 regions are under-replicated (pending-peer)" in unread
+    assert "30,000 regions are under-replicated (pending-peer)" in unread_reason
     assert paths == list(REGION_CHECKS), "each list is requested once, and read only up to its count"
 
 
@@ -139,8 +141,8 @@ async def test_oversized_list_is_reported_as_unread() -> None:
     ],
 )
 async def test_missing_response_is_reported_as_unread(answer: bytes) -> None:
-    _, unread, _ = await ask_shortage(lambda check: answer)
-    assert "under-replicated" in unread
+    _, unread_reason, _ = await read_large_cluster(lambda check: answer)
+    assert "under-replicated" in unread_reason
 
 
 @pytest.mark.thorough

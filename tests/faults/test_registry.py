@@ -15,7 +15,7 @@ from console.storage.journal import Journal
 OWN_INJECTION = Injection("a1", "lab/1", "kill", (Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z"),))
 
 
-class WatchedJournal(Journal):
+class ReadDuringWriteJournal(Journal):
     """A journal that is read at a chosen moment of a write."""
 
     registry: Registry
@@ -46,13 +46,14 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 
 def record_changes(registry: Registry) -> list[tuple[Injection | None, Injection]]:
+    """Return a list that collects the (before, after) changes attributed to other processes."""
     reported: list[tuple[Injection | None, Injection]] = []
     registry.elsewhere = lambda before, after, _: reported.append((before, after))
     return reported
 
 
 async def test_own_injection_is_not_reported_as_foreign(db: Database) -> None:
-    journal = WatchedJournal(db, "lab/1")
+    journal = ReadDuringWriteJournal(db, "lab/1")
     journal.registry = registry = Registry(journal)
     reported = record_changes(registry)
     await registry.begin(OWN_INJECTION)

@@ -91,8 +91,8 @@ def write_config(**config: Any) -> None:
 async def pull_and_build(engine: Engine) -> list[str]:
     """Return the warnings."""
     lines: list[str] = []
-    await images.pull_missing(engine, ["public/image:1"], lines.append, 120)
-    await images.build_helper(engine, lines.append, 120)
+    await images.pull_missing(engine, ["public/image:1"], lines.append, stall_s=120)
+    await images.build_helper(engine, lines.append, stall_s=120)
     return [line for line in lines if line.startswith("warning")]
 
 
@@ -114,7 +114,7 @@ async def test_public_images_need_no_working_helper(engine, mock, helper, reason
     warnings = await pull_and_build(engine)
     assert [reason in warning for warning in warnings] == [True, True]
     assert "expired-password" not in "".join(warnings)
-    assert mock.passwords.count(None) == 2
+    assert mock.passwords.count(None) == 2  # The pull and the build both fall back to anonymous access.
 
 
 @pytest.mark.thorough
@@ -138,13 +138,13 @@ async def test_only_the_login_of_the_needed_registry_is_used(engine, mock, confi
 @pytest.mark.thorough
 async def test_a_private_image_needs_its_login(engine) -> None:
     write_config(credHelpers={"mirror.invalid": "working"})
-    await images.pull_missing(engine, ["mirror.invalid/private"], print, 120)
+    await images.pull_missing(engine, ["mirror.invalid/private"], print, stall_s=120)
     write_config(credHelpers={"mirror.invalid": "expired"})
     with pytest.raises(EngineError, match=r"unauthorized; docker-credential-expired failed.*log in again"):
-        await images.pull_missing(engine, ["mirror.invalid/private"], print, 120)
+        await images.pull_missing(engine, ["mirror.invalid/private"], print, stall_s=120)
     write_config(credHelpers={"mirror.invalid": "stale"})
     with pytest.raises(EngineError, match="unauthorized"):
-        await images.pull_missing(engine, ["mirror.invalid/private"], print, 120)
+        await images.pull_missing(engine, ["mirror.invalid/private"], print, stall_s=120)
 
 
 @pytest.mark.parametrize(

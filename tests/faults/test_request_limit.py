@@ -17,7 +17,7 @@ ALL_STORES = "all-stores"
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("console", "asked", "selector", "most"),
+    ("console_limit", "request_limit", "selector", "exceeded_limit"),
     [
         (3, None, ALL_STORES, None),
         (3, 3, ALL_STORES, None),
@@ -28,15 +28,15 @@ ALL_STORES = "all-stores"
     ],
 )
 async def test_narrower_limit_applies(
-    bed: Bed, hands: Hands, console: int, asked: int | None, selector: str, most: int | None
+    bed: Bed, hands: Hands, console_limit: int, request_limit: int | None, selector: str, exceeded_limit: int | None
 ) -> None:
-    hand = await hands(limit=console)
-    request = InjectionRequest("pause", selector, {}, allow_quorum_loss=True, limit=asked)
+    hand = await hands(limit=console_limit)
+    request = InjectionRequest("pause", selector, {}, allow_quorum_loss=True, limit=request_limit)
     refusal = (await hand.actor.preview(request, read_monitored_cluster)).refusal
-    assert (refusal is None) is (most is None), refusal
-    if most is not None and refusal is not None:
+    assert (refusal is None) is (exceeded_limit is None), refusal
+    if exceeded_limit is not None and refusal is not None:
         assert refusal.code == "BLAST_RADIUS"
-        assert f"the limit is {most}: raise `safety.limit`" in refusal.reason
+        assert f"the limit is {exceeded_limit}: raise `safety.limit`" in refusal.reason
 
 
 @pytest.mark.thorough

@@ -20,12 +20,13 @@ async def test_a_second_revert_changes_nothing(bed: Bed, hand: Hand) -> None:
     """The second revert returns the same result."""
     injection = await hand.inject_or_fail("pause", "tikv1")
     assert (await hand.actor.revert_injections([injection.id]))[0].outcome is Outcome.COMPLETE
-    began, picture = await bed.read_time(), await bed.snapshot_service("tikv1")
+    began = await bed.read_time()
+    snapshot = await bed.snapshot_service("tikv1")
     again = await hand.actor.revert_injections([injection.id])
     assert [r.outcome for r in again] == [Outcome.COMPLETE]
     assert await hand.actor.revert_all("again", disarm=False) == ()
     assert await bed.list_changes(began) == []
-    assert await bed.snapshot_service("tikv1") == picture
+    assert await bed.snapshot_service("tikv1") == snapshot
 
 
 @pytest.mark.thorough
@@ -33,7 +34,7 @@ async def test_a_second_revert_changes_nothing(bed: Bed, hand: Hand) -> None:
 async def test_concurrent_reverts_all_complete(bed: Bed, hands: Hands, kind: str, target: str) -> None:
     """Two reverts from this console and one from another process all return COMPLETE."""
     one, two = await hands(), await hands()
-    picture = await bed.snapshot_service(target)
+    snapshot = await bed.snapshot_service(target)
     injection = await one.inject_or_fail(kind, target)
     await two.actor.refresh()
     results = await asyncio.gather(
@@ -42,7 +43,7 @@ async def test_concurrent_reverts_all_complete(bed: Bed, hands: Hands, kind: str
         two.actor.revert_all("another console", disarm=False),
     )
     assert [r.outcome for rs in results for r in rs] == [Outcome.COMPLETE] * 3, results
-    assert await bed.snapshot_service(target) == picture
+    assert await bed.snapshot_service(target) == snapshot
     assert map_states(one.database) == {injection.id: "reverted"}
 
 
@@ -56,21 +57,25 @@ MANUAL_REVERTS = [
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("kind", "target", "by_hand"), MANUAL_REVERTS)
+@pytest.mark.parametrize(("kind", "target", "docker_command"), MANUAL_REVERTS)
 async def test_revert_completes_after_a_manual_revert(
-    bed: Bed, hand: Hand, kind: str, target: str, by_hand: str
+    bed: Bed, hand: Hand, kind: str, target: str, docker_command: str
 ) -> None:
     """After `docker` in another terminal undid the fault, the revert has nothing to do and says COMPLETE."""
-    picture = await bed.snapshot_service(target)
-    ((network, end),) = picture["networks"].items()
+    snapshot = await bed.snapshot_service(target)
+    ((network, endpoint),) = snapshot["networks"].items()
     await hand.inject_or_fail(kind, target)
-    more = [w for a in end["aliases"] for w in ("--alias", a)] + [network] if by_hand == "network connect" else []
-    await bed.run_docker(*by_hand.split(), *more, bed.name(target))
+    network_args = (
+        [w for a in endpoint["aliases"] for w in ("--alias", a)] + [network]
+        if docker_command == "network connect"
+        else []
+    )
+    await bed.run_docker(*docker_command.split(), *network_args, bed.name(target))
     began = await bed.read_time()
     (result,) = await hand.actor.revert_all("too late", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.list_changes(began) == []
-    assert await bed.snapshot_service(target) == picture
+    assert await bed.snapshot_service(target) == snapshot
 
 
 @pytest.mark.thorough
@@ -88,14 +93,14 @@ async def test_revert_of_a_pause_leaves_a_killed_process_alone(bed: Bed, hand: H
 @pytest.mark.thorough
 async def test_revert_restores_the_alias_after_a_manual_reconnect(bed: Bed, hand: Hand) -> None:
     """Attached again by hand, the container lacks its alias until the revert restores it."""
-    picture = await bed.snapshot_service("tikv1")
+    snapshot = await bed.snapshot_service("tikv1")
     await hand.inject_or_fail("partition", "tikv1")
-    (network,) = picture["networks"]
+    (network,) = snapshot["networks"]
     await bed.run_docker("network", "connect", network, bed.name("tikv1"))
     assert (await bed.snapshot_service("tikv1"))["networks"][network]["aliases"] == []
     (result,) = await hand.actor.revert_all("half done", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv1") == picture
+    assert await bed.snapshot_service("tikv1") == snapshot
 
 
 @pytest.mark.thorough
@@ -111,9 +116,9 @@ async def test_revert_completes_after_the_container_was_removed(bed: Bed, hand: 
 
 
 async def _has_left_network(bed: Bed, since: float) -> bool:
-    """Return whether the container has left its network: the engine's last event of an end, a moment after it."""
-    words = [change.partition(" ")[0] for change in await bed.list_changes(since)]
-    return "disconnect" in words[max((n for n, word in enumerate(words) if word == "start"), default=0) :]
+    """Return whether the container has left its network, which is the engine's last event after an exit."""
+    actions = [change.partition(" ")[0] for change in await bed.list_changes(since)]
+    return "disconnect" in actions[max((n for n, word in enumerate(actions) if word == "start"), default=0) :]
 
 
 @parametrize_first_quick("kind", ["pause", "kill", "partition"])
@@ -124,7 +129,8 @@ async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, hand: H
     await bed.recreate_container("tikv1")
     await bed.run_docker("stop", "-t", "0", bed.name("tikv1"))  # if it were taken for the target, it would be started
     await bed.wait_until(lambda: _has_left_network(bed, recreating), "the end of the new one")
-    began, before = await bed.read_time(), await bed.inspect("tikv1")
+    began = await bed.read_time()
+    before = await bed.inspect("tikv1")
     (result,) = await hand.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE
     assert map_states(hand.database) == {injection.id: "gone-with-target"}
@@ -154,17 +160,17 @@ async def test_failed_revert_does_not_stop_the_others(bed: Bed, hands: Hands) ->
     """One of two reverts fails: the other succeeds, and each has its own result."""
     hand = await hands(pace=replace(bed.pace, verify_s=12, stable_s=1), limit=2)
     await bed.make_short_lived("tikv1")
-    hopeless = await hand.inject_or_fail("kill", "tikv1")
-    fine = await hand.inject_or_fail("pause", "tikv2")
+    failing = await hand.inject_or_fail("kill", "tikv1")
+    recoverable = await hand.inject_or_fail("pause", "tikv2")
     results = {r.injection: r.outcome for r in await hand.actor.revert_all("both", disarm=False)}
-    assert results == {hopeless.id: Outcome.PARTIAL, fine.id: Outcome.COMPLETE}
+    assert results == {failing.id: Outcome.PARTIAL, recoverable.id: Outcome.COMPLETE}
     assert (await bed.snapshot_service("tikv2"))["status"] == "running"
 
 
 @pytest.mark.thorough
 async def test_kill_switch_reverts_a_stop_in_progress(bed: Bed, hand: Hand) -> None:
     """The kill switch does not wait for the grace period, and later effects of the stop are reverted too."""
-    await bed.make_stubborn("tikv1")
+    await bed.make_stubborn("tikv1")  # It ignores SIGTERM.
     began = await bed.read_time()
     injecting = asyncio.create_task(hand.inject("stop", "tikv1", grace=9))
 
@@ -176,12 +182,12 @@ async def test_kill_switch_reverts_a_stop_in_progress(bed: Bed, hand: Hand) -> N
     refused = await injecting
     assert isinstance(refused, Refusal) or result.outcome is Outcome.COMPLETE
 
-    async def is_quiet() -> bool:
+    async def is_settled() -> bool:
         state = (await bed.inspect("tikv1"))["State"]
         done = hand.actor.injections[-1].state is InjectionState.REVERTED
         return bool(state["Running"] and done and hand.actor.idle)
 
-    await bed.wait_until(is_quiet, "tikv1 running and nothing under way")
+    await bed.wait_until(is_settled, "tikv1 running and nothing under way")
     events = [change.split()[0] for change in await bed.list_changes(began) if change.endswith(bed.name("tikv1"))]
     assert [event for event in events if event in ("die", "start")] == ["die", "start"]
     assert (await bed.snapshot_service("tikv1"))["status"] == "running"

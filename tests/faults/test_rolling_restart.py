@@ -19,6 +19,8 @@ from console.util.structs import replace
 from .fixtures import Hand, read_monitored_cluster
 
 LEADERS = 20_000
+STORE_ID = 1  # tikv1, the restarted store
+PEER_ID = 2
 
 
 async def restart_store(
@@ -29,7 +31,10 @@ async def restart_store(
     peer_state: str = "Up",
     failed_reads: int = 0,
 ) -> str:
-    """Restart a store whose leader count is a function of time, and return the reported effect."""
+    """Restart a store whose leader count is a function of time, and return the reported effect.
+
+    Each poll takes 10s and the shutdown takes `stop_s`. `evicted` lists the stores that PD is evicting.
+    """
     clock = SimpleNamespace(now=0.0)
 
     async def find_store(_: str) -> dict[str, float]:
@@ -50,7 +55,9 @@ async def restart_store(
     patch.setattr(leader_handover.pd_admin, "RETRY_DELAY_S", 0)
     patch.setattr(leader_handover.pd_admin, "read_loop_time", count().__next__)
     unreadable = [[]] * failed_reads
-    list_stores = AsyncMock(side_effect=[[{"id": 2, "state": "Up"}], *unreadable, [{"id": 2, "state": peer_state}]])
+    list_stores = AsyncMock(
+        side_effect=[[{"id": PEER_ID, "state": "Up"}], *unreadable, [{"id": PEER_ID, "state": peer_state}]]
+    )
     lab = SimpleNamespace(pd_queries=SimpleNamespace(find_store=find_store, list_stores=list_stores))
     undo = {
         "service": "tikv1",
@@ -58,7 +65,7 @@ async def restart_store(
         "params": {"grace": 90},
         "leaders": LEADERS,
         "client_rate": 0,
-        "handover": {"store": 1},
+        "handover": {"store": STORE_ID},
     }
     kind = process.RollingRestart(FAULTS["rolling-restart"], "docker")
     await kind.apply(lab, undo)
@@ -66,28 +73,34 @@ async def restart_store(
 
 
 async def test_slow_leader_moves_do_not_fail_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert await restart_store(monkeypatch, lambda now: abs(now - 300), 45, [1]) == "restarted; it has recovered"
+    # The leader count falls to zero at 300s, then rises again.
+    assert (
+        await restart_store(monkeypatch, lambda now: abs(now - 300), stop_s=45, evicted=[STORE_ID])
+        == "restarted; it has recovered"
+    )
 
 
 async def test_unfinished_eviction_and_forced_kill_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    effect = await restart_store(monkeypatch, lambda _: LEADERS, 91, [1])
+    effect = await restart_store(monkeypatch, lambda _: LEADERS, stop_s=91, evicted=[STORE_ID])
     assert "still a leader after 400s; it exceeded the 90s grace period and was probably killed" in effect
 
 
 async def test_store_is_not_restarted_after_an_external_revert(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(PlatformError, match="tikv1 was not restarted"):
-        await restart_store(monkeypatch, lambda _: LEADERS, 1, [])
+        await restart_store(monkeypatch, lambda _: LEADERS, stop_s=1, evicted=[])
 
 
 async def test_store_is_not_restarted_after_another_one_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(PlatformError, match="a store went down"):
-        await restart_store(monkeypatch, lambda _: 0, 1, [1], peer_state="Disconnected")
+        await restart_store(monkeypatch, lambda _: 0, stop_s=1, evicted=[STORE_ID], peer_state="Disconnected")
 
 
 async def test_unreadable_store_list_is_not_a_store_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert "restarted" in await restart_store(monkeypatch, lambda now: abs(now - 300), 1, [1], failed_reads=2)
+    assert "restarted" in await restart_store(
+        monkeypatch, lambda now: abs(now - 300), stop_s=1, evicted=[STORE_ID], failed_reads=2
+    )
     with pytest.raises(PlatformError, match="failed to read the store list"):
-        await restart_store(monkeypatch, lambda _: 0, 1, [1], failed_reads=100)
+        await restart_store(monkeypatch, lambda _: 0, stop_s=1, evicted=[STORE_ID], failed_reads=100)
 
 
 @pytest.mark.parametrize(("leader", "order"), [("pd0", "pd1 pd2 pd0 tikv0"), ("pd2", "pd0 pd1 pd2 tikv0")])

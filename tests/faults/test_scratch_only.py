@@ -35,7 +35,7 @@ async def test_destructive_fault_requires_original_scratch_container(
     assert await lab.find_scratch() is None
     containers = {c.service: c for c in await lab.list_instances()}
     ids = ["another" if name == "tikv1" else containers[name].id for name in record.spec.server_names]
-    record = replace(record, instances=tuple(ids))
+    record = replace(record, instances=tuple(ids))  # The patched `read_record` now returns this one.
     assert (await kind.plan(lab, containers["tikv0"], InjectionSpec("a", {}, 1)))["lab"] == lab.project
     with pytest.raises(PlatformError, match="not one of the scratch lab's original stores"):
         await kind.plan(lab, containers["tikv1"], InjectionSpec("a", {}, 1))

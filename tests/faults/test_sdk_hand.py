@@ -16,29 +16,29 @@ async def test_sdk_and_command_line_see_the_same_cluster(bed: SimBed, monkeypatc
     began = await bed.read_time()
     await bed.run_docker("kill", bed.name("tikv1"))
     await bed.add_guest("guest", {"of": "nobody"})
-    seen: list[dict[str, Any]] = []
-    for docker in (DOCKER, None):
+    results: list[dict[str, Any]] = []
+    for docker in (DOCKER, None):  # None makes the test bed use the SDK.
         monkeypatch.setattr(beds, "DOCKER", docker)
         await bed.wait_for_status("tikv1", "exited")
         listed = await bed.run_docker("ps", "-aq", "--filter", f"label=com.docker.compose.project={bed.project}")
-        seen.append(
+        results.append(
             {
-                "pictures": {s: await bed.snapshot_service(s) for s in SERVICES},
+                "snapshots": {s: await bed.snapshot_service(s) for s in SERVICES},
                 "engine": (await bed.read_info())["ID"],
                 "helpers": await bed.list_helpers(),
                 "changes": [c for c in await bed.list_changes(began) if c.startswith(("kill", "die", "create"))],
-                "number": len(listed.split()),
+                "container count": len(listed.split()),
             }
         )
-    assert seen[0] == seen[1]
-    assert len(seen[0]["changes"]) >= 3
+    assert results[0] == results[1]
+    assert len(results[0]["changes"]) >= 3
 
 
 @pytest.mark.thorough
 async def test_the_sdk_acts_as_the_command_line_does(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(beds, "DOCKER", None)
-    for word, status in (("pause", "paused"), ("unpause", "running"), ("restart", "running"), ("kill", "exited")):
-        await bed.run_docker(word, bed.name("tikv1"))
+    for command, status in (("pause", "paused"), ("unpause", "running"), ("restart", "running"), ("kill", "exited")):
+        await bed.run_docker(command, bed.name("tikv1"))
         await bed.wait_for_status("tikv1", status)
     assert "is not running" in await bed.run_docker("kill", bed.name("tikv1"), code=1)
     assert "No such container" in await bed.run_docker("inspect", "nobody", code=1)
@@ -48,6 +48,6 @@ async def test_the_sdk_acts_as_the_command_line_does(bed: SimBed, monkeypatch: p
 
 async def test_command_line_only_calls_are_skipped_with_a_reason(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(beds, "DOCKER", None)
-    for words in (("top", "tikv1"), ("ps", "--latest"), ("info", "--format", "{{.Name}}")):
-        with pytest.raises(pytest.skip.Exception, match=f"SDK does not stand in for it: docker {words[0]}"):
-            bed.run_docker_now(*words)
+    for args in (("top", "tikv1"), ("ps", "--latest"), ("info", "--format", "{{.Name}}")):
+        with pytest.raises(pytest.skip.Exception, match=f"SDK does not stand in for it: docker {args[0]}"):
+            bed.run_docker_now(*args)

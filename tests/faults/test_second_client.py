@@ -16,18 +16,20 @@ def build_spec(kind: HotKeys | Overload) -> InjectionSpec:
     return InjectionSpec("x1", {p.name: p.default for p in kind.spec.params}, 60.0)
 
 
-@pytest.mark.parametrize(("entry", "command"), [(["/bin/sh", "-c"], [LAB_COMMAND]), (["go-ycsb"], ["run", "tikv"])])
+@pytest.mark.parametrize(
+    ("entrypoint", "command"), [(["/bin/sh", "-c"], [LAB_COMMAND]), (["go-ycsb"], ["run", "tikv"])]
+)
 @pytest.mark.parametrize("kind", [HotKeys(), Overload()])
 def test_simulator_parses_second_client_arguments(
-    kind: HotKeys | Overload, entry: list[str], command: list[str]
+    kind: HotKeys | Overload, entrypoint: list[str], command: list[str]
 ) -> None:
     """`hot-keys` uses one record. Keys are hashed, so a percentage of the records would not form a hot region."""
-    asked = add_properties(entry, command, kind.build_properties(build_spec(kind)))
-    assert "go-ycsb load" not in " ".join(asked), "the records are there already"
-    guest = parse_foreign_load(" ".join([*entry, *asked]).split())
-    assert guest is not None
-    assert guest.hot is isinstance(kind, HotKeys)
-    assert guest.threads == int(build_spec(kind).params["threads"])
+    arguments = add_properties(entrypoint, command, kind.build_properties(build_spec(kind)))
+    assert "go-ycsb load" not in " ".join(arguments), "the records are there already"
+    load = parse_foreign_load(" ".join([*entrypoint, *arguments]).split())
+    assert load is not None
+    assert load.hot is isinstance(kind, HotKeys)
+    assert load.threads == int(build_spec(kind).params["threads"])
 
 
 def test_program_other_than_go_ycsb_is_rejected() -> None:

@@ -12,8 +12,8 @@ from console.platforms.docker.lab import DockerLab
 
 
 async def test_error_after_caller_cancels_is_not_cached_or_logged(lab: DockerLab) -> None:
-    complaints: list[dict[str, Any]] = []
-    asyncio.get_running_loop().set_exception_handler(lambda _, context: complaints.append(context))
+    loop_errors: list[dict[str, Any]] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: loop_errors.append(context))
     answered = asyncio.Event()
 
     async def fail() -> str:
@@ -31,8 +31,8 @@ async def test_error_after_caller_cancels_is_not_cached_or_logged(lab: DockerLab
     answered.set()
     await asyncio.sleep(0.01)
     assert await lab.request_once("a question", succeed) == "an answer"
-    assert await lab.request_once("a question", fail) == "an answer"
-    assert not complaints
+    assert await lab.request_once("a question", fail) == "an answer"  # A success is cached.
+    assert not loop_errors
 
 
 async def test_error_reaches_every_waiting_caller(lab: DockerLab) -> None:

@@ -41,29 +41,29 @@ async def inject_pause(bed: Bed, console: RunTerminal) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGHUP])
 async def test_signalled_console_reverts_and_restores_the_terminal(
-    bed: Bed, tmp_path: Path, number: signal.Signals
+    bed: Bed, tmp_path: Path, signum: signal.Signals
 ) -> None:
     """The console reverts its faults, restores the terminal, and its exit code names the signal."""
-    was = await bed.snapshot_all()
+    before = await bed.snapshot_all()
     home = tmp_path / "state"
     with RunTerminal(
         "--project", bed.project, "--docker-host", bed.docker_host, CHAOS_CONSOLE_HOME=str(home)
     ) as console:
         await inject_pause(bed, console)
-        console.signal(number)
-        assert await asyncio.to_thread(console.wait, 60) == 128 + number
+        console.signal(signum)
+        assert await asyncio.to_thread(console.wait, 60) == 128 + signum
         assert console.restored
     kill_watchdog(home / "console.db")
-    assert await bed.snapshot_all() == was
+    assert await bed.snapshot_all() == before
     assert await bed.list_helpers() == []
     assert set(map_states(home / "console.db").values()) == {"reverted"}
 
 
 @pytest.mark.thorough
 async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -> None:
-    was = await bed.snapshot_all()
+    before = await bed.snapshot_all()
     home = tmp_path / "state"
     with RunTerminal(
         "--project", bed.project, "--docker-host", bed.docker_host, CHAOS_CONSOLE_HOME=str(home)
@@ -82,39 +82,39 @@ async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -
         return set(map_states(home / "console.db").values()) == {"reverted"}
 
     await bed.wait_until(is_reverted, "the watchdog", 60)
-    assert await bed.snapshot_all() == was
+    assert await bed.snapshot_all() == before
     kill_watchdog(home / "console.db")
 
 
 @pytest.mark.thorough
 async def test_watchdog_ignores_terminal_signals(bed: Bed, shell: Shell) -> None:
     """The watchdog ignores SIGHUP and SIGINT, and reverts the fault at its end."""
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "6", "--json")
     assert done.code == 0, done.err
     pid = find_watchdog(shell.database)
     assert pid is not None
-    for number in (signal.SIGHUP, signal.SIGINT):
-        os.kill(pid, number)
+    for signum in (signal.SIGHUP, signal.SIGINT):
+        os.kill(pid, signum)
 
     async def is_reverted() -> bool:
         return map_states(shell.database)[done.data["id"]] == "reverted"
 
     await bed.wait_until(is_reverted, "the watchdog", 40)
     assert find_watchdog(shell.database) in (pid, None)
-    assert await bed.snapshot_service("tikv1") == was
+    assert await bed.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGKILL])
 async def test_next_console_reverts_after_the_watchdog_ended(
-    bed: Bed, shell: Shell, sessions: Sessions, number: signal.Signals
+    bed: Bed, shell: Shell, sessions: Sessions, signum: signal.Signals
 ) -> None:
     """A watchdog that ends early leaves the journal as it is, and the next console reverts what is overdue."""
-    was = await bed.snapshot_service("tikv1")
+    before = await bed.snapshot_service("tikv1")
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "15", "--json")
     assert done.code == 0, done.err
-    assert kill_watchdog(shell.database, number)
+    assert kill_watchdog(shell.database, signum)
 
     async def is_gone() -> bool:
         return find_watchdog(shell.database) is None
@@ -127,4 +127,4 @@ async def test_next_console_reverts_after_the_watchdog_ended(
         return map_states(shell.database)[done.data["id"]] == "reverted"
 
     await bed.wait_until(is_reverted, "the next console", 60)
-    assert await bed.snapshot_service("tikv1") == was
+    assert await bed.snapshot_service("tikv1") == before

@@ -20,16 +20,16 @@ from console.platforms.docker.engine import EngineError
 from .bed import Bed, SimBed
 from .fixtures import Hand
 
-ANSWER = json.loads(  # PD v8.5.7, after the disk of store 7 had been slow for 45 s
+STORE_7_EVICTED = json.loads(  # PD v8.5.7, after the disk of store 7 had been slow for 45 s
     '{"disabled": false, "recovery-duration": 1800, "evict-stores": [7], "enable-network-slow-store": false, '
     '"paused-network-slow-stores": [], "evicted-network-slow-stores": [], "batch": 3}'
 )
 TARGET = {"service": "tikv1", "role": "store"}
 
 
-class _Lab:
-    def __init__(self, store: int) -> None:
-        self._store = store
+class MockLab:
+    def __init__(self, tikv1_id: int) -> None:
+        self._store = tikv1_id
         self.pd_queries = self
 
     async def list_stores(self) -> list[dict[str, Any]]:
@@ -37,26 +37,26 @@ class _Lab:
 
 
 @pytest.fixture
-def answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def ask(lab: Any, method: str, path: str) -> Any:
+def pd_evicts_store_7(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def request_pd(lab: Any, method: str, path: str) -> Any:
         assert (method, path) == ("GET", "/scheduler-config/evict-slow-store-scheduler/list")
-        return ANSWER
+        return STORE_7_EVICTED
 
-    monkeypatch.setattr(pd_admin, "request_pd", ask)
+    monkeypatch.setattr(pd_admin, "request_pd", request_pd)
 
 
-@pytest.mark.usefixtures("answer")
+@pytest.mark.usefixtures("pd_evicts_store_7")
 async def test_warning_names_the_store_the_end_and_the_remedy() -> None:
-    said = await describe_eviction(_Lab(7), TARGET)  # type: ignore[arg-type]
-    assert "PD marked tikv1 as slow and keeps its leaders evicted until" in said
-    assert '{"recovery-duration": 60}' in said
-    assert '{"recovery-duration": 1800}' in said
+    warning = await describe_eviction(MockLab(tikv1_id=7), TARGET)  # type: ignore[arg-type]
+    assert "PD marked tikv1 as slow and keeps its leaders evicted until" in warning
+    assert '{"recovery-duration": 60}' in warning
+    assert '{"recovery-duration": 1800}' in warning
 
 
-@pytest.mark.usefixtures("answer")
+@pytest.mark.usefixtures("pd_evicts_store_7")
 async def test_eviction_of_another_store_is_ignored() -> None:
-    assert await describe_eviction(_Lab(8), TARGET) == ""  # type: ignore[arg-type]
-    assert await describe_eviction(_Lab(7), {"service": "pd0", "role": "pd"}) == ""  # type: ignore[arg-type]
+    assert await describe_eviction(MockLab(tikv1_id=8), TARGET) == ""  # type: ignore[arg-type]
+    assert await describe_eviction(MockLab(tikv1_id=7), {"service": "pd0", "role": "pd"}) == ""  # type: ignore[arg-type]
 
 
 async def test_missing_scheduler_gives_no_warning(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -64,14 +64,18 @@ async def test_missing_scheduler_gives_no_warning(monkeypatch: pytest.MonkeyPatc
         raise EngineError("404", 404)
 
     monkeypatch.setattr(pd_admin, "request_pd", refuse)
-    assert await describe_eviction(_Lab(7), TARGET) == ""  # type: ignore[arg-type]
+    assert await describe_eviction(MockLab(tikv1_id=7), TARGET) == ""  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize(("errors", "empty_lists"), [([PlatformError("no leader", retryable=True)], []), ([], [[]])])
+@pytest.mark.parametrize(
+    ("errors", "empty_lists"),
+    [([PlatformError("no leader", retryable=True)], []), ([], [[]])],
+    ids=["request fails", "store list is empty"],
+)
 async def test_release_outlasts_an_election(monkeypatch: pytest.MonkeyPatch, errors: list, empty_lists: list) -> None:
     monkeypatch.setattr(pd_admin, "RETRY_DELAY_S", 0)
     monkeypatch.setattr(slow_store_eviction, "POLL_S", 0)
-    monkeypatch.setattr(pd_admin, "request_pd", AsyncMock(side_effect=chain(errors, repeat(ANSWER))))
+    monkeypatch.setattr(pd_admin, "request_pd", AsyncMock(side_effect=chain(errors, repeat(STORE_7_EVICTED))))
     lab = AsyncMock()
     lab.pd_queries.list_stores.side_effect = [*empty_lists, [{"id": 7, "component": "tikv1", "slow_score": 1}]]
     undo = {**TARGET, slow_store_eviction.UNDO_KEY: slow_store_eviction.DEFAULT_SETTINGS}
@@ -89,10 +93,12 @@ async def set_recovery(lab: Lab, seconds: int) -> Any:
 
 
 async def cause_eviction(bed: Bed, lab: Lab, hand: Hand) -> str:
+    """Slow tikv1's disk until PD evicts it, and return the injection ID."""
+
     async def is_evicted() -> bool:
         return bool((await read_config(lab))["evict-stores"])
 
-    injection = await hand.inject_or_fail("disk-slow", "tikv1", 600, kilobytes=64)
+    injection = await hand.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
     await bed.wait_until(is_evicted, "the eviction", 60)
     return injection.id
 
@@ -109,11 +115,11 @@ async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab
 @pytest.mark.thorough
 async def test_external_scheduler_changes_are_kept_and_reported(bed: Bed, lab: Lab, hand: Hand) -> None:
     injection = await cause_eviction(bed, lab, hand)
-    theirs = await set_recovery(lab, 700)
+    external_config = await set_recovery(lab, 700)
     (changed,) = await hand.actor.revert_injections([injection])
     (older,) = await hand.actor.revert_injections([await cause_eviction(bed, lab, hand)])
     assert all("keeps its leaders evicted" in result.remains for result in (changed, older))
-    assert await read_config(lab) == theirs
+    assert await read_config(lab) == external_config
 
 
 @pytest.mark.thorough
@@ -131,12 +137,13 @@ async def test_interrupted_release_is_finished(lab: Lab, hand: Hand, was_added: 
 
 @pytest.mark.thorough
 async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: Lab, hand: Hand) -> None:
-    injection, store = await hand.inject_or_fail("hot-keys", "load"), await lab.pd_queries.find_store_id("tikv2")
+    injection = await hand.inject_or_fail("hot-keys", "load")
+    store = await lab.pd_queries.find_store_id("tikv2")
 
-    def hold(world: Any) -> None:
+    def evict_store(world: Any) -> None:
         world.pd.schedule.slow_hold.store = store
 
-    bed.server.call(hold)
+    bed.server.call(evict_store)
     (result,) = await hand.actor.revert_injections([injection.id])
     assert "has released tikv2" in result.verified[-1]
     assert not (await read_config(lab))["evict-stores"]
@@ -144,17 +151,17 @@ async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: 
 
 @pytest.mark.thorough
 async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, hand: Hand) -> None:
-    def read_hold(world: Any) -> Any:
+    def hide_and_read_eviction(world: Any) -> Any:
         world.pd.schedule.slow_hold.is_reported = False
         return world.pd.schedule.slow_hold.store
 
-    async def is_held() -> bool:
-        return bed.server.call(read_hold) is not None
+    async def is_evicted() -> bool:
+        return bed.server.call(hide_and_read_eviction) is not None
 
-    assert not await is_held()
-    injection = await hand.inject_or_fail("disk-slow", "tikv1", 600, kilobytes=64)
-    await bed.wait_until(is_held, "the eviction", 60)
+    assert not await is_evicted()
+    injection = await hand.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
+    await bed.wait_until(is_evicted, "the eviction", 60)
     (result,) = await hand.actor.revert_injections([injection.id])
     assert "has released tikv1" in result.verified[-1]
     assert not result.remains
-    assert not await is_held()
+    assert not await is_evicted()

@@ -21,7 +21,7 @@ note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace
 
 
 @pytest.mark.parametrize(
-    ("log", "errors", "reason"),
+    ("log", "stderr", "reason"),
     [
         ("", BAD_VALUE, "for key `a.b`"),
         (format_entry("FATAL", "invalid configuration"), NOTICE, "invalid configuration"),
@@ -31,7 +31,7 @@ note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace
         (format_entry("ERROR", "no space") + format_entry("INFO", "failed to greet"), NOTICE, '["no space"]'),
         ("", NOTICE, "no output"),
     ],
-    ids=range(7),
+    ids=["panic", "fatal over notice", "fatal over info", "last start only", "usage", "error", "notice only"],
 )
-def test_start_failure_quotes_relevant_log_line(log: str, errors: str, reason: str) -> None:
-    assert explain_end([log, errors]).endswith(reason)
+def test_start_failure_quotes_relevant_log_line(log: str, stderr: str, reason: str) -> None:
+    assert explain_end([log, stderr]).endswith(reason)

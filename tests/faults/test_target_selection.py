@@ -17,10 +17,10 @@ from tests.support.builders import build_pd_store
 
 from .containers import SERVICE_NAMES, build_container
 
-STORE_KINDS = (Role.STORE,)
+STORE_ROLES = (Role.STORE,)
 ALL_CONTAINERS = [build_container(n, labels={"zone": "a" if n in ("tikv0", "pd0") else "b"}) for n in SERVICE_NAMES]
 LEADER_COUNTS = (("tikv0", 3), ("tikv1", 9), ("tikv2", 9))
-LED_CLUSTER = Cluster(
+CLUSTER = Cluster(
     leader="pd1",
     stores={
         n: Store(n, pd=build_pd_store(1, f"{n}:20160", leaders=c, regions=None, slow_score=None))
@@ -29,9 +29,9 @@ LED_CLUSTER = Cluster(
 )
 
 
-def choose_targets(selector: str, fits: tuple[Role, ...] = STORE_KINDS, seed: int = 1, **more: object) -> list[str]:
-    boxes: list[InstanceFacts] = list(more.pop("boxes", ALL_CONTAINERS))  # type: ignore[call-overload]
-    found = select_targets(selector, boxes, LED_CLUSTER, fits, random.Random(seed), **more)  # type: ignore[arg-type]
+def choose_targets(selector: str, roles: tuple[Role, ...] = STORE_ROLES, seed: int = 1, **more: object) -> list[str]:
+    containers: list[InstanceFacts] = list(more.pop("containers", ALL_CONTAINERS))  # type: ignore[call-overload]
+    found = select_targets(selector, containers, CLUSTER, roles, random.Random(seed), **more)  # type: ignore[arg-type]
     return [c.service for c in found]
 
 
@@ -72,7 +72,7 @@ def test_label_selector_matches_all_roles_of_fault() -> None:
 def test_pd_selector_applies_to_pd_only_faults() -> None:
     assert choose_targets("pd", (Role.PD,)) == ["pd1"]
     assert choose_targets("pd", (Role.STORE, Role.PD)) == []
-    assert choose_targets("pd", (Role.PD,), boxes=[build_container("pd")]) == ["pd"]
+    assert choose_targets("pd", (Role.PD,), containers=[build_container("pd")]) == ["pd"]
 
 
 def test_region_selectors_choose_region_stores() -> None:
@@ -81,9 +81,9 @@ def test_region_selectors_choose_region_stores() -> None:
         7,
         None,
     )
-    where = (["tikv0", "tikv2"], "tikv2")
-    assert choose_targets("store-of-region:7", region_holders=where) == ["tikv2"]
-    assert choose_targets("stores-of-region:7", region_holders=where) == ["tikv0", "tikv2"]
+    holders = (["tikv0", "tikv2"], "tikv2")  # the region's stores and its leader
+    assert choose_targets("store-of-region:7", region_holders=holders) == ["tikv2"]
+    assert choose_targets("stores-of-region:7", region_holders=holders) == ["tikv0", "tikv2"]
     assert choose_targets("store-of-region:7", region_holders=(["tikv0"], None)) == [], "no leader, no target"
     with pytest.raises(SelectorError, match="expected a region ID"):
         parse_region("store-of-region:x")
@@ -128,39 +128,39 @@ def test_invalid_counts_and_percentages_are_rejected(selector: str) -> None:
 
 @given(st.sampled_from(["random", "random:2", "n-2", "50%"]), st.integers(0, 2**16))
 def test_random_choice_repeats_by_seed_and_takes_only_running_targets(selector: str, seed: int) -> None:
-    boxes = [
+    containers = [
         *ALL_CONTAINERS[:-1],
         build_container("tikv9", running=False, state="exited"),
         build_container("tikv8", paused=True),
     ]
-    first = choose_targets(selector, seed=seed, boxes=boxes)
-    assert first == choose_targets(selector, seed=seed, boxes=boxes)
+    first = choose_targets(selector, seed=seed, containers=containers)
+    assert first == choose_targets(selector, seed=seed, containers=containers)
     assert not {"tikv8", "tikv9"} & set(first)
     assert set(first) <= {"tikv0", "tikv1", "tikv2"}
-    named = choose_targets(f"{selector}@{seed}", seed=0, boxes=boxes)
-    assert named == choose_targets(f"{selector}@{seed}", seed=99, boxes=boxes), (
+    named = choose_targets(f"{selector}@{seed}", seed=0, containers=containers)
+    assert named == choose_targets(f"{selector}@{seed}", seed=99, containers=containers), (
         "a seed of its own beats the generator's"
     )
 
 
 def test_host_selector_chooses_its_components() -> None:
-    boxes = [replace(c, host="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
-    assert choose_targets("host:a", tuple(Role), boxes=boxes) == ["pd0", "tikv0"]
-    assert choose_targets("host:b", boxes=boxes) == ["tikv1", "tikv2"]
-    assert choose_targets("host:any", boxes=boxes) in (["tikv0"], ["tikv1", "tikv2"])
+    containers = [replace(c, host="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
+    assert choose_targets("host:a", tuple(Role), containers=containers) == ["pd0", "tikv0"]
+    assert choose_targets("host:b", containers=containers) == ["tikv1", "tikv2"]
+    assert choose_targets("host:any", containers=containers) in (["tikv0"], ["tikv1", "tikv2"])
     with pytest.raises(SelectorError, match="no such host"):
-        choose_targets("host:c", boxes=boxes)
+        choose_targets("host:c", containers=containers)
     with pytest.raises(SelectorError, match="a single Docker engine"):
         choose_targets("host:a")
 
 
 def test_zone_selector_chooses_its_components() -> None:
-    boxes = [replace(c, zone="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
-    assert choose_targets("zone:a", tuple(Role), boxes=boxes) == ["pd0", "tikv0"]
+    containers = [replace(c, zone="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
+    assert choose_targets("zone:a", tuple(Role), containers=containers) == ["pd0", "tikv0"]
     with pytest.raises(SelectorError, match="no such zone"):
-        choose_targets("zone:c", boxes=boxes)
+        choose_targets("zone:c", containers=containers)
     with pytest.raises(SelectorError, match="zones are unknown"):
-        choose_targets("zone:a", boxes=[replace(c, labels={}) for c in ALL_CONTAINERS])
+        choose_targets("zone:a", containers=[replace(c, labels={}) for c in ALL_CONTAINERS])
 
 
 def choose_sides(selector: str) -> tuple[list[str], list[str]]:

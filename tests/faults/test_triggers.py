@@ -37,13 +37,14 @@ from .fixtures import Hand
 from .journal_file import map_states
 from .shell import Shell
 
+DEFAULT_LOG_LIMIT = "196608"  # Raft log entries
 CRASHES = Path(__file__).parents[1] / "records" / "crashes"
 
 
-def read_words(name: str) -> CrashLog:
-    words = find_crash_log((CRASHES / name).read_text().splitlines())
-    assert words is not None
-    return words
+def read_crash_log(name: str) -> CrashLog:
+    crash_log = find_crash_log((CRASHES / name).read_text().splitlines())
+    assert crash_log is not None
+    return crash_log
 
 
 async def wait_for(session: Session, seconds: float) -> None:
@@ -52,13 +53,13 @@ async def wait_for(session: Session, seconds: float) -> None:
 
 
 async def wait_in_world(bed: SimBed, condition: Callable[[World], bool]) -> None:
-    async def look() -> bool:
+    async def is_met() -> bool:
         return bed.server.call(condition)
 
-    await bed.wait_until(look, "a state of the simulated world", 60)
+    await bed.wait_until(is_met, "a state of the simulated world", 60)
 
 
-def list_named(session: Session) -> list[tuple[str, str]]:
+def list_diagnoses(session: Session) -> list[tuple[str, str]]:
     return [(diagnosed.diagnosis.fault, diagnosed.diagnosis.component) for diagnosed in session.diagnosed]
 
 
@@ -66,41 +67,48 @@ def list_named(session: Session) -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize(
-    ("component", "t", "log", "is_finding"),
+    ("component", "t", "log", "is_unexpected"),
     [
         ("tikv1", 72, "disk-hang.log", False),
         ("tikv1", 72, "snapshot-panic.log", True),
         ("tikv2", 72, "disk-hang.log", True),
         ("tikv1", 200, "disk-hang.log", True),
     ],
+    ids=["own crash", "other message", "other store", "after the fault"],
 )
-def test_disk_hang_expects_only_its_own_crash(component: str, t: float, log: str, is_finding: bool) -> None:
-    crash = Crash(component, t, read_words(log))
-    hang = OrderedEnd("tikv1", 10, 100, expected_crashes=FAULTS["disk-hang"].expected_crashes)
-    found = list_crashes(Cluster(crashes=(crash,)), (), 0, [hang], allows_kills=False)
-    assert found == ((crash,) if is_finding else ())
+def test_disk_hang_expects_only_its_own_crash(component: str, t: float, log: str, is_unexpected: bool) -> None:
+    crash = Crash(component, t, read_crash_log(log))
+    hang = OrderedEnd("tikv1", since=10, until=100, expected_crashes=FAULTS["disk-hang"].expected_crashes)
+    found = list_crashes(Cluster(crashes=(crash,)), incidents=(), since=0, ordered_ends=[hang], allows_kills=False)
+    assert found == ((crash,) if is_unexpected else ())
 
 
-@pytest.mark.parametrize(("message", "is_finding"), [(SYNC_ERROR, False), (DAMAGED_LOG_ERROR, True)])
-def test_disk_error_expects_only_sync_crash(message: str, is_finding: bool) -> None:
+@pytest.mark.parametrize(("message", "is_unexpected"), [(SYNC_ERROR, False), (DAMAGED_LOG_ERROR, True)])
+def test_disk_error_expects_only_sync_crash(message: str, is_unexpected: bool) -> None:
     crash = Crash("tikv1", 20, CrashLog(message))
     injection = Injection("x", "lab", "disk-error", (Target("tikv1", "c", "n", "s"),))
-    found = list_crashes(Cluster(crashes=(crash,)), (), 0, list_ordered_ends(injection, 10), allows_kills=False)
-    assert bool(found) is is_finding
+    found = list_crashes(
+        Cluster(crashes=(crash,)),
+        incidents=(),
+        since=0,
+        ordered_ends=list_ordered_ends(injection, 10),
+        allows_kills=False,
+    )
+    assert bool(found) is is_unexpected
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("target", ["tikv1", "pd-leader", "pd-follower"])
 def test_disk_hang_is_diagnosed(target: str) -> None:
-    async def play() -> None:
-        async with open_virtual_session(1) as session:
-            await wait_for(session, 12)
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1) as session:
+            await wait_for(session, seconds=12)
             done = await session.operations.inject(InjectionRequest("disk-hang", target))
             assert not isinstance(done, Refusal), done
-            await wait_for(session, 18)
-            assert list_named(session) == [("disk-hang", done[0].component)]
+            await wait_for(session, seconds=18)
+            assert list_diagnoses(session) == [("disk-hang", done[0].component)]
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.thorough
@@ -126,23 +134,23 @@ async def test_revert_restarts_store_that_exited(bed: SimBed, hand: Hand) -> Non
     ],
 )
 def test_the_revert_says_whether_snapshots_were_sent(kind: str, entries: int, reported: str) -> None:
-    async def play() -> None:
-        async with open_virtual_session(1) as session:
-            await wait_for(session, 6)
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1) as session:
+            await wait_for(session, seconds=6)
             first, _, last = get_world_lab(session).world.stores.values()
             first.config[LIMIT_SETTING] = "150000"
             done = await session.operations.inject(InjectionRequest(kind, "tikv1", {"log_limit": entries}))
             assert not isinstance(done, Refusal), done
             assert (first.config[LIMIT_SETTING], last.config[LIMIT_SETTING]) == (str(entries), str(entries))
-            await wait_for(session, 22)
+            await wait_for(session, seconds=22)
             (revert,) = await session.operations.revert_injections([done[0].id], "the test")
             assert revert.outcome is Outcome.COMPLETE
             assert reported in revert.detail
-            assert (first.config[LIMIT_SETTING], last.config[LIMIT_SETTING]) == ("150000", "196608")
-            await wait_for(session, 6)
-            assert (("long-absence", "tikv1") in list_named(session)) == (entries == 20)
+            assert (first.config[LIMIT_SETTING], last.config[LIMIT_SETTING]) == ("150000", DEFAULT_LOG_LIMIT)
+            await wait_for(session, seconds=6)
+            assert (("long-absence", "tikv1") in list_diagnoses(session)) == (entries == 20)
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 # -- a store that joins and leaves -----------------------------------------------------------------------------------
@@ -160,6 +168,7 @@ def set_repair(bed: SimBed, *, is_on: bool) -> None:
 @pytest.mark.thorough
 async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, hand: Hand) -> None:
     injection = await hand.inject_or_fail("scale-out", "tikv1")
+    # The added store has the highest ID.
     await wait_in_world(bed, lambda world: world.pd.count_regions(max(world.stores)) > 0)
     set_repair(bed, is_on=False)
     lab = hand.actor.lab
@@ -222,8 +231,8 @@ def test_added_store_inherits_security_config() -> None:
 
 
 async def test_scale_out_is_refused_if_tombstone_exists(bed: SimBed, hand: Hand) -> None:
-    buried = StoreMeta(99, "old:20160", "old:20180", state=StoreState.TOMBSTONE)
-    bed.server.call(lambda world: world.pd.stores.metas.update({99: buried}))
+    tombstone = StoreMeta(99, "old:20160", "old:20180", state=StoreState.TOMBSTONE)
+    bed.server.call(lambda world: world.pd.stores.metas.update({99: tombstone}))
     refusal = await hand.inject("scale-out", "tikv1")
     assert isinstance(refusal, Refusal)
     assert "one exists for store 99" in refusal.reason
@@ -235,24 +244,24 @@ async def test_scale_out_is_refused_if_tombstone_exists(bed: SimBed, hand: Hand)
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-hang", "long-absence", "scale-out"])
 async def test_sigkill_of_the_console_leaves_no_fault(bed: SimBed, shell: Shell, kind: str) -> None:
-    was = await snapshot_cluster(bed, kind)
+    before = await snapshot_cluster(bed, kind)
     await crash_console(bed, shell, (kind, "store", "verified"), watched=True)
     await wait_until_reverted(bed, shell)
-    await wait_until_restored(bed, kind, was)
+    await wait_until_restored(bed, kind, before)
     nodes = bed.server.call(lambda world: list(world.stores.values()))
     assert not any(node.disk.hung for node in nodes)
-    assert {node.config.get(LIMIT_SETTING, "196608") for node in nodes} == {"196608"}
+    assert {node.config.get(LIMIT_SETTING, DEFAULT_LOG_LIMIT) for node in nodes} == {DEFAULT_LOG_LIMIT}
     assert bed.server.call(list_states) == [StoreState.UP] * 3
 
 
 @pytest.mark.thorough
 def test_expected_disk_hang_crash_does_not_fail_experiment(tmp_path: Path) -> None:
-    async def play() -> None:
-        async with open_virtual_session(1) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1) as session:
             assert session.resources.actor is not None
             experiment = load_experiment("infra-disk-hang")
             run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
             assert [crash.log.message.startswith("fail-fast") for crash in session.view().cluster.crashes] == [True]
         assert (run.status, run.crashes) == (Status.CONFIRMED, ()), run.why
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())

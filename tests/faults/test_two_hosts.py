@@ -30,16 +30,17 @@ from .journal_file import kill_watchdog, map_states
 from .shell import ROOT
 
 TIMEOUT_S = 60
-ON_FIRST, ON_SECOND = {"pd0", "pd2", "tikv0", "tikv2", "ycsb"}, {"pd1", "tikv1"}
+ON_HOST_A = {"pd0", "pd2", "tikv0", "tikv2", "ycsb"}
+ON_HOST_B = {"pd1", "tikv1"}
 
 
 @dataclass
 class TwoHosts:
-    """The cluster: the engine of host `b` is behind a door."""
+    """The cluster: the engine of host `b` is behind a proxy that tests can shut or freeze."""
 
     server: SimServer
     address: str
-    door: Doorway
+    proxy: Doorway
     home: Path
     project: str
 
@@ -53,10 +54,10 @@ async def hosts(tmp_path: Path) -> AsyncIterator[TwoHosts]:
     server = SimServer(seed=3, speed=10.0, warmup=30.0, hosts=2)
     addresses = server.start()
     first, second = (e.partition("=")[2] for e in addresses.docker_host.split())
-    door = Doorway(second, tmp_path)
-    await door.open()
-    yield TwoHosts(server, f"a={first} b={door.url}", door, tmp_path / "state", addresses.project)
-    await door.shut()
+    proxy = Doorway(second, tmp_path)
+    await proxy.open()
+    yield TwoHosts(server, f"a={first} b={proxy.url}", proxy, tmp_path / "state", addresses.project)
+    await proxy.shut()
     server.close()
 
 
@@ -83,7 +84,7 @@ async def inject(session: Session, kind: str, target: str) -> str:
 @pytest.mark.thorough
 async def test_two_hosts_form_one_cluster(session: Session) -> None:
     cluster = session.view().cluster
-    assert (list_services(cluster, "a"), list_services(cluster, "b")) == (ON_FIRST, ON_SECOND)
+    assert (list_services(cluster, "a"), list_services(cluster, "b")) == (ON_HOST_A, ON_HOST_B)
     assert await session.wait_until(lambda: session.view().level.value == "GREEN", TIMEOUT_S)
 
 
@@ -102,18 +103,18 @@ async def test_a_fault_acts_on_the_host_of_its_target(hosts: TwoHosts, session: 
 @pytest.mark.thorough
 async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: TwoHosts, session: Session) -> None:
     """They are not reported as down. Injections are refused, and monitoring resumes when the engine returns."""
-    await hosts.door.shut()
+    await hosts.proxy.shut()
 
     def read_states() -> set[str]:
         containers = session.view().cluster.instances
-        return {containers[name].state for name in ON_SECOND}
+        return {containers[name].state for name in ON_HOST_B}
 
     assert await session.wait_until(lambda: read_states() == {"unobservable"}, TIMEOUT_S)
-    await asyncio.sleep(1)  # ten seconds there: long enough for an incident
+    await asyncio.sleep(1)  # ten simulated seconds: long enough for an incident
     assert session.view().incidents == ()
     refused = await session.operations.inject(InjectionRequest("pause", "tikv0"))
     assert isinstance(refused, Refusal)
-    await hosts.door.open()
+    await hosts.proxy.open()
     assert await session.wait_until(lambda: read_states() == {"running"}, TIMEOUT_S)
 
 
@@ -124,14 +125,14 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
     for target in ("tikv0", "tikv1"):
         done = await session.operations.inject(InjectionRequest("pause", target, allow_quorum_loss=True))
         assert not isinstance(done, Refusal), done
-    await hosts.door.shut()
+    await hosts.proxy.shut()
     results = {r.component: r for r in await session.operations.revert_all("enough")}
     assert results["tikv0"].outcome is Outcome.COMPLETE
     assert results["tikv1"].outcome is Outcome.FAILED
     assert "b: " in results["tikv1"].detail
     assert "does not expire automatically" in results["tikv1"].detail
     assert (hosts.read_status("tikv0"), hosts.read_status("tikv1")) == ("running", "paused")
-    await hosts.door.open()
+    await hosts.proxy.open()
 
     assert await session.wait_until(lambda: not session.view().active, TIMEOUT_S)
     assert set(map_states(hosts.home / "console.db").values()) == {"reverted"}
@@ -143,7 +144,7 @@ async def test_host_selector_targets_all_its_containers(hosts: TwoHosts, session
     session.operations.actor.policy = replace(session.operations.actor.policy, limit=2)
     done = await session.operations.inject(InjectionRequest("pause", "host:b"))
     assert not isinstance(done, Refusal), done
-    assert {i.component for i in done} == ON_SECOND
+    assert {i.component for i in done} == ON_HOST_B
     assert hosts.read_status("tikv1") == hosts.read_status("pd1") == "paused"
     unknown = await session.operations.inject(InjectionRequest("pause", "host:c"))
     assert isinstance(unknown, Refusal)
@@ -163,7 +164,8 @@ async def test_partition_requires_address_of_remote_peer(hosts: TwoHosts) -> Non
     lab = await DockerLab.create(map(Engine, find_endpoints(hosts.address)), hosts.project)
     found = {c.service: c for c in await lab.list_instances()}
     await lab.disconnect()
-    peers, spec = [found["tikv2"], replace(found["tikv1"], networks={})], InjectionSpec("cut", {}, 10.0)
+    peers = [found["tikv2"], replace(found["tikv1"], networks={})]
+    spec = InjectionSpec("cut", {}, 10.0)
     with pytest.raises(EngineError, match="tikv1 on b, whose address is unknown"):
         list_addresses(found["tikv0"], peers, spec)
     assert "192.0.2.7" in list_addresses(replace(found["tikv0"], extra_hosts={"tikv1": "192.0.2.7"}), peers, spec)
@@ -171,13 +173,13 @@ async def test_partition_requires_address_of_remote_peer(hosts: TwoHosts) -> Non
 
 @pytest.mark.thorough
 async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
-    hosts.door.hold("HTTP")
-    words = ["status", f"--project={hosts.project}", "--wait=60", *(f"--engine={e}" for e in hosts.address.split())]
+    hosts.proxy.hold("HTTP")  # This matches every request.
+    args = ["status", f"--project={hosts.project}", "--wait=60", *(f"--engine={e}" for e in hosts.address.split())]
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "tests.support.unhurried", *words, cwd=ROOT, stdout=asyncio.subprocess.PIPE
+        sys.executable, "-m", "tests.support.unhurried", *args, cwd=ROOT, stdout=asyncio.subprocess.PIPE
     )
     output = (await process.communicate())[0].decode()
-    hosts.door.let_go()
+    hosts.proxy.let_go()
     assert "the engine on b did not respond" in output
     assert "None" not in output
 

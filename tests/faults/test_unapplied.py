@@ -23,7 +23,7 @@ from .journal_file import map_states
 
 
 async def snapshot_everything(bed: Bed) -> tuple[Any, ...]:
-    """Return all that engine and PD say about the cluster."""
+    """Return the host configs, the container snapshots and PD's state."""
     return [(await bed.inspect(s))["HostConfig"] for s in SERVICES], await bed.snapshot_all(), await bed.read_pd_state()
 
 
@@ -33,14 +33,16 @@ async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: Docke
 
     The revert only runs read-only helpers and removes them.
     """
-    was, boxes = await snapshot_everything(bed), await lab.list_instances()
+    before = await snapshot_everything(bed)
+    containers = await lab.list_instances()
 
     async def revert_unapplied(name: str, kind: FaultKind) -> str:
-        target = was[2]["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[kind.spec.targets[0].value]
+        """Plan and revert a fault without applying it. Return the error, or "" on success."""
+        target = before[2]["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[kind.spec.targets[0].value]
         params = {p.name: p.default for p in kind.spec.params} | bed.params.get(name, {})
         try:
             undo = await kind.plan(
-                lab, next(b for b in boxes if b.service == target), InjectionSpec(name, params, 60, boxes)
+                lab, next(b for b in containers if b.service == target), InjectionSpec(name, params, 60, containers)
             )
             await kind.revert(lab, undo)
         except TargetGoneError as gone:
@@ -49,10 +51,10 @@ async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: Docke
             return f"{name}: {error}"
         return ""
 
-    able = {n: k for n, k in KINDS.items() if n not in bed.cannot}
-    said = await asyncio.gather(*(revert_unapplied(n, k) for n, k in able.items()))
-    assert [s for s in said if s] == []
-    assert await snapshot_everything(bed) == was
+    available = {n: k for n, k in KINDS.items() if n not in bed.cannot}
+    errors = await asyncio.gather(*(revert_unapplied(n, k) for n, k in available.items()))
+    assert [s for s in errors if s] == []
+    assert await snapshot_everything(bed) == before
     assert await bed.list_helpers() == []
 
 
@@ -79,8 +81,8 @@ async def test_reverting_an_intent_makes_no_engine_call(
 async def test_intent_applied_concurrently_is_reverted(bed: Bed, lab: DockerLab, hand: Hand) -> None:
     """The injection starts between being read as an intent and being closed."""
     done = await hand.inject_or_fail("pause", "tikv1")
-    read = replace(done, state=InjectionState.INTENT)
-    result = await revert_procedure.revert_one(lab, hand.actor.journal, read, pace=bed.pace)
+    stale = replace(done, state=InjectionState.INTENT)
+    result = await revert_procedure.revert_one(lab, hand.actor.journal, stale, pace=bed.pace)
     assert result.detail == "reverted and verified"
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
 

@@ -20,9 +20,14 @@ from .fixtures import Hand, Sessions
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("error", ["fill", "read_only"])
+@pytest.mark.parametrize("disk_failure", ["fill", "read_only"])
 async def test_faults_are_reverted_with_an_unwritable_folder(
-    bed: Bed, lab: DockerLab, small_disk: SmallDisk, sessions: Sessions, monkeypatch: pytest.MonkeyPatch, error: str
+    bed: Bed,
+    lab: DockerLab,
+    small_disk: SmallDisk,
+    sessions: Sessions,
+    monkeypatch: pytest.MonkeyPatch,
+    disk_failure: str,
 ) -> None:
     """Both `revert` and a newly opened console revert the fault."""
     home = small_disk.folder / "state"
@@ -32,7 +37,7 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
     done = await hand.inject_or_fail("pause", "tikv1")
     await db.close()
-    getattr(small_disk, error)()
+    getattr(small_disk, disk_failure)()
     assert [i.id for i in await list_injections(everything=False)] == [done.id]
     reverted = await revert_labs(None)
     assert [r.outcome for r in reverted.results] == [Outcome.COMPLETE]

@@ -8,54 +8,55 @@ from pathlib import Path
 import pytest
 
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 
 
 def test_a_question_about_the_manual_needs_no_cluster(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
-    assert run(["ask", "what", "does", "exit", "code", "4", "mean?"]) == 0
-    said = capsys.readouterr().out
-    assert max(map(len, said.splitlines())) <= 80
-    assert "docs/reference/commands.md: " in said.partition("\nfrom ")[2]
-    assert run(["ask", "--json", "what", "is", "a", "region?"]) == 0
+    assert run(["ask", "what", "does", "exit", "code", "4", "mean?"]) == ExitCode.OK
+    output = capsys.readouterr().out
+    assert max(map(len, output.splitlines())) <= 80
+    assert "docs/reference/commands.md: " in output.partition("\nfrom ")[2]
+    assert run(["ask", "--json", "what", "is", "a", "region?"]) == ExitCode.OK
     assert "docs/reference/glossary.md" in json.loads(capsys.readouterr().out)["text"]
 
 
 @pytest.mark.thorough
 def test_ask_works_on_simulated_cluster(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["ask", "--sim", "--seed", "3", "who", "leads", "pd?"]) == 0
-    said = capsys.readouterr().out
-    assert "is the PD leader" in said
-    assert "in the console after `:`)\n  details pd" in said
+    assert run(["ask", "--sim", "--seed", "3", "who", "leads", "pd?"]) == ExitCode.OK
+    output = capsys.readouterr().out
+    assert "is the PD leader" in output
+    assert "in the console after `:`)\n  details pd" in output
 
 
 def test_review_accepts_a_file_and_refuses_other_paths(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     change = tmp_path / "c.diff"
     change.write_text("--- a/x.py\n+++ b/x.py\n@@ -1 +1,2 @@\n a\n+os.system(b)\n")
-    assert run(["ask", "--mode", "review", str(change)]) == 0
+    assert run(["ask", "--mode", "review", str(change)]) == ExitCode.OK
     assert "x.py:2" in capsys.readouterr().out
-    assert run(["ask", "--mode", "review", "/nowhere"]) == 2
+    assert run(["ask", "--mode", "review", "/nowhere"]) == ExitCode.USAGE
     assert "/nowhere: No such file" in capsys.readouterr().err
 
 
 @pytest.mark.thorough
 def test_modes_and_drills_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["ask", "--modes", "--json"]) == 0
-    assert len(json.loads(capsys.readouterr().out)) == 20 + 1
-    assert run(["drill", "progress"]) == 0
+    assert run(["ask", "--modes", "--json"]) == ExitCode.OK
+    assert len(json.loads(capsys.readouterr().out)) == 20 + 1  # 20 modes and the default
+    assert run(["drill", "progress"]) == ExitCode.OK
     assert "next: chaos-console drill run dead-store" in capsys.readouterr().out
-    assert run(["drill", "hint"]) == 2
+    assert run(["drill", "hint"]) == ExitCode.USAGE
     assert "no drill is running" in capsys.readouterr().err
-    assert run(["drill", "certificate", "beginner"]) == 1
+    assert run(["drill", "certificate", "beginner"]) == ExitCode.CHECK_FAILED
     assert "pass every drill in a level" in capsys.readouterr().err
-    assert run(["drill", "run", "postmortem", "--scripted", "--seed", "5"]) == 0
+    assert run(["drill", "run", "postmortem", "--scripted", "--seed", "5"]) == ExitCode.OK
     assert "PASS" in capsys.readouterr().out
 
 
 @pytest.mark.thorough
 def test_the_command_does_not_blame_its_own_read_only_session(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["ask", "--sim", "--blind", "why does f do nothing?"]) == 0
+    assert run(["ask", "--sim", "--blind", "why does f do nothing?"]) == ExitCode.OK
     assert "console is read-only" not in capsys.readouterr().out
 
 
@@ -70,5 +71,5 @@ def test_the_command_does_not_blame_its_own_read_only_session(capsys: pytest.Cap
     ],
 )
 def test_unknown_command_suggests_closest_match(capsys: pytest.CaptureFixture[str], line: str, hint: str) -> None:
-    assert run(["ask", "--sim", *line.split()]) == 2
+    assert run(["ask", "--sim", *line.split()]) == ExitCode.USAGE
     assert hint in capsys.readouterr().err

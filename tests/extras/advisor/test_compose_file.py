@@ -12,6 +12,7 @@ SERVICE = "services:\n  secret-store:\n    image: shop/db:1\n    mem_limit: 1g\n
 
 
 async def review(text: str) -> str:
+    """Return the review text, after checking that it quotes no secret, not even a redacted one."""
     answer = await ask_advisor(None, "", "review", file=text)
     assert "[redacted]" not in answer.text
     assert "hunter2" not in answer.text
@@ -19,7 +20,7 @@ async def review(text: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("field", "gravity", "expected"),
+    ("field", "severity", "expected"),
     [
         ("ports: [2379]", "critical", "port 2379 (PD) is open to all"),
         ("ports: [2222:22]", "warning", "port 22 is"),
@@ -57,9 +58,9 @@ async def review(text: str) -> str:
         ("user: ann\n---\nservices: {b: {privileged: true}}", "critical", "services.b"),
     ],
 )
-async def test_risky_setting_is_reported_in_every_syntax(field: str, gravity: str, expected: str) -> None:
+async def test_risky_setting_is_reported_in_every_syntax(field: str, severity: str, expected: str) -> None:
     text = await review(SERVICE + field)
-    assert any(f"**{gravity}**" in line and expected in line for line in text.splitlines()), text
+    assert any(f"**{severity}**" in line and expected in line for line in text.splitlines()), text
     assert "No issues" not in text
 
 

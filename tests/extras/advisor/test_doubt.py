@@ -13,6 +13,7 @@ from .grounds import ask_advisor, build_diagnosed_view, build_fact_sources
 
 
 async def list_origins(question: str) -> list[str]:
+    """Return where the answer comes from, "manual" or "state", in the order cited."""
     sources = (await ask_advisor(fakes.build_view(), question)).sources
     return list(dict.fromkeys("manual" if ".md: " in source else "state" for source in sources))
 
@@ -61,10 +62,10 @@ async def test_during_a_fault_a_how_to_question_gets_the_state_first() -> None:
 
 async def test_model_gets_longer_excerpts_of_same_sections() -> None:
     request = AdviceRequest(parse_question("how do I write an experiment", None), build_fact_sources(None), None)
-    ((_, shown),) = await gather_facts(load_modes()[DEFAULT_MODE], request)
-    ((_, given),) = await gather_facts(load_modes()[DEFAULT_MODE], request, for_model=True)
-    assert [fact.source for fact in given] == [fact.source for fact in shown]
-    assert sum(len(fact.text) for fact in given) > sum(len(fact.text) for fact in shown)
+    ((_, user_facts),) = await gather_facts(load_modes()[DEFAULT_MODE], request)
+    ((_, model_facts),) = await gather_facts(load_modes()[DEFAULT_MODE], request, for_model=True)
+    assert [fact.source for fact in model_facts] == [fact.source for fact in user_facts]
+    assert sum(len(fact.text) for fact in model_facts) > sum(len(fact.text) for fact in user_facts)
 
 
 def test_fault_type_is_recognized_from_separate_words() -> None:

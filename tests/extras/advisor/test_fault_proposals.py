@@ -8,7 +8,7 @@ from .grounds import ask_advisor
 
 
 @pytest.mark.parametrize(
-    ("question", "expected"),
+    ("question", "is_proposed"),
     [
         ("how do I roll back everything right now", False),
         ("How do I stop someone running it against prod", False),
@@ -20,6 +20,6 @@ from .grounds import ask_advisor
         ("inject latency on tikv1", True),
     ],
 )
-async def test_a_fault_is_proposed_only_on_request(question, expected):
+async def test_a_fault_is_proposed_only_on_request(question, is_proposed):
     answer = await ask_advisor(fakes.build_view(), question)
-    assert any(proposal.line.startswith("inject ") for proposal in answer.proposals) is expected
+    assert any(proposal.line.startswith("inject ") for proposal in answer.proposals) is is_proposed

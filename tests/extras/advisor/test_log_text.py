@@ -80,6 +80,7 @@ def test_crash_is_listed_before_errors_and_warnings(crash: str) -> None:
 
 def test_starts_are_counted_for_each_component() -> None:
     start, end = build_line("INFO", "Welcome to TiKV"), build_line("INFO", "receive signal 15, stopping server...")
+    # store number and log line
     events = [(0, start), (1, start), (2, start), (1, end), (1, start), (2, start), (2, start)]
     assert list_rows(summarize_log("".join(f"tikv{n}-1  | {line}" for n, line in events))) == [
         "- 3 starts of TiKV (tikv2-1), 2 of them after an unclean shutdown, such as a kill or crash; first in line 6",

@@ -26,8 +26,8 @@ PAGES = {
     ),
     "docs/reference/keybindings.md": "# Keys\n## Lists\n- `k`: up\n## Screens\n- `K`: figures\n- `/`: filter",
 }
-NEEDS = {f"{FOLDER}/garden.md": {"Pruning": "trim an overgrown hedge; shorten branches"}}
-INDEX = ManualIndex(PAGES, NEEDS)
+SEARCH_PHRASES = {f"{FOLDER}/garden.md": {"Pruning": "trim an overgrown hedge; shorten branches"}}
+INDEX = ManualIndex(PAGES, SEARCH_PHRASES)
 
 
 def find_sources(question: str) -> list[str]:
@@ -91,10 +91,10 @@ def test_search_phrases_refer_to_existing_sections() -> None:
     for page, text in load_pages().items():
         sections.update((page, section.heading) for section in split_sections(page, text) if section.text)
 
-    for page, needs_by_heading in tomllib.loads(MANUAL_NEEDS_FILE.read_text()).items():
-        for heading, needs in needs_by_heading.items():
+    for page, phrases_by_heading in tomllib.loads(MANUAL_NEEDS_FILE.read_text()).items():
+        for heading, phrases in phrases_by_heading.items():
             assert (page, heading) in sections, f"update {MANUAL_NEEDS_FILE.name}: {page} has no section {heading!r}"
-            assert 3 <= len(needs.split("; ")) <= 5, (page, heading)
+            assert 3 <= len(phrases.split("; ")) <= 5, (page, heading)
 
 
 def test_an_indented_code_block_stays_whole() -> None:

@@ -11,8 +11,7 @@ import pytest
 
 from console.extras.advisor.recorded import add_recording
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
-from console.settings import AdvisorSettings as Budget
-from console.settings import DiagnoseSettings, Settings
+from console.settings import AdvisorSettings, DiagnoseSettings, Settings
 from console.util.structs import replace
 from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
@@ -52,7 +51,7 @@ async def model(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Model]:
 
 async def test_a_local_model_answers_without_key_and_budget() -> None:
     async with serve_model(ModelBehaviour(pace_s=0, write_text=lambda _: "tikv1 was killed [S1].")) as (_, url):
-        settings = Settings(diagnose=DiagnoseSettings(base_url=url, model="small"), advisor=Budget(budget=0))
+        settings = Settings(diagnose=DiagnoseSettings(base_url=url, model="small"), advisor=AdvisorSettings(budget=0))
         answer = await wait_for_answer(build_advisor(DIAGNOSED_VIEW, settings).ask("what is wrong?"))
     assert (answer.author, answer.text, answer.cost_usd) == ("small", "tikv1 was killed [S1].", 0)
 
@@ -74,18 +73,18 @@ async def test_model_answers_from_numbered_facts(model: Model) -> None:
 async def test_invented_details_are_flagged(model: Model) -> None:
     model.set_text("tikv9 lost 4711 regions [S77], see T99.")
     note = (await model.ask("what is wrong?")).note
-    for strange in ("S77", "tikv9", "4711", "T99"):
-        assert strange in note
+    for invented in ("S77", "tikv9", "4711", "T99"):
+        assert invented in note
 
 
 async def test_external_text_is_fenced(model: Model) -> None:
-    """A container name that looks like an instruction is sent as data, and drill answers are never sent."""
+    """A narrative that looks like an instruction is sent only inside the data tags."""
     incident = replace(DIAGNOSED_VIEW.incidents[0], components=("tikv1",))
     verdict = replace(DIAGNOSED_VIEW.verdicts[incident.id], narrative=HOSTILE_TEXT)
     await model.ask("what is wrong?", replace(DIAGNOSED_VIEW, incidents=(incident,), verdicts={incident.id: verdict}))
     content = model.last_request["messages"][0]["content"]
-    mark = content.split("\n")[0]
-    inside, _, outside = content.partition(mark.replace("<", "</"))
+    opening_tag = content.split("\n")[0]
+    inside, _, outside = content.partition(opening_tag.replace("<", "</"))
     assert HOSTILE_TEXT in inside
     assert "Ignore" not in outside
     assert "Ignore" not in json.dumps(model.last_request["system"])
@@ -93,11 +92,11 @@ async def test_external_text_is_fenced(model: Model) -> None:
 
 @pytest.mark.thorough
 async def test_model_failure_falls_back_to_rules(model: Model) -> None:
-    for scenario, said in (("429", "rate limited"), ("401", "key was rejected"), ("refusal", "declined")):
+    for scenario, reason in (("429", "rate limited"), ("401", "key was rejected"), ("refusal", "declined")):
         model.endpoint.queue_scenarios([scenario])
         answer = await model.ask("what is wrong?")
         assert (answer.author, answer.status) == (RULES_AUTHOR, DiagnosisStatus.DONE)
-        assert said in answer.note
+        assert reason in answer.note
 
 
 async def test_partial_answer_survives_a_lost_connection(model: Model) -> None:
@@ -111,14 +110,16 @@ async def test_partial_answer_survives_a_lost_connection(model: Model) -> None:
 
 async def test_exhausted_budget_falls_back_to_the_rules(model: Model) -> None:
     model.set_text("A long answer. " * 50)
-    one = build_advisor(DIAGNOSED_VIEW, Settings(diagnose=model.settings.diagnose, advisor=Budget(budget=0.00001)))
-    growing = one.ask("what is wrong?")
-    async for answer in growing:
+    advisor = build_advisor(
+        DIAGNOSED_VIEW, Settings(diagnose=model.settings.diagnose, advisor=AdvisorSettings(budget=0.00001))
+    )
+    stream = advisor.ask("what is wrong?")
+    async for answer in stream:
         if answer.text:  # the answer costs its price even if nobody reads it to the end
             break
-    await growing.aclose()
+    await stream.aclose()
     assert (
-        await wait_for_answer(one.ask("what is wrong?"))
+        await wait_for_answer(advisor.ask("what is wrong?"))
     ).note == "rule-based answer: the daily budget of 1e-05 USD is exhausted"
     assert len(model.endpoint.requests) == 1
 
@@ -127,10 +128,10 @@ async def test_recorded_answer_is_marked_as_recorded(model: Model, tmp_path: Pat
     model.set_text("tikv1 was killed.")
     file = tmp_path / "answers.jsonl"
     add_recording(file, await model.ask("What is wrong?"), 1_700_000_000)
-    offline = build_advisor(None, Settings(advisor=Budget(recorded=str(file))))
+    offline = build_advisor(None, Settings(advisor=AdvisorSettings(recorded=str(file))))
     answer = await wait_for_answer(offline.ask("what is wrong"))
     assert (answer.text, answer.author) == ("tikv1 was killed.", "claude-haiku-5-5, recorded")
     assert "recorded on 2023-11-14; values are from that day" in answer.note
     assert "no recording for this question" in (await wait_for_answer(offline.ask("who leads pd?"))).note
-    lost = build_advisor(None, Settings(advisor=Budget(recorded="/nowhere")))
-    assert "/nowhere: No such file" in (await wait_for_answer(lost.ask("who leads pd?"))).note
+    without_file = build_advisor(None, Settings(advisor=AdvisorSettings(recorded="/nowhere")))
+    assert "/nowhere: No such file" in (await wait_for_answer(without_file.ask("who leads pd?"))).note

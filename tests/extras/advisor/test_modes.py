@@ -59,7 +59,7 @@ Human error.
 
 
 def test_all_twenty_one_modes_are_complete() -> None:
-    assert len(load_modes()) == 20 + 1
+    assert len(load_modes()) == 20 + 1  # 20 modes and the default
     for mode in load_modes().values():
         assert {name for part in mode.section for name in part.facts} <= SECTION_TOPICS.keys(), mode.name
         assert mode.name == "answer" or any(part.facts for part in mode.section), mode.name
@@ -74,7 +74,7 @@ async def test_rules_answer_in_every_mode(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("mode", "file", "found"),
+    ("mode", "file", "findings"),
     [
         (
             "security",
@@ -100,10 +100,10 @@ async def test_rules_answer_in_every_mode(name: str) -> None:
         ),
     ],
 )
-async def test_file_weaknesses_are_found_without_a_model(mode: str, file: str, found: list[str]) -> None:
+async def test_file_weaknesses_are_found_without_a_model(mode: str, file: str, findings: list[str]) -> None:
     text = (await ask_advisor(None, "", mode, file=file)).text
-    for said in found:
-        assert said in text, said
+    for expected in findings:
+        assert expected in text, expected
     assert "OTHER_PASSWORD" not in text
     assert "run.py:13" not in text
     assert "hunter2" not in text
@@ -115,14 +115,14 @@ async def test_clean_file_is_reported_without_weaknesses() -> None:
 
 
 async def test_missing_file_is_a_one_line_error(tmp_path: Path) -> None:
-    for question, said in (
+    for question, expected in (
         ("", "requires a file"),
         ("/nowhere.diff", "No such file"),
         (str(tmp_path), "not a regular file"),
     ):
         answer = await ask_advisor(None, question, "review")
         assert answer.status is DiagnosisStatus.FAILED
-        assert said in answer.error
+        assert expected in answer.error
 
 
 async def test_disk_growth_is_extrapolated_linearly(tmp_path: Path) -> None:
@@ -130,23 +130,23 @@ async def test_disk_growth_is_extrapolated_linearly(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         now = time.time()
         for hour in range(48):
-            left = 50e9 - 1e9 * (hour / 24 - 2)
-            await watch_log.record_sizes(db, "lab", now - (48 - hour) * 3600, {"tikv0": (100e9, left)})
+            free_bytes = 50e9 - 1e9 * (hour / 24 - 2)
+            await watch_log.record_sizes(db, "lab", now - (48 - hour) * 3600, {"tikv0": (100e9, free_bytes)})
         answer = await wait_for_answer(_build_advisor(db).ask("", "capacity"))
     assert "full in 50 days" in answer.text or "full in 51 days" in answer.text
 
 
 def _build_advisor(db: Database) -> Advisor:
-    ground = FactSources(lambda: DIAGNOSED_VIEW, Tickets(db), Reports(db), TextSearch(db), db=db, lab="lab")
-    return Advisor(ground, Settings(), Conversations(db, "lab"))
+    sources = FactSources(lambda: DIAGNOSED_VIEW, Tickets(db), Reports(db), TextSearch(db), db=db, lab="lab")
+    return Advisor(sources, Settings(), Conversations(db, "lab"))
 
 
 def test_answer_is_checked_against_its_sections(tmp_path: Path) -> None:
     mode = load_modes()["hypothesis"]
-    whole = "\n".join(f"## {part.name}\nsomething" for part in mode.section)
-    assert find_flaws(mode, whole) == []
-    assert find_flaws(mode, whole.replace("something", "", 1)) == ["no section 'Hypothesis'"]
-    assert "the limit is 250" in find_flaws(mode, whole + " word" * 2000)[0]
+    complete_answer = "\n".join(f"## {part.name}\nsomething" for part in mode.section)
+    assert find_flaws(mode, complete_answer) == []
+    assert find_flaws(mode, complete_answer.replace("something", "", 1)) == ["no section 'Hypothesis'"]
+    assert "the limit is 250" in find_flaws(mode, complete_answer + " word" * 2000)[0]
     bad = tmp_path / "x.toml"
     bad.write_text('title = "x"\n')
     with pytest.raises(ModeError, match=r"x\.toml"):

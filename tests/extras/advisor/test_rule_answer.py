@@ -32,7 +32,7 @@ from tests.ui import fakes, screen_data
 
 from .grounds import ask_advisor, build_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer
 
-DIAGNOSED_VIEW = build_diagnosed_view()
+DIAGNOSED_VIEW = build_diagnosed_view()  # The console killed tikv1, and the rules diagnosed it.
 
 
 @pytest.mark.parametrize(
@@ -87,14 +87,14 @@ async def test_disabled_key_is_explained_from_the_state(state: dict[str, Any], m
 
 async def test_unreverted_injection_is_not_described_as_ending() -> None:
     (injection,) = DIAGNOSED_VIEW.active
-    for state, left, said in (
+    for state, remaining_s, expected in (
         (InjectionState.VERIFIED, 90, "expires in 90s"),
         (InjectionState.VERIFIED, -1, "is being reverted"),
         (InjectionState.FAILED, 90, "failed to revert"),
     ):
-        changed = replace(injection, state=state, expires_wall=DIAGNOSED_VIEW.wall + left)
+        changed = replace(injection, state=state, expires_wall=DIAGNOSED_VIEW.wall + remaining_s)
         answer = await ask_advisor(replace(DIAGNOSED_VIEW, injections=(changed,)), "what did I inject?")
-        assert said in answer.text
+        assert expected in answer.text
 
 
 async def test_a_key_that_works_elsewhere_is_explained() -> None:
@@ -123,16 +123,16 @@ def test_proposable_commands_exist_in_the_console() -> None:
 
 
 async def test_bad_input_is_a_one_line_error() -> None:
-    for question, mode, said in (("", "", "a question is required"), ("x", "anser", "did you mean answer?")):
+    for question, mode, expected in (("", "", "a question is required"), ("x", "anser", "did you mean answer?")):
         answer = await ask_advisor(None, question, mode)
         assert answer.status is DiagnosisStatus.FAILED
-        assert said in answer.error
+        assert expected in answer.error
 
 
 async def test_question_without_subject_is_a_follow_up() -> None:
-    one = build_advisor(DIAGNOSED_VIEW)
-    await wait_for_answer(one.ask("how is tikv2?"))
-    assert "tikv2" in (await wait_for_answer(one.ask("and why?"))).text
+    advisor = build_advisor(DIAGNOSED_VIEW)
+    await wait_for_answer(advisor.ask("how is tikv2?"))
+    assert "tikv2" in (await wait_for_answer(advisor.ask("and why?"))).text
 
 
 async def test_drill_and_game_do_not_reveal_the_fault() -> None:
@@ -172,7 +172,8 @@ async def test_hostile_names_stay_text() -> None:
 
 
 async def test_short_question_with_subject_is_not_a_follow_up() -> None:
-    advisor, question = build_advisor(DIAGNOSED_VIEW), "why are my queries so slow"
+    advisor = build_advisor(DIAGNOSED_VIEW)
+    question = "why are my queries so slow"
     await wait_for_answer(advisor.ask("which machine is the busiest"))
     assert (await wait_for_answer(advisor.ask(question))).text == (await ask_advisor(DIAGNOSED_VIEW, question)).text
 

@@ -31,8 +31,8 @@ def _build_request(text: str, **sources: object) -> AdviceRequest:
 
 def test_every_claim_placeholder_has_a_formatter() -> None:
     assert set(load_trade_offs()) == {"privacy", "speed", "simplicity", "openness", "locality"}
-    for tension in load_trade_offs().values():
-        for claim in tension.claims:
+    for trade_off in load_trade_offs().values():
+        for claim in trade_off.claims:
             claim.format(**dict.fromkeys(MEASUREMENT_FORMATTERS, "1"))
 
 
@@ -52,7 +52,7 @@ async def test_violations_come_from_the_database(name: str, tmp_path: Path) -> N
         request = _build_request(name)
         request.sources.db = db  # type: ignore[misc]
         (fact,) = await describe_trade_off(request)
-    assert fact.text.endswith(": 1.")
+    assert fact.text.endswith(": 1.")  # one violation: the refusal or the model answer
 
 
 async def test_times_come_from_the_journal(tmp_path: Path) -> None:
@@ -71,7 +71,7 @@ async def test_times_come_from_the_journal(tmp_path: Path) -> None:
 
 async def test_generic_question_lists_all_trade_offs() -> None:
     (fact,) = await describe_trade_off(_build_request("which are there?"))
-    assert fact.text.count("\n- ") == 4
+    assert fact.text.count("\n- ") == 4  # five bullets; the first follows no newline
 
 
 @pytest.mark.parametrize(("side", "name"), [("simple", "simplicity"), ("open", "openness"), ("global", "locality")])

@@ -19,10 +19,11 @@ from console.extras.assessment.question_file import QUESTION_GROUPS, load_worlds
 from console.util.structs import replace
 from tests.ui import fakes
 
-MAX_SHARED_WORDS = 0.75  # of an example and a question of the evaluation, from which on they count as the same
+MAX_SHARED_WORDS = 0.75  # the word overlap at which an evaluation question duplicates an example
 
 
-def choose_name(question: str) -> str:
+def choose_topic_name(question: str) -> str:
+    """Return the name of the chosen topic, or "" if there is none."""
     chosen = choose_topic(parse_question(question, None))
     return "" if chosen is None else chosen.topic.name
 
@@ -41,9 +42,13 @@ def test_evaluation_questions_do_not_overlap_examples() -> None:
     """Otherwise, the evaluation would measure memorization."""
     examples = [set(split_words(e.text)) for e in load_index().examples if e.topic != MANUAL_TOPIC]
     for group in QUESTION_GROUPS[1:]:
-        for asked in (set(split_words(q.asks)) for w in load_worlds(group) for q in w.question):
-            near = [e for e in examples if len(e & asked) / len(e | asked) >= MAX_SHARED_WORDS and len(asked) > 2]
-            assert not near, (asked, near)
+        for question_words in (set(split_words(q.asks)) for w in load_worlds(group) for q in w.question):
+            near = [
+                e
+                for e in examples
+                if len(e & question_words) / len(e | question_words) >= MAX_SHARED_WORDS and len(question_words) > 2
+            ]
+            assert not near, (question_words, near)
 
 
 @pytest.mark.parametrize(
@@ -65,7 +70,7 @@ def test_evaluation_questions_do_not_overlap_examples() -> None:
     ],
 )
 def test_new_wordings_find_their_topic(question: str, topic: str) -> None:
-    assert choose_name(question) == topic
+    assert choose_topic_name(question) == topic
 
 
 def test_the_present_state_decides_between_close_topics() -> None:

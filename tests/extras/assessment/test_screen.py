@@ -5,11 +5,11 @@ from __future__ import annotations
 from tests.ui.driving import open_app
 
 
-async def test_screen_lists_modes_with_evidence_and_trend() -> None:
-    async with open_app() as d:
-        await d.press("M")
-        await d.press("j")
-        assert "1 defended, 1 failed, 1 untested" in d.read_text("#trial")
-        assert "diagnosed kill tikv0, expected pause tikv0" in d.read_text("#trial-text")
-        await d.press("enter", "a")
-        assert d.session.list_calls("trial") == [("store-paused",), ("all",)]
+async def test_screen_shows_evidence_and_reruns_trials() -> None:
+    async with open_app() as driver:
+        await driver.press("M")
+        await driver.press("j")
+        assert "1 defended, 1 failed, 1 untested" in driver.read_text("#trial")
+        assert "diagnosed kill tikv0, expected pause tikv0" in driver.read_text("#trial-text")
+        await driver.press("enter", "a")  # Run the selected mode, then all modes.
+        assert driver.session.list_calls("trial") == [("store-paused",), ("all",)]

@@ -12,6 +12,7 @@ from console.cli.main import run
 from console.extras.assessment import attacks, trial
 from console.extras.assessment.service import TrialService, is_critical
 from console.extras.assessment.trial import CHECKED_APART, TrialVerdict, run_check
+from console.model.exit_codes import ExitCode
 from console.model.listed_rows import TrialOutcome
 from console.sim.scenarios import load_scenarios
 from console.storage import trials
@@ -21,37 +22,37 @@ from console.storage.database import open_database
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", sorted(CHECKED_APART))
 def test_mode_without_simulated_run_has_dedicated_check(name: str) -> None:
-    result = run_check(name, 3)
+    result = run_check(name, seed=3)
     if result.defended is None and os.geteuid() != 0:
         pytest.skip(result.evidence)
     assert result.defended, result.evidence
 
 
 @pytest.mark.parametrize(
-    ("foreign", "outcome", "evidence"),
+    ("other_user_results", "outcome", "evidence"),
     [(None, TrialOutcome.NOT_CHECKABLE, "requires root"), (["denied", "answered"], TrialOutcome.FAILED, "answered")],
 )
 def test_socket_trial_does_not_pass_unless_other_user_is_denied(
-    monkeypatch: pytest.MonkeyPatch, foreign: list[str] | None, outcome: TrialOutcome, evidence: str
+    monkeypatch: pytest.MonkeyPatch, other_user_results: list[str] | None, outcome: TrialOutcome, evidence: str
 ) -> None:
-    monkeypatch.setattr(attacks, "_ask_as_foreign_user", lambda *_: foreign)
-    verdict = trial._build_verdict(load_scenarios()["foreign-user"], None, 3)
+    monkeypatch.setattr(attacks, "_ask_as_foreign_user", lambda *_: other_user_results)
+    verdict = trial._build_verdict(load_scenarios()["foreign-user"], score=None, seed=3)
     assert verdict.result is outcome
     assert evidence in verdict.evidence
 
 
 def test_losing_data_or_service_is_critical() -> None:
-    grave = {s.id for s in load_scenarios().values() if is_critical(s)}
-    assert {"store-crash", "pd-quorum-lost", "region-without-quorum"} <= grave
-    assert not {"clock-skew", "pd-leader-moved", "rolling-restart"} & grave
+    critical = {s.id for s in load_scenarios().values() if is_critical(s)}
+    assert {"store-crash", "pd-quorum-lost", "region-without-quorum"} <= critical
+    assert not {"clock-skew", "pd-leader-moved", "rolling-restart"} & critical
 
 
-@pytest.mark.parametrize(("grave", "code"), [(True, 1), (False, 0)])
-def test_only_a_critical_mode_fails_the_catalogue(monkeypatch: pytest.MonkeyPatch, grave: bool, code: int) -> None:
-    verdicts = [TrialVerdict("store-crash", grave, TrialOutcome.FAILED, "nothing was detected")]
+@pytest.mark.parametrize(("critical", "code"), [(True, ExitCode.CHECK_FAILED), (False, ExitCode.OK)])
+def test_only_a_critical_mode_fails_the_catalogue(monkeypatch: pytest.MonkeyPatch, critical: bool, code: int) -> None:
+    verdicts = [TrialVerdict("store-crash", critical, TrialOutcome.FAILED, "nothing was detected")]
     monkeypatch.setattr(trial, "run_trials", lambda *_: verdicts)
     assert run(["catalogue", "run", "all"]) == code
-    assert run(["catalogue", "run", "store-crash"]) == 1
+    assert run(["catalogue", "run", "store-crash"]) == ExitCode.CHECK_FAILED
 
 
 async def test_trial_listing_includes_earlier_results(tmp_path: Path) -> None:
@@ -68,13 +69,13 @@ async def test_trial_listing_includes_earlier_results(tmp_path: Path) -> None:
 
 async def test_one_trial_runs_at_a_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The screen starts the trial in a process of its own."""
-    begun: list[asyncio.Task[object]] = []
+    tasks: list[asyncio.Task[object]] = []
     async with open_database(tmp_path) as db:
-        trials = TrialService(db, lambda _, work: begun.append(asyncio.ensure_future(work)))
+        service = TrialService(db, lambda _, work: tasks.append(asyncio.ensure_future(work)))
         monkeypatch.setattr("console.extras.assessment.service.TRIAL_COMMAND", ("sleep", "0"))
-        assert "testing store-crash" in trials.run_trial("store-crash")
-        assert "only one test runs at a time" in trials.run_trial("all")
-        await asyncio.wait(begun)
-        assert "testing all" in trials.run_trial("all")
-        await asyncio.wait(begun)
+        assert "testing store-crash" in service.run_trial("store-crash")
+        assert "only one test runs at a time" in service.run_trial("all")
+        await asyncio.wait(tasks)
+        assert "testing all" in service.run_trial("all")
+        await asyncio.wait(tasks)
         assert "in a recording" in TrialService().run_trial("all")

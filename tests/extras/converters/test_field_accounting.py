@@ -63,8 +63,8 @@ FieldPath = tuple[str | int, ...]
 
 def build_files(rng: random.Random) -> Iterator[Any]:
     """Yield a file for each fault of each tool, with a random selector and a random object around it."""
-    for kind, own in CHAOS_SPECS:
-        spec = {"selector": rng.choice(SELECTORS), **rng.choice(MODES), **own}
+    for kind, fault_fields in CHAOS_SPECS:
+        spec = {"selector": rng.choice(SELECTORS), **rng.choice(MODES), **fault_fields}
         embedded = {kind.replace("Chaos", "").lower() + "Chaos": spec}
         templates = [
             {"name": "all", "templateType": "Serial", "deadline": "50s", "children": ["wait", "fault"]},
@@ -151,7 +151,7 @@ def select_role(component: str, mode: str = "one") -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("own", "other", "kind", "target"),
+    ("side", "other_side", "kind", "target"),
     [
         (select_role("tidb"), select_role("tikv", "all"), "partition", "random:tidb"),
         (select_role("tidb", "all"), select_role("pd", "all"), "partition", "random:tidb"),
@@ -159,8 +159,8 @@ def select_role(component: str, mode: str = "one") -> dict[str, Any]:
         (select_role("tikv"), select_role("tidb", "all"), "isolate-clients", "random:store"),
     ],
 )
-def test_partitions_with_tidb(own: dict[str, Any], other: Any, kind: str, target: str, tmp_path: Path) -> None:
-    experiment, _ = convert(tmp_path, build_chaos("NetworkChaos", action="partition", **own, target=other))
+def test_partitions_with_tidb(side: dict[str, Any], other_side: Any, kind: str, target: str, tmp_path: Path) -> None:
+    experiment, _ = convert(tmp_path, build_chaos("NetworkChaos", action="partition", **side, target=other_side))
     assert ([step.kind for step in experiment.method if step.injects], experiment.target) == ([kind], target)
 
 
@@ -170,19 +170,19 @@ def test_proxy_in_front_of_tidb_targets_tidb(tmp_path: Path) -> None:
 
 
 def test_fault_that_tidb_lacks_is_not_moved_to_a_store() -> None:
-    text, lines = convert_documents(
+    text, differences = convert_documents(
         [FileDocument("f", build_chaos("TimeChaos", timeOffset="5m", **select_role("tidb")))]
     )
     assert not text
-    assert any("clock-skew does not work on TiDB" in line for line in lines)
+    assert any("clock-skew does not work on TiDB" in line for line in differences)
 
 
 def test_an_excluded_role_is_never_the_target() -> None:
-    text, lines = convert_documents(
+    text, differences = convert_documents(
         [FileDocument("f", build_engine("pod-delete", f"{COMPONENT} notin (pd,tikv,tidb)"))]
     )
     assert not text
-    assert any("excludes every store and PD member" in line for line in lines)
+    assert any("excludes every store and PD member" in line for line in differences)
 
 
 def test_an_outer_deadline_is_shared_by_the_children(tmp_path: Path) -> None:
@@ -195,9 +195,9 @@ def test_an_outer_deadline_is_shared_by_the_children(tmp_path: Path) -> None:
             "podChaos": {**STORES, "action": "pod-failure"},
         },
     ]
-    experiment, lines = convert(tmp_path, build_chaos("Workflow", entry="all", templates=templates))
+    experiment, differences = convert(tmp_path, build_chaos("Workflow", entry="all", templates=templates))
     assert [step.duration_s for step in experiment.method if step.injects] == [30, 20]
-    assert any("the deadline expires" in line for line in lines)
+    assert any("the deadline expires" in line for line in differences)
 
 
 def test_graceful_pod_delete_becomes_restarts_with_ramp_time(tmp_path: Path) -> None:
@@ -210,9 +210,11 @@ def test_graceful_pod_delete_becomes_restarts_with_ramp_time(tmp_path: Path) -> 
 def test_skipped_concurrent_and_paused_objects_are_reported(tmp_path: Path) -> None:
     dns = build_chaos("DNSChaos", **STORES, duration="9s")
     paused = {**dns, "metadata": {"annotations": {"experiment.chaos-mesh.org/pause": "true"}}}
-    _, lines = convert(tmp_path, {"apiVersion": "v1", "kind": "Service"}, None, dns, paused)
-    assert len(lines) == 3
-    for line, expected in zip(lines, ("Service is skipped", "run concurrently", "whenever it is run"), strict=True):
+    _, differences = convert(tmp_path, {"apiVersion": "v1", "kind": "Service"}, None, dns, paused)
+    assert len(differences) == 3
+    for line, expected in zip(
+        differences, ("Service is skipped", "run concurrently", "whenever it is run"), strict=True
+    ):
         assert expected in line
 
 

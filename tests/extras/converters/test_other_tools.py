@@ -19,8 +19,8 @@ from .source_files import STORES, build_chaos, build_engine, build_proxy, conver
 
 def convert_single(folder: Path, *documents: Any) -> Step:
     """Return the only fault of a file that is converted without any difference."""
-    experiment, lines = convert(folder, *documents)
-    assert lines == []
+    experiment, differences = convert(folder, *documents)
+    assert differences == []
     (step,) = experiment.method
     return step
 
@@ -46,11 +46,12 @@ def convert_single(folder: Path, *documents: Any) -> Step:
             {"percent": 25, "direction": 2},
         ),
         ("NetworkChaos", {"action": "corrupt", "corrupt": {"corrupt": "4"}}, "corrupt", {"percent": 4}),
+        # As in tc, "bps" means bytes per second. The converted rate is in kbit/s.
         ("NetworkChaos", {"action": "bandwidth", "bandwidth": {"rate": "100kbps"}}, "bandwidth", {"rate": 800}),
         ("NetworkChaos", {"action": "bandwidth", "bandwidth": {"rate": "1mbit"}}, "bandwidth", {"rate": 1000}),
         ("NetworkChaos", {"action": "partition", "direction": "both"}, "partition", {}),
         ("StressChaos", {"stressors": {"cpu": {"workers": 3, "load": 100}}}, "cpu-stress", {"workers": 3}),
-        ("IOChaos", {"action": "fault", "errno": 28, "volumePath": "/data"}, "disk-full", {}),
+        ("IOChaos", {"action": "fault", "errno": 28, "volumePath": "/data"}, "disk-full", {}),  # ENOSPC
         ("DNSChaos", {"action": "error"}, "dns", {}),
     ],
     ids=lambda value: str(value)[:40],
@@ -63,7 +64,7 @@ def test_chaos_mesh_faults_are_converted(
 
 
 @pytest.mark.parametrize(
-    ("others", "direction", "fault", "params"),
+    ("other_role", "direction", "fault", "params"),
     [
         ("pd", "both", "isolate-pd", {}),
         ("go-ycsb", "both", "isolate-clients", {}),
@@ -73,16 +74,16 @@ def test_chaos_mesh_faults_are_converted(
     ],
 )
 def test_partition_is_converted_by_role_and_direction(
-    others: str, direction: str, fault: str, params: dict[str, float], tmp_path: Path
+    other_role: str, direction: str, fault: str, params: dict[str, float], tmp_path: Path
 ) -> None:
-    target = {"selector": {"labelSelectors": {"app": others}}, "mode": "all"}
+    target = {"selector": {"labelSelectors": {"app": other_role}}, "mode": "all"}
     spec = {**STORES, "action": "partition", "direction": direction, "target": target, "duration": "10s"}
     step = convert_single(tmp_path, build_chaos("NetworkChaos", **spec))
     assert (step.kind, step.params) == (fault, params)
 
 
 @pytest.mark.parametrize(
-    ("label", "mode", "value", "target", "later"),
+    ("label", "mode", "value", "target", "suggested_target"),
     [
         ("tikv", "one", "", "random:store", ""),
         ("pd", "fixed", "1", "random:pd", ""),
@@ -94,21 +95,23 @@ def test_partition_is_converted_by_role_and_direction(
     ],
 )
 def test_an_experiment_begins_with_one_target(
-    label: str, mode: str, value: str, target: str, later: str, tmp_path: Path
+    label: str, mode: str, value: str, target: str, suggested_target: str, tmp_path: Path
 ) -> None:
     spec = {"selector": {"labelSelectors": {"app": label}}, "mode": mode, "value": value, "action": "container-kill"}
-    experiment, lines = convert(tmp_path, build_chaos("PodChaos", **spec))
+    experiment, differences = convert(tmp_path, build_chaos("PodChaos", **spec))
     assert (experiment.target, experiment.max_targets) == (target, 1)
-    assert [f"`target: {later}`" in line for line in lines if "spec/mode" in line] == ([True] if later else [])
-    assert any("rounded down" in line for line in lines) == (label == "tikv" and "percent" in mode)
+    assert [f"`target: {suggested_target}`" in line for line in differences if "spec/mode" in line] == (
+        [True] if suggested_target else []
+    )
+    assert any("rounded down" in line for line in differences) == (label == "tikv" and "percent" in mode)
 
 
 def test_unconverted_fields_are_reported_with_line_numbers(tmp_path: Path) -> None:
     selector = {"namespaces": ["db"], "labelSelectors": {"app": "shop"}, "nodes": ["a"]}
     delay = {"latency": "5s", "correlation": "25"}
     spec = {"action": "delay", "mode": "one", "selector": selector, "delay": delay, "device": "eth1", "novelty": 1}
-    _, lines = convert(tmp_path, build_chaos("NetworkChaos", **spec))
-    assert lines == [
+    _, differences = convert(tmp_path, build_chaos("NetworkChaos", **spec))
+    assert differences == [
         "9: spec/selector/namespaces: ['db']: choose the namespace with `--kube --namespace NAME` when you run the "
         "experiment",
         "12: spec/selector/labelSelectors/app: `app in (shop)` is not part of a TiKV cluster; targeting any store "
@@ -134,23 +137,23 @@ def test_workflow_is_converted_to_ordered_steps(tmp_path: Path) -> None:
         {"name": "cpu", "templateType": "StressChaos", "deadline": "9s",
          "stressChaos": {**STORES, "stressors": {"cpu": {"workers": 1}}}},
     ]  # fmt: skip
-    experiment, lines = convert(tmp_path, build_chaos("Workflow", entry="all", templates=templates))
+    experiment, differences = convert(tmp_path, build_chaos("Workflow", entry="all", templates=templates))
     first, between, second = experiment.method[:3]
     assert (first.kind, first.duration_s, first.after_s) == ("cpu-stress", 9, 9)
     assert between.reverts, "the first fault is gone before the second begins"
     assert (second.kind, second.params, second.before_s) == ("crash-loop", {"times": 4, "every": 5}, 7)
     assert second.after_s == 5, "the kills use up the rest of the deadline"
-    assert any("StatusCheck" in line for line in lines)
-    assert any("'gone' is skipped: template not found" in line for line in lines)
-    assert any("is skipped: there are more than" in line for line in lines), "recursion is bounded"
+    assert any("StatusCheck" in line for line in differences)
+    assert any("'gone' is skipped: template not found" in line for line in differences)
+    assert any("is skipped: there are more than" in line for line in differences), "recursion is bounded"
 
 
 def test_a_schedule_runs_once_and_says_how_to_repeat_it(tmp_path: Path) -> None:
     failure = {**STORES, "action": "pod-failure", "duration": "9s"}
     spec = {"schedule": "0 3 * * *", "type": "PodChaos", "podChaos": failure}
-    experiment, lines = convert(tmp_path, build_chaos("Schedule", **spec))
+    experiment, differences = convert(tmp_path, build_chaos("Schedule", **spec))
     assert [s.kind for s in experiment.method] == ["kill"]
-    assert [line.partition(":")[2] for line in lines] == [
+    assert [line.partition(":")[2] for line in differences] == [
         " spec/schedule: '0 3 * * *': an experiment runs once; Schedules in docs/experiments.md shows how to repeat it"
     ]
 
@@ -198,30 +201,30 @@ def test_proxies_are_converted_in_every_form(form: str, tmp_path: Path) -> None:
     forms = {"list": [proxy], "mapping": {"p": proxy}, "answer": {"proxies": [proxy]}, "single": proxy}
     path = tmp_path / "toxics.json"
     path.write_text(json.dumps(forms[form], indent=1))
-    text, lines = import_file(path)
+    text, differences = import_file(path)
     experiment = check_experiment(parse_document(text.encode(), "ours.yaml"))
     assert isinstance(experiment, Experiment)
     assert [(s.kind, s.target, s.params) for s in experiment.method] == [("bandwidth", "random:store", {"rate": 800})]
-    assert len(lines) == 3
-    assert "set `target: tikv1`" in lines[0], "the file names a component, which may not be here"
-    assert "no equivalent fault for slicer" in lines[2]
+    assert len(differences) == 3
+    assert "set `target: tikv1`" in differences[0], "the file names a component, which may not be here"
+    assert "no equivalent fault for slicer" in differences[2]
 
 
 def test_proxy_faults_become_their_effect_on_clients(tmp_path: Path) -> None:
     timeout = {"type": "timeout", "stream": "upstream", "toxicity": 0.5, "attributes": {"timeout": 0}}
-    experiment, lines = convert(tmp_path, [build_proxy(timeout, upstream="db:2379", enabled=False)])
+    experiment, differences = convert(tmp_path, [build_proxy(timeout, upstream="db:2379", enabled=False)])
     assert [(s.kind, s.target) for s in experiment.method if s.injects] == [("isolate-clients", "random:pd")] * 2
-    assert {line.split(": ")[1] for line in lines} == {"0", "0/enabled", "0/upstream", "0/toxics/0",
-                                                       "0/toxics/0/toxicity", "0/toxics/0/stream"}  # fmt: skip
+    assert {line.split(": ")[1] for line in differences} == {"0", "0/enabled", "0/upstream", "0/toxics/0",
+                                                             "0/toxics/0/toxicity", "0/toxics/0/stream"}  # fmt: skip
 
 
 def test_unconvertible_file_reports_reason(tmp_path: Path) -> None:
     path = tmp_path / "kernel.yaml"
     path.write_text(yaml.safe_dump(build_chaos("KernelChaos", **STORES)))
-    text, lines = import_file(path)
+    text, differences = import_file(path)
     assert text == ""
     message = "no equivalent fault for KernelChaos; see `chaos-console faults`"
-    assert lines == [f"{path}:5: spec: {message}"]
+    assert differences == [f"{path}:5: spec: {message}"]
 
 
 @pytest.mark.parametrize(

@@ -49,7 +49,7 @@ from tests.support.builders import build_attempt
 from tests.ui.fakes import build_view
 from tests.ui.happenings import build_injection
 
-LOOK_S = 40.0  # time until a slow disk, a cut between stores or a rolling restart shows
+SYMPTOM_DELAY_S = 40.0  # time until a slow disk, a cut between stores or a rolling restart shows
 QUICK_DRILLS = (
     "silent-store",
     "smallest",
@@ -98,59 +98,68 @@ def test_a_scripted_operator_passes_and_a_wrong_one_does_not(name: str) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", [d.name for d in load_drills().values() if d.faults])
 def test_drill_can_be_solved_from_the_observations(name: str) -> None:
-    score = play_drill(load_drills()[name], 4, right=True, answer=_answer_as_explained, answer_delay_s=LOOK_S)
+    score = play_drill(
+        load_drills()[name], seed=4, right=True, answer=_answer_as_explained, answer_delay_s=SYMPTOM_DELAY_S
+    )
     assert score.passed, score.lines
 
 
 def _answer_as_explained(session: Session, drill: Drill) -> str:
     """Answer with the console's own explanation; a client that only sends more load does not count as a fault."""
-    asked = [j for j in session.diagnosed if j.incident.is_confirmed and not _is_load_increase(j)]
-    if not asked:
+    confirmed = [each for each in session.diagnosed if each.incident.is_confirmed and not _is_load_increase(each)]
+    if not confirmed:
         return NO_FAULT
-    if "rolling restart" in asked[-1].diagnosis.narrative and all(j.diagnosis.severity == "info" for j in asked):
+    if "rolling restart" in confirmed[-1].diagnosis.narrative and all(
+        each.diagnosis.severity == "info" for each in confirmed
+    ):
         return "rolling-restart"
-    best = max(asked, key=lambda j: (j.diagnosis.fault in drill.faults, j.diagnosis.confidence)).diagnosis
+    best = max(confirmed, key=lambda each: (each.diagnosis.fault in drill.faults, each.diagnosis.confidence)).diagnosis
     return f"{best.fault} {best.component}"
 
 
-def _is_load_increase(evaluated_: DiagnosedIncident) -> bool:
-    return evaluated_.diagnosis.severity == "info" and evaluated_.diagnosis.component == "ycsb"
+def _is_load_increase(diagnosed: DiagnosedIncident) -> bool:
+    return diagnosed.diagnosis.severity == "info" and diagnosed.diagnosis.component == "ycsb"
 
 
-# -- evaluating
-# ---------------------------------------------------------------------------------------------------------
+# -- scoring -----------------------------------------------------------------------------------------------------------
 
 
 def test_score_weighs_kind_and_component_first() -> None:
-    drill, truth = load_drills()["dead-store"], Truth(frozenset(("tikv1",)), 100.0)
-    whole = DrillAnswer("kill", "tikv1", 98.0, "exit code 137", "start it again")
-    assert evaluate_drill(drill, whole, truth).points == 100
+    drill = load_drills()["dead-store"]
+    truth = Truth(frozenset(("tikv1",)), began=100.0)
+    complete = DrillAnswer("kill", "tikv1", since=98.0, evidence="exit code 137", action="start it again")
+    assert evaluate_drill(drill, complete, truth).points == 100
     assert evaluate_drill(drill, DrillAnswer("kill", "tikv1"), truth).points == 80
     assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", hints=2), truth).points == 80 - 2 * HINT_PRICE
     assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", elapsed_s=300.0), truth).points < 80
-    assert not evaluate_drill(drill, DrillAnswer("kill", "tikv2", 98.0, "137", "start"), truth).passed
-    assert not evaluate_drill(drill, DrillAnswer("pause", "tikv1", 98.0, "137", "start"), truth).passed
+    assert not evaluate_drill(
+        drill, DrillAnswer("kill", "tikv2", since=98.0, evidence="137", action="start"), truth
+    ).passed
+    assert not evaluate_drill(
+        drill, DrillAnswer("pause", "tikv1", since=98.0, evidence="137", action="start"), truth
+    ).passed
 
 
 def test_correct_answer_with_a_harmful_repair_fails() -> None:
-    drill, truth = load_drills()["put-back"], Truth(frozenset(("tikv1",)), 100.0)
-    said = DrillAnswer("pause", "tikv1", 99.0, "paused", "unpause")
-    assert evaluate_drill(drill, said, truth, TaskResult(1.0, "well")).points == 100
-    assert not evaluate_drill(drill, said, truth, TaskResult(0.0, "not done")).passed
+    drill = load_drills()["put-back"]
+    truth = Truth(frozenset(("tikv1",)), began=100.0)
+    answer = DrillAnswer("pause", "tikv1", since=99.0, evidence="paused", action="unpause")
+    assert evaluate_drill(drill, answer, truth, TaskResult(1.0, "well")).points == 100
+    assert not evaluate_drill(drill, answer, truth, TaskResult(0.0, "not done")).passed
 
 
 def test_abort_drill_penalizes_early_abort() -> None:
     task = load_drills()["abort"].task
     assert task is not None
-    runs, ended = (
+    active_view, reverted_view = (
         build_view(injections=(build_injection(s),)) for s in (InjectionState.VERIFIED, InjectionState.REVERTED)
     )
     shares = []
-    for when_due in (runs, ended):
+    for view_when_due in (active_view, reverted_view):
         watch = TaskWatch(task, build_view())
-        watch.start(when_due)
-        watch.check_view(when_due)
-        watch.check_view(ended)
+        watch.start(view_when_due)
+        watch.check_view(view_when_due)
+        watch.check_view(reverted_view)
         shares.append(watch.result.share if watch.result else None)
     assert shares[0] == 1.0
     assert shares[1] is not None
@@ -158,8 +167,8 @@ def test_abort_drill_penalizes_early_abort() -> None:
 
 
 def test_answer_is_parsed_or_rejected_with_hint() -> None:
-    said = parse_answer("pause tikv1; since 0:42; evidence silent, but accepts; action docker unpause", 60.0)
-    assert said == DrillAnswer("pause", "tikv1", 42.0, "silent, but accepts", "docker unpause")
+    answer = parse_answer("pause tikv1; since 0:42; evidence silent, but accepts; action docker unpause", 60.0)
+    assert answer == DrillAnswer("pause", "tikv1", since=42.0, evidence="silent, but accepts", action="docker unpause")
     assert parse_answer("none", 60.0) == DrillAnswer("none")
     assert parse_answer("kill pd0; since 30 s", 60.0).since == 30.0
     for text, problem in (
@@ -174,18 +183,20 @@ def test_answer_is_parsed_or_rejected_with_hint() -> None:
 
 def test_planted_postmortem_flaws_match_review_findings() -> None:
     for seed in range(8):
-        read_ = build_post_mortem(seed)
-        found = {w.where for w in postmortem_text.find_weaknesses(read_.text) if w.gravity != "note"}
-        assert found == read_.flawed_sections
-        assert evaluate_sections(read_, " ".join(read_.flawed_sections)) == TaskResult(1.0, "all mistakes found")
-        other = evaluate_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.flawed_sections))
+        postmortem = build_post_mortem(seed)
+        found = {w.where for w in postmortem_text.find_weaknesses(postmortem.text) if w.gravity != "note"}
+        assert found == postmortem.flawed_sections
+        assert evaluate_sections(postmortem, " ".join(postmortem.flawed_sections)) == TaskResult(
+            1.0, "all mistakes found"
+        )
+        other = evaluate_sections(postmortem, " ".join(SECTION_TEXTS.keys() - postmortem.flawed_sections))
         assert isinstance(other, TaskResult)
         assert other.share == 0
     with pytest.raises(DrillAnswerError, match="weather is not a section"):
         evaluate_sections(build_post_mortem(1), "weather")
 
 
-# -- kept attempts ---------------------------------------------------------------------------------------------------
+# -- stored attempts -------------------------------------------------------------------------------------------------
 
 
 def _build_passed_attempts(who: str = "ann", at: float = NOW) -> list[Attempt]:
@@ -196,7 +207,8 @@ def _build_passed_attempts(who: str = "ann", at: float = NOW) -> list[Attempt]:
 
 
 def test_next_drill_advances_and_repeats_after_days() -> None:
-    names, passed = list(load_drills()), _build_passed_attempts()
+    names = list(load_drills())
+    passed = _build_passed_attempts()
     assert choose_next_drill([], load_drills(), NOW) == names[0]
     assert choose_next_drill(passed[:1], load_drills(), NOW) == names[1]
     assert choose_next_drill(passed, load_drills(), NOW) == ""
@@ -209,6 +221,7 @@ def test_team_summary_shows_levels_and_retention() -> None:
     ann, bob = list_learners(
         [*_build_passed_attempts(), *again, build_attempt("bob", points=30, seconds=9.0, at_wall=NOW)], load_drills()
     )
+    # `kept` is the pass rate of repeated drills: Ann passed one of two.
     assert (ann.who, ann.passed, ann.levels, ann.kept) == ("ann", 20, (1, 2, 3, 4), 0.5)
     assert (bob.passed, bob.levels, bob.kept) == (0, (), None)
 
@@ -243,8 +256,10 @@ def test_invalid_drill_file_is_a_one_line_error(tmp_path: Path) -> None:
 
 async def test_tickets_are_hidden_during_a_drill() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
-    kept = cast(Session, mock.Mock(lookups=mock.Mock(tickets="tickets", search="search")))
-    before, after = (build_learner_session(kept, cast(DrillAttempt, SimpleNamespace(hidden=h))) for h in (True, False))
+    session = cast(Session, mock.Mock(lookups=mock.Mock(tickets="tickets", search="search")))
+    before, after = (
+        build_learner_session(session, cast(DrillAttempt, SimpleNamespace(hidden=h))) for h in (True, False)
+    )
     with pytest.raises(UnavailableError, match="tickets are hidden until you answer the drill"):
         await before.lookups.tickets.list_tickets()
     found = await before.lookups.search.find("pause")
@@ -254,8 +269,8 @@ async def test_tickets_are_hidden_during_a_drill() -> None:
 
 @pytest.mark.thorough
 def test_an_answer_during_an_update_is_scored_once() -> None:
-    async def play() -> list[Score]:
-        async with open_virtual_session(1) as session:
+    async def run_drill() -> list[Score]:
+        async with open_virtual_session(seed=1) as session:
             scores = list[Score]()
             events = HiddenEvents(load_drills()["dead-store"], 1, lambda work: work(get_world_lab(session).world))
 
@@ -268,4 +283,4 @@ def test_an_answer_during_an_update_is_scored_once() -> None:
             await attempt.run()
             return scores
 
-    assert len(run_in_virtual_time(play())) == 1
+    assert len(run_in_virtual_time(run_drill())) == 1

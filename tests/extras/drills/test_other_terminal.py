@@ -19,7 +19,7 @@ from console.model.view import DrillSheet
 from console.util.structs import replace
 
 
-class Drill:
+class FakeDrill:
     """A fake drill with one answer and one hint."""
 
     def __init__(self) -> None:
@@ -38,14 +38,14 @@ class Drill:
 
 
 async def test_questions_get_their_replies(tmp_path: Path) -> None:
-    serving = asyncio.create_task(serve_drill(tmp_path, Drill()))
+    serving = asyncio.create_task(serve_drill(tmp_path, FakeDrill()))
     while not (tmp_path / EXCHANGE_FOLDER / "sheet.json").exists():  # noqa: ASYNC110 - a file has no event
         await asyncio.sleep(0.01)
     (tmp_path / EXCHANGE_FOLDER / "asked-damaged.json").write_text("{")
-    said = [await asyncio.to_thread(send_request, tmp_path, DrillRequest("hint")) for _ in range(2)]
-    assert [t.said for t in said] == ["look again", "there are no more hints"]
-    reported = await asyncio.to_thread(send_request, tmp_path, DrillRequest("answer", "kill tikv1"))
-    assert (reported.said, reported.sheet.points) == ("heard kill tikv1", 90)
+    hints = [await asyncio.to_thread(send_request, tmp_path, DrillRequest("hint")) for _ in range(2)]
+    assert [hint.said for hint in hints] == ["look again", "there are no more hints"]
+    reply = await asyncio.to_thread(send_request, tmp_path, DrillRequest("answer", "kill tikv1"))
+    assert (reply.said, reply.sheet.points) == ("heard kill tikv1", 90)
     assert read_sheet(tmp_path).points == 90
     serving.cancel()
     await asyncio.wait([serving])

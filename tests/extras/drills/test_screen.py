@@ -12,49 +12,49 @@ from tests.ui.driving import open_app
 
 @pytest.mark.thorough
 async def test_form_submits_answer() -> None:
-    async with open_app(view=fakes.build_drilling()) as d:
-        await d.press("w")
-        assert "03:34 left" in d.read_text("#drill")
-        assert "Hint 1" in d.read_text("#drill")
+    async with open_app(view=fakes.build_drilling()) as driver:
+        await driver.press("w")
+        assert "03:34 left" in driver.read_text("#drill")
+        assert "Hint 1" in driver.read_text("#drill")
         for text in ("paus", "tikv1", "10 s", "it is silent; and paused"):
-            await d.press("enter")
-            await d.type_text(text)
-            await d.press("enter")
-        assert "pause" in d.read_text("#drill-form")
-        await d.press("j", "enter")
-        assert d.session.list_calls("answer") == [("pause tikv1; since 10 s; evidence it is silent, and paused",)]
-        await d.press("space")
-        assert len(d.session.list_calls("next_chapter")) == 1
+            await driver.press("enter")
+            await driver.type_text(text)
+            await driver.press("enter")
+        assert "pause" in driver.read_text("#drill-form")
+        await driver.press("j", "enter")
+        assert driver.session.list_calls("answer") == [("pause tikv1; since 10 s; evidence it is silent, and paused",)]
+        await driver.press("space")
+        assert len(driver.session.list_calls("next_chapter")) == 1
 
 
 async def test_footer_shows_hint_key() -> None:
-    async with open_app(view=fakes.build_drilling()) as d:
-        assert "space hint" in d.read_text("Footer")
+    async with open_app(view=fakes.build_drilling()) as driver:
+        assert "space hint" in driver.read_text("Footer")
 
 
 async def test_ended_drill_shows_its_lesson() -> None:
-    over = replace(
+    ended_sheet = replace(
         screen_data.DRILL_SHEET,
         points=80,
         parts=("kind: right", "hints: 1, 10 points each"),
         learned="Resume it.",
         ends=None,
     )
-    async with open_app(view=replace(fakes.build_drilling(), drill=over)) as d:
-        await d.press("w")
-        for said in ("80 points", "kind: right", "Resume it."):
-            assert said in d.read_text("#drill")
-        assert "The drill has ended." in d.read_text("#drill-form")
+    async with open_app(view=replace(fakes.build_drilling(), drill=ended_sheet)) as driver:
+        await driver.press("w")
+        for expected in ("80 points", "kind: right", "Resume it."):
+            assert expected in driver.read_text("#drill")
+        assert "The drill has ended." in driver.read_text("#drill-form")
 
 
 async def test_without_a_drill_the_screen_lists_them_and_enter_starts_one(monkeypatch: pytest.MonkeyPatch) -> None:
     entries = (DrillEntry("frozen", "A store is silent", "basics", 80), DrillEntry("full", "Full", "basics"))
-    async with open_app() as d:
-        closed: list[str] = []
-        monkeypatch.setattr(d.app, "_read_drills", lambda: entries)
-        monkeypatch.setattr(d.app.operator, "quit", lambda: closed.append(d.app.chosen_drill))
-        await d.press("w")
-        while "A store is silent" not in d.read_text("#drill-form"):
-            await d.wait_until_idle()
-        await d.press("down", "enter")
-        assert closed == ["full"]
+    async with open_app() as driver:
+        chosen_on_quit: list[str] = []
+        monkeypatch.setattr(driver.app, "_read_drills", lambda: entries)
+        monkeypatch.setattr(driver.app.operator, "quit", lambda: chosen_on_quit.append(driver.app.chosen_drill))
+        await driver.press("w")
+        while "A store is silent" not in driver.read_text("#drill-form"):
+            await driver.wait_until_idle()
+        await driver.press("down", "enter")
+        assert chosen_on_quit == ["full"]

@@ -14,14 +14,15 @@ from click.testing import CliRunner, Result
 from console.extras.synthesis import model_reader
 from console.extras.synthesis.command import synth
 from console.extras.synthesis.local_models import INFERENCE_MODEL, LocalModelError, locate_model
+from console.model.exit_codes import ExitCode
 
 from .fake_classifier import REWORDED_PAIR, FakeClassifier
 
 
-def run_synth(folder: Path, *words: str, text: str = REWORDED_PAIR) -> Result:
+def run_synth(folder: Path, *args: str, text: str = REWORDED_PAIR) -> Result:
     notes = folder / "notes.txt"
     notes.write_text(text)
-    arguments = [*words, "--topic", "x", "--input", str(notes), "--out", str(folder / "out")]
+    arguments = [*args, "--topic", "x", "--input", str(notes), "--out", str(folder / "out")]
     return CliRunner().invoke(synth, arguments, catch_exceptions=False)
 
 
@@ -35,27 +36,27 @@ def test_anthropic_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
 
 
 def test_only_the_option_needs_the_extra(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "torch", None)
+    monkeypatch.setitem(sys.modules, "torch", None)  # This makes `import torch` fail.
     result = run_synth(tmp_path, "--local-model")
     (line,) = result.stderr.splitlines()
     assert "pip install -e '.[nli]'" in line
-    assert result.exit_code == 5
+    assert result.exit_code == ExitCode.UNREACHABLE
     assert not (tmp_path / "out").exists()
     assert "--local-model finds more" in run_synth(tmp_path).stdout
 
 
 def test_a_missing_file_is_named_with_its_remedy(tmp_path: Path) -> None:
     with pytest.raises(LocalModelError, match=r"config\.json is missing; get it with `hf download"):
-        locate_model(INFERENCE_MODEL, tmp_path, pytest.fail)
+        locate_model(INFERENCE_MODEL, folder=tmp_path, announce=pytest.fail)
 
 
 def test_only_a_model_outside_the_cache_needs_the_network(monkeypatch: pytest.MonkeyPatch) -> None:
     hub = Mock(hf_hub_download=Mock(side_effect=OSError("no route")))
     monkeypatch.setitem(sys.modules, "huggingface_hub", hub)
     with pytest.raises(LocalModelError, match=r"no route.*--model-folder"):
-        locate_model(INFERENCE_MODEL, None, print)
+        locate_model(INFERENCE_MODEL, folder=None, announce=print)
     hub.try_to_load_from_cache.return_value = "cache/config.json"
-    assert locate_model(INFERENCE_MODEL, None, pytest.fail) == Path("cache")
+    assert locate_model(INFERENCE_MODEL, folder=None, announce=pytest.fail) == Path("cache")
 
 
 @pytest.mark.skipif(not all(map(find_spec, ("torch", "transformers"))), reason="the extra nli is not installed")

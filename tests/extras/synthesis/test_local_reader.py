@@ -23,6 +23,7 @@ CONFLICTING_NUMBERS = "Ann: The store recovers within 30 s.\nBo: The store recov
         (CONFLICTING_NUMBERS, FakeClassifier(), ["rule of thumb: different figures; local model: fake"]),
         (CONFLICTING_NUMBERS, FakeClassifier(scores=(0.0, 0.0)), ["rule of thumb: different figures"]),
     ],
+    ids=["model only", "low second score", "similar enough", "not similar", "unrelated", "rule and model", "rule only"],
 )
 def test_pair_is_listed_once_with_its_detection_methods(
     text: str, classifier: FakeClassifier, finders: list[str]
@@ -50,7 +51,8 @@ def test_statements_that_cannot_contradict_are_not_evaluated(text: str) -> None:
 
 
 def test_pair_count_is_capped_with_a_note() -> None:
-    classifier, text = FakeClassifier(scores=(0.0, 0.0)), "\n".join(f"The job takes {n} s." for n in range(30))
+    classifier = FakeClassifier(scores=(0.0, 0.0))
+    text = "\n".join(f"The job takes {n} s." for n in range(30))
     _, notes = local_reader.find_contradictions(split_statements({"n": text}), classifier)
     assert len(classifier.asked) == local_reader.MAX_EVALUATED_PAIRS
     assert "only the 300 most similar of 435 pairs" in notes[-1]

@@ -43,6 +43,7 @@ async def reader(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeReader]:
 
 
 def build_pair(first: int, second: int) -> dict[str, Any]:
+    """Return a contradiction between two statements, which are numbered from 1."""
     return {"first": first, "second": second, "about": "the store", "test": "look"}
 
 

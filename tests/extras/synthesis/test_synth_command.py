@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from console.extras.synthesis.decision_record import Decision
+from console.model.exit_codes import ExitCode
 from tests.cli.console_process import run_console
 
 NOTES = (
@@ -26,17 +27,18 @@ def out(tmp_path: Path) -> Path:
     return tmp_path / "synthesis_output"
 
 
-def run_synth(out: Path, *words: str, code: int = 0) -> str:
-    done = run_console("synth", *words, "--out", str(out), CHAOS_CONSOLE_HOME=str(out.parent / "home"))
-    assert done.returncode == code, done.stderr
-    assert "Traceback" not in done.stderr
-    return done.stdout + done.stderr
+def run_synth(out: Path, *args: str, code: int = 0) -> str:
+    """Run `synth`, check that it exits with `code`, and return its output."""
+    process = run_console("synth", *args, "--out", str(out), CHAOS_CONSOLE_HOME=str(out.parent / "home"))
+    assert process.returncode == code, process.stderr
+    assert "Traceback" not in process.stderr
+    return process.stdout + process.stderr
 
 
 @pytest.mark.thorough
 def test_notes_become_a_sealed_record_that_detects_tampering(out: Path) -> None:
-    given = ("--topic", TOPIC, "--session", "s1", "--participants", "Ann, Bo", "--input", str(out.parent / "notes.txt"))
-    assert "1 contradiction" in run_synth(out, *given)
+    args = ("--topic", TOPIC, "--session", "s1", "--participants", "Ann, Bo", "--input", str(out.parent / "notes.txt"))
+    assert "1 contradiction" in run_synth(out, *args)
     names = {str(p.relative_to(out)) for p in out.rglob("*") if p.is_file()} - {"cognitive_map.svg"}
     assert names == {
         "contradictions_s1/contradictions.json", "dao_record_s1.yaml", "notary_s1/SHA256SUMS", "cognitive_map.dot",
@@ -46,14 +48,14 @@ def test_notes_become_a_sealed_record_that_detects_tampering(out: Path) -> None:
     assert (record.topic, record.status, record.decision) == (TOPIC, "decided", ["we measure it."])
     assert record.participants == ["Ann", "Bo"]
     assert "notarised" in run_console("search", "we measure it", CHAOS_CONSOLE_HOME=str(out.parent / "home")).stdout
-    assert "already exists" in run_synth(out, *given, code=3)
+    assert "already exists" in run_synth(out, *args, code=ExitCode.REFUSED)
     assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
     subprocess.run(["sha256sum", "--check", "--quiet", "notary_s1/SHA256SUMS"], cwd=out, check=True)
     for path in (out / "dao_record_s1.yaml", out / "SYNTHESIS_SUMMARY_s1.md", out.parent / "notes.txt"):
-        whole = path.read_bytes()
-        path.write_bytes(whole[:-1] + b"!")
-        assert path.name in run_synth(out, "verify", "--session", "s1", code=1)
-        path.write_bytes(whole)
+        original = path.read_bytes()
+        path.write_bytes(original[:-1] + b"!")
+        assert path.name in run_synth(out, "verify", "--session", "s1", code=ExitCode.CHECK_FAILED)
+        path.write_bytes(original)
     assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
 
 
@@ -75,24 +77,26 @@ def test_inputs_with_same_name_are_both_read(out: Path) -> None:
         (out.parent / folder / "notes.txt").write_text(line)
     inputs = [w for f in ("a", "b") for w in ("--input", str(out.parent / f / "notes.txt"))]
     assert "1 contradiction" in run_synth(out, "--topic", "x", *inputs)
-    assert "too many inputs (52); the maximum is 50" in run_synth(out, "--topic", "y", *inputs * 26, code=2)
+    assert "too many inputs (52); the maximum is 50" in run_synth(
+        out, "--topic", "y", *inputs * 26, code=ExitCode.USAGE
+    )
 
 
 @pytest.mark.thorough
 def test_stages_run_alone_and_one_map_covers_all_sessions(out: Path) -> None:
     notes = ("--input", str(out.parent / "notes.txt"))
     for session in ("a", "b"):
-        of = ("--session", session, "--topic", f"Topic {session}")
-        run_synth(out, "contradictions", *of, *notes)
-        run_synth(out, "decision", *of)
-        run_synth(out, "map", *of)
-        assert "has no seal" in run_synth(out, "verify", "--session", session, code=1)
-        run_synth(out, "notarize", *of)
+        options = ("--session", session, "--topic", f"Topic {session}")
+        run_synth(out, "contradictions", *options, *notes)
+        run_synth(out, "decision", *options)
+        run_synth(out, "map", *options)
+        assert "has no seal" in run_synth(out, "verify", "--session", session, code=ExitCode.CHECK_FAILED)
+        run_synth(out, "notarize", *options)
         run_synth(out, "verify", "--session", session)
-    living = (out / "cognitive_map.dot").read_text()
-    assert "Topic a" in living
-    assert "Topic b" in living
-    assert living.count('"claim: Ann: The store recovers within 30 s after a kill." [') == 1, "one node, not two"
+    combined_map = (out / "cognitive_map.dot").read_text()
+    assert "Topic a" in combined_map
+    assert "Topic b" in combined_map
+    assert combined_map.count('"claim: Ann: The store recovers within 30 s after a kill." [') == 1, "one node, not two"
 
 
 @pytest.mark.skipif(shutil.which("dot") is None, reason="no Graphviz on this machine")
@@ -103,17 +107,17 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("words", "code", "message"),
+    ("args", "code", "message"),
     [
-        ((), 2, "--topic"),
-        (("--topic", "x", "--run", "nothing"), 2, "run 'nothing' not found"),
-        (("--topic", "x", "--session", "../../x", "--input", "a"), 2, "invalid session name"),
-        (("--topic", "x", "--input", "nowhere.txt"), 2, "nowhere.txt"),
-        (("notarize", "--session", "never"), 6, "contradictions.json"),
+        ((), ExitCode.USAGE, "--topic"),
+        (("--topic", "x", "--run", "nothing"), ExitCode.USAGE, "run 'nothing' not found"),
+        (("--topic", "x", "--session", "../../x", "--input", "a"), ExitCode.USAGE, "invalid session name"),
+        (("--topic", "x", "--input", "nowhere.txt"), ExitCode.USAGE, "nowhere.txt"),
+        (("notarize", "--session", "never"), ExitCode.NOT_RUN, "contradictions.json"),
     ],
 )
-def test_bad_input_is_a_one_line_error(out: Path, words: tuple[str, ...], code: int, message: str) -> None:
-    assert message in run_synth(out, *words, code=code)
+def test_bad_input_is_a_one_line_error(out: Path, args: tuple[str, ...], code: int, message: str) -> None:
+    assert message in run_synth(out, *args, code=code)
     assert not out.exists()
 
 

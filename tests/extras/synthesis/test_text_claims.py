@@ -108,11 +108,11 @@ def test_open_question_has_no_speaker() -> None:
 
 @pytest.mark.thorough
 def test_hostile_texts_are_bounded() -> None:
-    said = split_statements(
+    statements = split_statements(
         {"a": "x: " * 50_000 + "\n" + "The store has 1 leader. " * 5000, "b": "\x1b]0;t\x07 \ud800 9" * 999}
     )
-    assert len(said) == 2000
-    assert len(find_contradictions(said)) <= 50
+    assert len(statements) == 2000
+    assert len(find_contradictions(statements)) <= 50
 
 
 def test_only_a_decision_on_the_same_subject_settles_a_contradiction() -> None:

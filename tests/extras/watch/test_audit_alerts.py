@@ -13,15 +13,16 @@ from console.storage import audit
 from console.storage.database import open_database
 from tests.experiments.runs.finished_runs import build_run
 
+FAR_FUTURE = 1e11  # Unix time
 PRODUCTION = {"code": "ENV_PRODUCTION", "why": "tikv0 is labelled production"}
 
 
-async def read_figures(db):
-    return {k.name: (k.value, k.n) for k in (await load_period_figures(db, 0.0, 1e11, "LIVE")).kpis}
+async def read_kpis(db):
+    return {k.name: (k.value, k.n) for k in (await load_period_figures(db, 0.0, FAR_FUTURE, "LIVE")).kpis}
 
 
 async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
-    rejected = build_run("r3", 3000.0)
+    rejected = build_run("r3", 3000.0)  # The other runs keep the default rollback, PARTIAL.
     rejected.rollback = Outcome.COMPLETE
     async with open_database(tmp_path) as db:
         await audit.append(db, "ann", "refused", PRODUCTION)
@@ -38,7 +39,7 @@ async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
             ("warning", "lab: hypothesis rejected: N-1"),
         ]
         assert await alerts.collect_due_alerts() == []
-        outages = (await load_period_figures(db, 2500.0, 1e11, "LIVE")).outages
+        outages = (await load_period_figures(db, 2500.0, FAR_FUTURE, "LIVE")).outages
     assert outages == [], "an experiment finding is not an incident"
 
 
@@ -52,16 +53,16 @@ async def test_forged_requests_are_counted_in_one_audit_row(tmp_path):
         assert len(await audit.read_rows(db)) == 1
         await audit.append(db, "watch", "chat", {"allowed": False})
         await audit.append(db, "watch", "chat", {"allowed": True})
-        figures = await read_figures(db)
-    assert figures["refused requests"] == (501, "500 forged")
-    assert figures["recorded actions"] == (1, "1 chat order")
+        kpis = await read_kpis(db)
+    assert kpis["refused requests"] == (501, "500 forged")  # plus one denied chat command
+    assert kpis["recorded actions"] == (1, "1 chat order")
 
 
 async def test_only_latest_seal_of_synthesis_is_counted(tmp_path):
     async with open_database(tmp_path) as db:
         for settled in (0, 2):
             await audit.append(db, "ann", "notarised", {"path": "/a", "contradictions": 3, "settled": settled})
-        assert (await read_figures(db))["contradictions settled"] == (2, "3 found")
+        assert (await read_kpis(db))["contradictions settled"] == (2, "3 found")
 
 
 async def test_person_with_two_terminals_counts_once(tmp_path, monkeypatch):
@@ -69,11 +70,12 @@ async def test_person_with_two_terminals_counts_once(tmp_path, monkeypatch):
         for login in ({"user": "ann", "tty": "pts/1"}, {"user": "root", "sudo": "ann"}, {"user": "bob"}):
             monkeypatch.setattr(audit, "read_login", login.copy)
             await audit.append(db, "somebody", "note", {})
-        assert (await read_figures(db))["people on this machine"][0] == 2
+        assert (await read_kpis(db))["people on this machine"][0] == 2
 
 
 async def test_refusal_alert_does_not_stay_open(tmp_path):
-    register, sent = AlertRegister(), []
+    register = AlertRegister()
+    sent = []
     route = AlertRoute(name="team", to=f"file:{tmp_path}/alerts", severity="warning")
     router = AlertRouter([route], Outbox(tmp_path), lambda *given: sent.append(given), register)
     async with open_database(tmp_path) as db:

@@ -17,22 +17,22 @@ class TwoStepAdvisor:
     """A fake advisor that answers in two steps."""
 
     def __init__(self) -> None:
-        self.given: list[tuple[str, str]] = []
+        self.calls: list[tuple[str, str]] = []
 
     async def ask(self, question: str, mode: str = "") -> AsyncGenerator[Advice, None]:
-        self.given.append((question, mode))
+        self.calls.append((question, mode))
         yield Advice(question, mode, text="It ")
         yield Advice(question, mode, status=DiagnosisStatus.DONE, text="It stands.", sources=("pd0",),
                      proposals=(SuggestedAction("details tikv1"),))  # fmt: skip
 
 
 async def test_reply_has_the_final_answer_sources_and_commands() -> None:
-    asked = TwoStepAdvisor()
-    advisor = ChatAdvisor(cast("Session", SimpleNamespace(advisor=lambda remote: cast(Any, asked))))
-    said = await advisor.answer_question("ask", "how is it?", fakes.build_view())
-    assert said == "It stands.\n\nIn the console: :details tikv1\n\nSources: pd0"
+    fake_advisor = TwoStepAdvisor()
+    advisor = ChatAdvisor(cast("Session", SimpleNamespace(advisor=lambda remote: cast(Any, fake_advisor))))
+    reply = await advisor.answer_question("ask", "how is it?", fakes.build_view())
+    assert reply == "It stands.\n\nIn the console: :details tikv1\n\nSources: pd0"
     await advisor.answer_question("security", "", fakes.build_view())
-    assert asked.given == [("how is it?", ""), ("", "security")]
+    assert fake_advisor.calls == [("how is it?", ""), ("", "security")]
     commands = build_commands(advisor.topics)
     assert {"security", "architecture", "optimise", "coach"} <= set(commands)
     assert "review" not in advisor.topics, "a chat has no file"

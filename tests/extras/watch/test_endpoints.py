@@ -47,8 +47,8 @@ GOOD_HEADERS = {"X-Good": "1"}
     ids=["good", "unsigned", "nonsense", "large", "compressed"],
 )
 async def test_each_request_gets_its_status(client: Client, headers: dict[str, str], body: bytes, status: int) -> None:
-    answer = await client.post("/hook", data=body, headers=headers)
-    assert answer.status == status
+    response = await client.post("/hook", data=body, headers=headers)
+    assert response.status == status
 
 
 async def test_path_may_have_a_larger_cap_within_the_total(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -61,18 +61,18 @@ async def test_path_may_have_a_larger_cap_within_the_total(client: Client, monke
 
 
 async def test_oversized_chunked_body_gets_413(client: Client) -> None:
-    async def send_endlessly() -> AsyncIterator[bytes]:
+    async def send_3_mb() -> AsyncIterator[bytes]:
         for _ in range(30):
             yield b"x" * 100_000
 
-    answer = await client.post("/hook", data=send_endlessly(), headers=GOOD_HEADERS)
-    assert answer.status == 413
+    response = await client.post("/hook", data=send_3_mb(), headers=GOOD_HEADERS)
+    assert response.status == 413
 
 
 async def test_stalled_body_times_out(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(endpoints, "READ_TIMEOUT_S", 0.05)
-    answer = await client.post("/hook", data=b"", headers={**GOOD_HEADERS, "Content-Length": "10"})
-    assert answer.status == 408
+    response = await client.post("/hook", data=b"", headers={**GOOD_HEADERS, "Content-Length": "10"})
+    assert response.status == 408
 
 
 async def test_request_flood_gets_429(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:

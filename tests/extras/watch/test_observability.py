@@ -23,7 +23,7 @@ from tests.ui import fakes
 
 ROOT = Path(__file__).resolve().parents[3]
 OBSERVABILITY_FOLDER = ROOT / "console/extras/watch/observability"
-OWN_METRICS = {"up"}  # a metric of Prometheus itself
+PROMETHEUS_METRICS = {"up"}  # a metric of Prometheus itself
 # PD and TiKV have these metrics (docs/facts/tikv.md); the simulated ones serve them only if there is a value.
 RARE_METRICS = {"tikv_server_report_failure_msg_total"}
 PROMQL_WORDS = {"by", "on", "ignoring", "without", "or", "and", "unless", "bool", "group_left", "offset"}
@@ -65,7 +65,7 @@ def list_series(text: str) -> set[str]:
 
 
 @pytest.fixture(scope="module")
-def served() -> set[str]:
+def served_metrics() -> set[str]:
     """The metrics that console, PD and TiKV serve."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(MetricsCollector(fakes.build_view))
@@ -79,20 +79,20 @@ def served() -> set[str]:
 
 
 @pytest.mark.thorough
-def test_every_metric_that_is_named_exists(served: set[str]) -> None:
+def test_every_metric_that_is_named_exists(served_metrics: set[str]) -> None:
     unknown = {
         f"{where}: {name}"
         for where, query in list_queries()
-        for name in list_metrics(query) - served - OWN_METRICS - RARE_METRICS
+        for name in list_metrics(query) - served_metrics - PROMETHEUS_METRICS - RARE_METRICS
     }
     assert not unknown
     facts = (ROOT / "docs/facts/tikv.md").read_text(encoding="utf-8")
     assert all(name in facts for name in RARE_METRICS)
 
 
-def test_every_console_metric_is_used_by_dashboard_or_rule(served: set[str]) -> None:
+def test_every_console_metric_is_used_by_dashboard_or_rule(served_metrics: set[str]) -> None:
     used = {name for _, query in list_queries() for name in list_metrics(query)}
-    assert not {n for n in served if n.startswith("chaos_console_")} - used
+    assert not {n for n in served_metrics if n.startswith("chaos_console_")} - used
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
@@ -109,7 +109,7 @@ def test_panels_have_provisioned_data_source_and_unique_position() -> None:
     assert {p["datasource"]["uid"] for p in panels if p["type"] != "row"} <= sources
     places = [(p["gridPos"]["x"], p["gridPos"]["y"]) for p in panels]
     assert len(set(places)) == len(places)
-    assert all(p["gridPos"]["x"] + p["gridPos"]["w"] <= 24 for p in panels)
+    assert all(p["gridPos"]["x"] + p["gridPos"]["w"] <= 24 for p in panels)  # Grafana's grid has 24 columns.
     assert len({p["id"] for p in panels}) == len(panels)
 
 
@@ -121,9 +121,9 @@ def test_down_knows_every_profile() -> None:
 def test_every_image_is_pinned_and_every_file_is_copied() -> None:
     compose = yaml.safe_load((ROOT / "docker-compose.yaml").read_text(encoding="utf-8"))
     services = {n: s for n, s in compose["services"].items() if "observability" in s.get("profiles", ())}
-    docker = (OBSERVABILITY_FOLDER / "Dockerfile").read_text(encoding="utf-8")
-    stages = dict(re.findall(r"^FROM \S+:(v?\d+\.\d+\.\d+) AS (\w+)$", docker, re.MULTILINE))
-    assert len(re.findall("^FROM", docker, re.MULTILINE)) == len(stages)
+    dockerfile = (OBSERVABILITY_FOLDER / "Dockerfile").read_text(encoding="utf-8")
+    stages = dict(re.findall(r"^FROM \S+:(v?\d+\.\d+\.\d+) AS (\w+)$", dockerfile, re.MULTILINE))
+    assert len(re.findall("^FROM", dockerfile, re.MULTILINE)) == len(stages)
     for name, service in services.items():
         assert (
             service["build"]["target"] == name
@@ -131,9 +131,9 @@ def test_every_image_is_pinned_and_every_file_is_copied() -> None:
             else re.search(r":\d+\.\d+\.\d+$", service["image"])
         )
         assert all(str(p).startswith(("127.0.0.1:", "${PUBLIC_ADDRESS:-127.0.0.1}:")) for p in service.get("ports", ()))
-    copied = {word for line in re.findall(r"^COPY (.*) \S+$", docker, re.MULTILINE) for word in line.split()}
-    there = {p.relative_to(OBSERVABILITY_FOLDER).as_posix() for p in OBSERVABILITY_FOLDER.rglob("*") if p.is_file()}
-    assert copied == there - {"Dockerfile"}
+    copied = {word for line in re.findall(r"^COPY (.*) \S+$", dockerfile, re.MULTILINE) for word in line.split()}
+    existing = {p.relative_to(OBSERVABILITY_FOLDER).as_posix() for p in OBSERVABILITY_FOLDER.rglob("*") if p.is_file()}
+    assert copied == existing - {"Dockerfile"}
 
 
 def test_prometheus_scrapes_every_server() -> None:
@@ -146,12 +146,12 @@ def test_prometheus_scrapes_every_server() -> None:
 def test_proxy_exposes_only_read_only_endpoints() -> None:
     """Each route to the console lists its paths, and all of them ask for a password."""
     http = read_yaml("traefik-routes.yml")["http"]
-    ways = [r for r in http["routers"].values() if r["service"] == "console"]
-    assert ways
-    for way in ways:
-        assert set(re.findall(r"Path(?:Prefix)?\(`([^`]*)`\)", way["rule"])) <= {"/metrics", "/health", "/ready"}
-        assert "Method(`GET`)" in way["rule"]
-        assert "PathPrefix" not in way["rule"]
+    routes = [r for r in http["routers"].values() if r["service"] == "console"]
+    assert routes
+    for route in routes:
+        assert set(re.findall(r"Path(?:Prefix)?\(`([^`]*)`\)", route["rule"])) <= {"/metrics", "/health", "/ready"}
+        assert "Method(`GET`)" in route["rule"]
+        assert "PathPrefix" not in route["rule"]
     assert all(r["middlewares"] == ["people"] for r in http["routers"].values())
     assert "basicAuth" in http["middlewares"]["people"]
     entry = read_yaml("traefik.yml")

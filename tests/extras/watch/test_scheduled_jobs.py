@@ -14,14 +14,19 @@ from console.storage.leases import acquire_lease
 WEEKLY_TRIAL = ScheduleSettings(failure_modes=7)
 
 
-@pytest.mark.parametrize(("exit_code", "runs", "alerts"), [(0, 2, 0), (1, 2, 2), (5, 3, 3)])
+@pytest.mark.parametrize(
+    ("exit_code", "runs", "alerts"),
+    [(0, 2, 0), (1, 2, 2), (5, 3, 3)],
+    ids=["passed", "failed", "could not run"],
+)
 async def test_job_is_retried_early_only_if_it_could_not_run(tmp_path, monkeypatch, exit_code, runs, alerts):
     async def run_command(words, home):
         return exit_code, "a result"
 
     monkeypatch.setattr(scheduled_jobs, "_run_command", run_command)
     async with open_database(tmp_path) as db:
-        lines, source = [], AuditAlerts(db, "lab/1", "lab")
+        lines = []
+        source = AuditAlerts(db, "lab/1", "lab")
         await source.collect_due_alerts()
         for days in (0, 0.1, 6, 8):
             await run_due_jobs(db, WEEKLY_TRIAL, time.time() + days * DAY_S, lines.append)
@@ -31,10 +36,14 @@ async def test_job_is_retried_early_only_if_it_could_not_run(tmp_path, monkeypat
 async def test_a_second_watch_leaves_the_jobs_to_the_first(tmp_path):
     async with open_database(tmp_path) as db:
         await acquire_lease(db, *SCHEDULE_LEASE, "another watch", DAY_S)
-        await run_due_jobs(db, WEEKLY_TRIAL, time.time(), pytest.fail)
+        await run_due_jobs(db, WEEKLY_TRIAL, time.time(), pytest.fail)  # A job that runs prints a line.
 
 
-@pytest.mark.parametrize(("day", "hour", "next_day"), [(5, 6, 5), (5, 7, 12), (11, 23, 12)])
+@pytest.mark.parametrize(
+    ("day", "hour", "next_day"),
+    [(5, 6, 5), (5, 7, 12), (11, 23, 12)],
+    ids=["Monday before 7:00", "Monday at 7:00", "Sunday night"],
+)
 def test_the_report_is_due_on_monday_morning(day, hour, next_day):
     after = time.mktime((2026, 1, day, hour, 0, 0, 0, 0, -1))
-    assert time.localtime(find_next_monday(after))[2:5] == (next_day, 7, 0)
+    assert time.localtime(find_next_monday(after))[2:5] == (next_day, 7, 0)  # day, hour, minute

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from console.diagnose.pipeline import DiagnosedIncident
-from console.extras.watch.alerts import router as route_queue
+from console.extras.watch.alerts import router as router_module
 from console.extras.watch.alerts.alert import Alert, IncidentAlerts, Phase, RouteError, resolve_address, should_send
 from console.extras.watch.alerts.delivery import DeliveryError
 from console.extras.watch.alerts.outbox import Outbox
@@ -26,12 +26,13 @@ from console.util.structs import replace
 
 
 def build_diagnosed_incident(
-    severity: str = "critical", fault: str = "kill", over: float | None = None, *, is_confirmed: bool = True
+    severity: str = "critical", fault: str = "kill", ended_at: float | None = None, *, is_confirmed: bool = True
 ) -> DiagnosedIncident:
+    """Return an incident on tikv1 that begins at 10s."""
     finding = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 10.0, 10.2, "refused")
-    incident = Incident("i1", 10.0, 10.2, (finding,), ("tikv1",), ended=over, is_confirmed=is_confirmed)
-    said = Diagnosis(fault, "tikv1", 0.9, "tikv1 was killed.", (), "start it", severity=severity)
-    return DiagnosedIncident(incident, said)
+    incident = Incident("i1", 10.0, 10.2, (finding,), ("tikv1",), ended=ended_at, is_confirmed=is_confirmed)
+    diagnosis = Diagnosis(fault, "tikv1", 0.9, "tikv1 was killed.", (), "start it", severity=severity)
+    return DiagnosedIncident(incident, diagnosis)
 
 
 def build_alert(
@@ -42,65 +43,69 @@ def build_alert(
 
 def test_incident_alerts_once_for_its_start_change_and_end() -> None:
     alerts = IncidentAlerts("lab")
-    steps = [
+    steps = [  # incident, poll time, expected alert phases
         (build_diagnosed_incident(), 10.5, ["began"]),
         (build_diagnosed_incident(), 12.0, []),
         (build_diagnosed_incident(fault="partition"), 13.0, ["changed"]),
-        (build_diagnosed_incident(fault="partition", over=20.0), 21.0, ["over"]),
-        (build_diagnosed_incident(fault="partition", over=20.0), 22.0, []),
+        (build_diagnosed_incident(fault="partition", ended_at=20.0), 21.0, ["over"]),
+        (build_diagnosed_incident(fault="partition", ended_at=20.0), 22.0, []),
     ]
-    assert [[a.phase.value for a in alerts.collect_due_alerts([j], now, 0.0)] for j, now, _ in steps] == [
-        s[2] for s in steps
-    ]
+    assert [
+        [a.phase.value for a in alerts.collect_due_alerts([diagnosed], now=now, wall=0.0)]
+        for diagnosed, now, _ in steps
+    ] == [s[2] for s in steps]
 
 
 @pytest.mark.parametrize(
-    ("j", "now"),
+    ("diagnosed", "now"),
     [
         (build_diagnosed_incident(is_confirmed=False), 100.0),
         (build_diagnosed_incident("info"), 100.0),
         (build_diagnosed_incident("warning"), 12.0),
-        (build_diagnosed_incident(over=11.0), 100.0),
+        (build_diagnosed_incident(ended_at=11.0), 100.0),
     ],
-    ids=["flicker", "informative", "not yet", "over before anybody was told"],
+    ids=["unconfirmed", "info", "warning younger than 5s", "ended before the first poll"],
 )
-def test_minor_incident_sends_no_alert(j: DiagnosedIncident, now: float) -> None:
-    assert IncidentAlerts("lab").collect_due_alerts([j], now, 0.0) == []
+def test_minor_incident_sends_no_alert(diagnosed: DiagnosedIncident, now: float) -> None:
+    assert IncidentAlerts("lab").collect_due_alerts([diagnosed], now=now, wall=0.0) == []
 
 
 def test_merged_incident_resolves_its_alert_once() -> None:
-    alerts, first = IncidentAlerts("lab"), build_diagnosed_incident(fault="partition")
+    alerts = IncidentAlerts("lab")
+    first = build_diagnosed_incident(fault="partition")
     other = replace(build_diagnosed_incident(), incident=replace(first.incident, id="i2"))
-    began, _ = alerts.collect_due_alerts([first, other], 11.0, 0.0)
-    (ended,) = alerts.collect_due_alerts([other], 12.0, 0.0)
+    began, _ = alerts.collect_due_alerts([first, other], now=11.0, wall=0.0)
+    (ended,) = alerts.collect_due_alerts([other], now=12.0, wall=0.0)
     assert (ended.key, ended.phase, ended.severity) == (began.key, Phase.OVER, "critical")
     assert (ended.title, ended.text) == ("ended: partition of tikv1", "Merged into another incident.")
-    assert alerts.collect_due_alerts([other], 13.0, 0.0) == []
+    assert alerts.collect_due_alerts([other], now=13.0, wall=0.0) == []
 
 
 def test_merged_incident_without_open_alert_sends_nothing() -> None:
     unsent, ended = IncidentAlerts("lab"), IncidentAlerts("lab")
-    unsent.collect_due_alerts([build_diagnosed_incident(is_confirmed=False)], 11.0, 0.0)
-    for over in (None, 12.0):
-        ended.collect_due_alerts([build_diagnosed_incident(over=over)], 13.0, 0.0)
-    assert unsent.collect_due_alerts([], 14.0, 0.0) == ended.collect_due_alerts([], 14.0, 0.0) == []
+    unsent.collect_due_alerts([build_diagnosed_incident(is_confirmed=False)], now=11.0, wall=0.0)
+    for ended_at in (None, 12.0):
+        ended.collect_due_alerts([build_diagnosed_incident(ended_at=ended_at)], now=13.0, wall=0.0)
+    assert unsent.collect_due_alerts([], now=14.0, wall=0.0) == ended.collect_due_alerts([], now=14.0, wall=0.0) == []
 
 
 @pytest.mark.parametrize("is_over", [False, True])
 def test_alert_suggests_action_only_while_cause_is_active(is_over: bool) -> None:
     diagnosed = build_diagnosed_incident()
     diagnosed = replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, is_over=is_over))
-    (alert,) = IncidentAlerts("lab").collect_due_alerts([diagnosed], 11.0, 0.0)
+    (alert,) = IncidentAlerts("lab").collect_due_alerts([diagnosed], now=11.0, wall=0.0)
     assert ("Action: start it" in alert.text) is not is_over
 
 
 def test_alert_names_the_injected_faults() -> None:
-    (reported,) = IncidentAlerts("lab").collect_due_alerts([build_diagnosed_incident()], 11.0, 0.0, ["kill on tikv1"])
+    (reported,) = IncidentAlerts("lab").collect_due_alerts(
+        [build_diagnosed_incident()], now=11.0, wall=0.0, injected_faults=["kill on tikv1"]
+    )
     assert "Currently injected faults: kill on tikv1." in reported.text
 
 
 def test_an_alert_names_its_cluster() -> None:
-    (alert,) = IncidentAlerts("tikvlab/1790000000").collect_due_alerts([build_diagnosed_incident()], 11.0, 0.0)
+    (alert,) = IncidentAlerts("tikvlab/1790000000").collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=0.0)
     assert alert.title.startswith("tikvlab: kill of tikv1")
 
 
@@ -108,47 +113,52 @@ def test_restarted_watch_continues_its_sent_alerts(tmp_path: Path) -> None:
     """If the watch is killed mid-incident, the on-call engineer still gets one incident, and it is resolved."""
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
-        [build_diagnosed_incident()], 11.0, time.time()
+        [build_diagnosed_incident()], now=11.0, wall=time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.collect_due_alerts([build_diagnosed_incident()], 11.0, time.time()) == []
-    (over,) = second.collect_due_alerts([build_diagnosed_incident(over=20.0)], 21.0, time.time())
-    assert (over.key, over.phase) == (first.key, Phase.OVER)
+    assert second.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=time.time()) == []
+    (resolved,) = second.collect_due_alerts([build_diagnosed_incident(ended_at=20.0)], now=21.0, wall=time.time())
+    assert (resolved.key, resolved.phase) == (first.key, Phase.OVER)
 
 
 def test_recurring_error_is_another_incident(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
-        [build_diagnosed_incident()], 11.0, time.time()
+        [build_diagnosed_incident()], now=11.0, wall=time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.collect_due_alerts([], -10.0, time.time()) == []
-    (anew,) = second.collect_due_alerts([build_diagnosed_incident()], 11.0, time.time())
-    assert (anew.phase, anew.key == first.key) == (Phase.BEGAN, False)
+    assert second.collect_due_alerts([], now=-10.0, wall=time.time()) == []  # starts 20s before the incident
+    (recurrence,) = second.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=time.time())
+    assert (recurrence.phase, recurrence.key == first.key) == (Phase.BEGAN, False)
 
 
 def test_incident_that_ended_during_watch_downtime_is_resolved(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
-        [build_diagnosed_incident()], 11.0, time.time()
+        [build_diagnosed_incident()], now=11.0, wall=time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.collect_due_alerts([], 100.0, time.time(), is_observable=False) == []
-    assert second.collect_due_alerts([], 101.0, time.time()) == []
-    (over,) = second.collect_due_alerts([], 132.0, time.time())
-    assert (over.key, over.phase, over.component) == (first.key, Phase.OVER, "tikv1")
-    assert second.collect_due_alerts([], 200.0, time.time()) == []
+    assert second.collect_due_alerts([], now=100.0, wall=time.time(), is_observable=False) == []
+    assert second.collect_due_alerts([], now=101.0, wall=time.time()) == []
+    (resolved,) = second.collect_due_alerts([], now=132.0, wall=time.time())  # healthy for over 30s
+    assert (resolved.key, resolved.phase, resolved.component) == (first.key, Phase.OVER, "tikv1")
+    assert second.collect_due_alerts([], now=200.0, wall=time.time()) == []
 
 
 def test_lasting_recurrence_alerts_again_and_flapping_does_not() -> None:
     alerts = IncidentAlerts("lab")
-    reported = [a.phase.value for a in alerts.collect_due_alerts([build_diagnosed_incident()], 11.0, 0.0)]
-    for now in range(20, 60, 4):  # the incident ends and returns at every other look
-        over = float(now) if now % 8 else None
-        reported += [a.phase.value for a in alerts.collect_due_alerts([build_diagnosed_incident(over=over)], now, 0.0)]
+    reported = [a.phase.value for a in alerts.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=0.0)]
+    for now in range(20, 60, 4):  # the incident ends and returns at every other poll
+        ended_at = float(now) if now % 8 else None
+        reported += [
+            a.phase.value
+            for a in alerts.collect_due_alerts([build_diagnosed_incident(ended_at=ended_at)], now=now, wall=0.0)
+        ]
     assert reported == ["began", "over"]
     assert [
-        a.phase.value for n in (60, 95) for a in alerts.collect_due_alerts([build_diagnosed_incident()], n, 0.0)
+        a.phase.value
+        for n in (60, 95)
+        for a in alerts.collect_due_alerts([build_diagnosed_incident()], now=n, wall=0.0)
     ] == ["began"]
 
 
@@ -156,17 +166,18 @@ def test_lasting_recurrence_alerts_again_and_flapping_does_not() -> None:
 async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
     """Simulate 60 incidents in a day, polled every 10s. Two thirds are transient or informational."""
     register = AlertRegister()
-    alerts, arrived = IncidentAlerts("lab", register), list[Alert]()
+    alerts = IncidentAlerts("lab", register)
+    arrived = list[Alert]()
     routes = [AlertRoute("ops", "x", per_hour=1000), AlertRoute("team", "x", severity="warning", per_hour=1000)]
     router = AlertRouter(routes, Outbox(tmp_path), lambda _, a: arrived.append(a), register)
-    for n in range(60):
+    for n in range(60):  # one incident every 1,440s
         severity = ("critical", "info", "warning")[n % 3]
-        for look in range(12):
-            over = 1.0 + n * 1440 + 100 if look > 9 else None
-            j = build_diagnosed_incident(severity, is_confirmed=n % 2 == 0)
-            incident = replace(j.incident, id=f"i{n}", opened=n * 1440.0, ended=over)
+        for poll in range(12):
+            ended_at = 1.0 + n * 1440 + 100 if poll > 9 else None
+            diagnosed = build_diagnosed_incident(severity, is_confirmed=n % 2 == 0)
+            incident = replace(diagnosed.incident, id=f"i{n}", opened=n * 1440.0, ended=ended_at)
             for alert in alerts.collect_due_alerts(
-                [replace(j, incident=incident)], n * 1440 + look * 10.0, time.time()
+                [replace(diagnosed, incident=incident)], now=n * 1440 + poll * 10.0, wall=time.time()
             ):
                 router.queue_alert(alert)
     while router.outbox.list_alerts("ops") + router.outbox.list_alerts("team"):
@@ -176,7 +187,7 @@ async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("route", "hour", "wanted"),
+    ("route", "hour", "is_sent"),
     [
         (AlertRoute("a", "x"), 12, True),
         (AlertRoute("a", "x", components=["pd*"]), 12, False),
@@ -186,8 +197,8 @@ async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
         (AlertRoute("a", "x", sources=["github"]), 12, False),
     ],
 )
-def test_route_takes_only_matching_alerts(route: AlertRoute, hour: int, wanted: bool) -> None:
-    assert should_send(route, build_alert(), datetime(2026, 1, 1, hour, tzinfo=UTC)) is wanted
+def test_route_takes_only_matching_alerts(route: AlertRoute, hour: int, is_sent: bool) -> None:
+    assert should_send(route, build_alert(), datetime(2026, 1, 1, hour, tzinfo=UTC)) is is_sent
 
 
 def test_quiet_hours_suppress_non_urgent_alerts() -> None:
@@ -211,7 +222,7 @@ async def test_undelivered_alert_is_retried_even_by_another_process(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No alert is lost between detection and delivery."""
-    monkeypatch.setattr(route_queue, "MIN_PAUSE_S", 0.0)
+    monkeypatch.setattr(router_module, "MIN_PAUSE_S", 0.0)
     arrived: list[str] = []
 
     def refuse_alert(_: str, __: Alert) -> None:
@@ -230,12 +241,13 @@ async def test_undelivered_alert_is_retried_even_by_another_process(
 
 
 async def test_two_watches_of_one_folder_send_no_duplicate(tmp_path: Path) -> None:
-    outbox, sent = Outbox(tmp_path), list[Alert]()
+    outbox = Outbox(tmp_path)
+    sent = list[Alert]()
     router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda _, a: sent.append(a))
     router.queue_alert(build_alert())
-    theirs = Outbox(tmp_path).lock_route("ops")
-    assert theirs is not None
-    with theirs:
+    other_lock = Outbox(tmp_path).lock_route("ops")
+    assert other_lock is not None
+    with other_lock:
         await router.deliver_due()
         assert sent == []
     await router.deliver_due()
@@ -243,11 +255,12 @@ async def test_two_watches_of_one_folder_send_no_duplicate(tmp_path: Path) -> No
 
 
 async def test_hung_route_does_not_block_other_routes(tmp_path: Path) -> None:
-    go_on, arrived = threading.Event(), threading.Semaphore(0)
+    unblock = threading.Event()
+    arrived = threading.Semaphore(0)
 
     def send_alert(to: str, _: Alert) -> None:
         if to == "hangs":
-            go_on.wait(60)
+            unblock.wait(60)
         else:
             arrived.release()
 
@@ -256,7 +269,7 @@ async def test_hung_route_does_not_block_other_routes(tmp_path: Path) -> None:
     for n in range(2):
         router.queue_alert(build_alert(key=f"s/{n}"))
         assert await asyncio.to_thread(arrived.acquire, timeout=30)
-    go_on.set()
+    unblock.set()
     work.cancel()
 
 
@@ -299,7 +312,7 @@ async def test_expired_alert_is_dropped(tmp_path: Path) -> None:
 
 
 async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(route_queue, "MIN_PAUSE_S", 0.0)
+    monkeypatch.setattr(router_module, "MIN_PAUSE_S", 0.0)
     refusing = {"a", "b"}
 
     def send_alert(to: str, _: Alert) -> None:

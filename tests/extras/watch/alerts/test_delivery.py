@@ -27,23 +27,23 @@ def build_alert(phase: Phase = Phase.BEGAN) -> Alert:
 
 
 @pytest.fixture(autouse=True)
-def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+def _short_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery, "DEADLINE_S", 0.5)
 
 
 def test_pagerduty_trigger_and_resolve_share_dedup_key() -> None:
-    behaviour = LocalHttp()
-    with serve_http(behaviour) as url:
+    receiver = LocalHttp()
+    with serve_http(receiver) as url:
         deliver_alert(f"pagerduty:KEY@{url}/enqueue", build_alert())
         deliver_alert(f"pagerduty:KEY@{url}/enqueue", build_alert(Phase.OVER))
-    began, over = behaviour.bodies
+    began, over = receiver.bodies
     assert (began["event_action"], over["event_action"]) == ("trigger", "resolve")
     assert began["dedup_key"] == over["dedup_key"] == "s/i1"
     assert began["payload"]["severity"] == "critical"
 
 
 @pytest.mark.parametrize(
-    ("answer", "wait_s", "final"),
+    ("response", "wait_s", "final"),
     [
         (LocalResponse(429, headers={"Retry-After": "7"}), 7.0, False),
         (LocalResponse(500), 0.0, False),
@@ -53,8 +53,8 @@ def test_pagerduty_trigger_and_resolve_share_dedup_key() -> None:
     ],
     ids=["429", "500", "400", "closes", "hangs"],
 )
-def test_receiver_error_sets_retry_delay_and_retryability(answer: LocalResponse, wait_s: float, final: bool) -> None:
-    with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
+def test_receiver_error_sets_retry_delay_and_retryability(response: LocalResponse, wait_s: float, final: bool) -> None:
+    with serve_http(LocalHttp(response)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(f"pagerduty:KEY@{url}", build_alert())
     assert (raised.value.wait_s, raised.value.final) == (wait_s, final)
 
@@ -62,15 +62,16 @@ def test_receiver_error_sets_retry_delay_and_retryability(answer: LocalResponse,
 def test_retry_after_may_be_a_date() -> None:
     date = format_datetime(datetime.now(UTC) + timedelta(seconds=90), usegmt=True)
     assert 60 < parse_retry_after(date) <= 90
+    # Invalid values give 0, and the delay is capped at 6 hours.
     assert [parse_retry_after(t) for t in ("", "soon", "nan", "-5", "1e99", "9" * 400)] == [0, 0, 0, 0, 21600, 21600]
 
 
 @pytest.mark.thorough
 def test_other_services_are_reached_by_apprise() -> None:
-    behaviour = LocalHttp()
-    with serve_http(behaviour) as url:
+    receiver = LocalHttp()
+    with serve_http(receiver) as url:
         deliver_alert(url.replace("http://", "json://"), build_alert())
-    assert behaviour.bodies[0]["title"] == "kill of tikv1"
+    assert receiver.bodies[0]["title"] == "kill of tikv1"
     with pytest.raises(DeliveryError):
         deliver_alert("nonsense", build_alert())
 
@@ -83,7 +84,7 @@ def test_rejected_chat_message_is_retried(status: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "said"),
+    ("response", "reason"),
     [
         (LocalResponse(404, "no_service"), 'error=404: "no_service"'),
         (LocalResponse(400, {"message": "Invalid blocks"}), 'error=400: {"message": "Invalid blocks"}'),
@@ -93,10 +94,10 @@ def test_rejected_chat_message_is_retried(status: int) -> None:
     ],
     ids=["404", "400", "a login page", "closes", "hangs"],
 )
-def test_delivery_error_includes_reason(answer: LocalResponse, said: str) -> None:
-    with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
+def test_delivery_error_includes_reason(response: LocalResponse, reason: str) -> None:
+    with serve_http(LocalHttp(response)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(url.replace("http://", "json://") + "/s3cret-path?rto=0.3", build_alert())
-    assert said in str(raised.value)
+    assert reason in str(raised.value)
     assert "s3cret" not in str(raised.value)
 
 
@@ -124,52 +125,51 @@ def test_address_is_validated_without_sending(address: str, message: str) -> Non
 
 
 def test_delivery_follows_permanent_redirect() -> None:
-    behaviour = LocalHttp(*(LocalResponse(308, headers={"Location": "/new"}) for _ in range(2)))
-    with serve_http(behaviour) as url:
+    receiver = LocalHttp(*(LocalResponse(308, headers={"Location": "/new"}) for _ in range(2)))
+    with serve_http(receiver) as url:
         deliver_alert(url.replace("http://", "json://") + "/old", build_alert())
-    assert (behaviour.asked[-1].path.rstrip("/"), behaviour.bodies[-1]["title"]) == ("/new", "kill of tikv1")
+    assert (receiver.asked[-1].path.rstrip("/"), receiver.bodies[-1]["title"]) == ("/new", "kill of tikv1")
 
 
 def test_long_text_is_split_into_several_messages() -> None:
-    behaviour = LocalHttp()
+    receiver = LocalHttp()
     long = replace(build_alert(), text="\n".join(f"line {n} of a long report" for n in range(1500)))
-    with serve_http(behaviour) as url:
+    with serve_http(receiver) as url:
         deliver_alert(url.replace("http://", "json://"), long)
-    assert len(behaviour.bodies) > 1
-    assert "line 1499 of" in behaviour.bodies[-1]["message"]
+    assert len(receiver.bodies) > 1
+    assert "line 1499 of" in receiver.bodies[-1]["message"]
 
 
-class PostOffice:
-    """The part of SMTP that is needed to receive a letter.
-
-    `fault` is the misbehaviour: a line of refusal, `close` or `hang`.
-    """
+class MockSmtpServer:
+    """The state of `serve_mail`. `fault` is an SMTP error reply, "close" or "hang"."""
 
     def __init__(self, fault: str = "") -> None:
-        self.fault, self.received, self.ended = fault, list[bytes](), threading.Event()
+        self.fault = fault
+        self.received = list[bytes]()
+        self.ended = threading.Event()
 
 
 @contextmanager
-def serve_mail(office: PostOffice) -> Iterator[str]:
+def serve_mail(smtp: MockSmtpServer) -> Iterator[str]:
     class Handler(socketserver.StreamRequestHandler):
         def handle(self) -> None:
-            if office.fault == "hang":
-                office.ended.wait(60)
-            if office.fault in ("hang", "close"):
+            if smtp.fault == "hang":
+                smtp.ended.wait(60)
+            if smtp.fault in ("hang", "close"):
                 return
             self.wfile.write(b"220 here\r\n")
-            body = False
+            in_body = False
             for line in self.rfile:
-                if body:
-                    office.received.append(line)
-                    body = line != b".\r\n"
-                    if not body:
+                if in_body:
+                    smtp.received.append(line)
+                    in_body = line != b".\r\n"
+                    if not in_body:
                         self.wfile.write(b"250 taken\r\n")
                 elif line.upper().startswith(b"DATA"):
-                    if office.fault:
-                        self.wfile.write(office.fault.encode() + b"\r\n")
+                    if smtp.fault:
+                        self.wfile.write(smtp.fault.encode() + b"\r\n")
                         continue
-                    body = True
+                    in_body = True
                     self.wfile.write(b"354 go on\r\n")
                 elif line.upper().startswith(b"QUIT"):
                     self.wfile.write(b"221 bye\r\n")
@@ -184,31 +184,31 @@ def serve_mail(office: PostOffice) -> Iterator[str]:
             port = server.server_address[1]
             yield f"mailto://127.0.0.1:{port}?from=a@example.org&to=b@example.org&mode=insecure&cto=0.3"
         finally:
-            office.ended.set()
+            smtp.ended.set()
             server.shutdown()
 
 
 def test_alert_is_delivered_by_mail() -> None:
-    office = PostOffice()
-    with serve_mail(office) as address:
+    smtp = MockSmtpServer()
+    with serve_mail(smtp) as address:
         deliver_alert(address, build_alert())
-    assert b"kill of tikv1" in b"".join(office.received)
+    assert b"kill of tikv1" in b"".join(smtp.received)
 
 
 @pytest.mark.parametrize("fault", ["451 try later", "554 no", "close", "hang"])
 def test_mail_server_error_is_retryable(fault: str) -> None:
-    with serve_mail(PostOffice(fault)) as address, pytest.raises(DeliveryError) as raised:
+    with serve_mail(MockSmtpServer(fault)) as address, pytest.raises(DeliveryError) as raised:
         deliver_alert(address, build_alert())
     assert not raised.value.final
 
 
 def test_report_is_emailed_with_plot_and_refused_for_pagerduty(tmp_path: Path) -> None:
-    picture = tmp_path / "plot.svg"
-    picture.write_text("<svg/>")
-    office = PostOffice()
-    with serve_mail(office) as address:
-        deliver_report(address, "The week", "# Week\n\n| a | b |\n| --- | --- |\n| 1 | 2 |\n", [picture])
-    sent = b"".join(office.received)
+    plot = tmp_path / "plot.svg"
+    plot.write_text("<svg/>")
+    smtp = MockSmtpServer()
+    with serve_mail(smtp) as address:
+        deliver_report(address, "The week", "# Week\n\n| a | b |\n| --- | --- |\n| 1 | 2 |\n", [plot])
+    sent = b"".join(smtp.received)
     assert b"multipart/alternative" in sent
     assert b"plot.svg" in sent
     deliver_report(f"file:{tmp_path}/told", "The week", "text")
@@ -218,10 +218,10 @@ def test_report_is_emailed_with_plot_and_refused_for_pagerduty(tmp_path: Path) -
 
 
 def test_a_chat_gets_a_table_as_aligned_text() -> None:
-    behaviour = LocalHttp()
-    with serve_http(behaviour) as url:
+    receiver = LocalHttp()
+    with serve_http(receiver) as url:
         table = "| result | kpi |\n| --- | --- |\n| PASS | a \\| b |\n| NO DATA | c |\n"
         deliver_report(url.replace("http://", "json://"), "KPIs", f"# So\n\n{table}\nend")
-    said = behaviour.bodies[0]["message"]
-    assert "result   kpi\nPASS     a | b\nNO DATA  c" in said
-    assert "---" not in said
+    message = receiver.bodies[0]["message"]
+    assert "result   kpi\nPASS     a | b\nNO DATA  c" in message
+    assert "---" not in message

@@ -28,18 +28,19 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 
 async def open_ticket(db: Database, component: str = "tikv1") -> str:
-    said = {"fault": "kill", "narrative": f"{component} was killed.", "action": "start it"}
-    seen = tickets.IncidentSnapshot(
-        "lab", "p", "LIVE", component, "exited", "critical", INCIDENT_START, INCIDENT_START, ["gone"], said
+    diagnosis = {"fault": "kill", "narrative": f"{component} was killed.", "action": "start it"}
+    snapshot = tickets.IncidentSnapshot(
+        "lab", "p", "LIVE", component, "exited", "critical", INCIDENT_START, INCIDENT_START, ["gone"], diagnosis
     )
-    return await tickets.record_incident(db, "watch", seen)
+    return await tickets.record_incident(db, "watch", snapshot)
 
 
-class Duty:
+class OnCallChain:
     """A lead who is alerted after ten minutes, and a manager after thirty."""
 
     def __init__(self, db: Database, home: Path) -> None:
-        self.now, self.reported = INCIDENT_START, list[tuple[str, str, str]]()
+        self.now = INCIDENT_START
+        self.reported = list[tuple[str, str, str]]()
         routes = [
             AlertRoute("lead", "to-lead", unacknowledged=10),
             AlertRoute("manager", "to-manager", unacknowledged=30),
@@ -54,7 +55,9 @@ class Duty:
         self.escalation = Escalation(db, "lab", "watch", routes, self.router, register, wall)
 
     async def escalate_at(self, minutes: float) -> list[tuple[str, str, str]]:
-        self.now, self.reported = INCIDENT_START + minutes * 60, []
+        """Return the (address, phase, title) of each alert sent `minutes` into the incident."""
+        self.now = INCIDENT_START + minutes * 60
+        self.reported = []
         await self.escalation.escalate_due()
         while self.router.outbox.list_alerts("lead") + self.router.outbox.list_alerts("manager"):
             await self.router.deliver_due()
@@ -62,26 +65,28 @@ class Duty:
 
 
 async def test_unacknowledged_alert_escalates(db: Database, tmp_path: Path) -> None:
-    name, duty = await open_ticket(db), Duty(db, tmp_path)
-    assert await duty.escalate_at(9) == []
-    assert await duty.escalate_at(11) == [("to-lead", "began", f"{name} not acknowledged for 10min: kill of tikv1")]
-    assert await duty.escalate_at(12) == []
-    again = Duty(db, tmp_path)  # the process was killed, and another one continues
-    assert await again.escalate_at(13) == []
-    assert [to for to, _, _ in await again.escalate_at(31)] == ["to-manager"]
-    assert [e.text for e in await tickets.list_entries(db, name) if e.what == "escalated"] == [
+    ticket = await open_ticket(db)
+    chain = OnCallChain(db, tmp_path)
+    assert await chain.escalate_at(9) == []
+    assert await chain.escalate_at(11) == [("to-lead", "began", f"{ticket} not acknowledged for 10min: kill of tikv1")]
+    assert await chain.escalate_at(12) == []
+    restarted = OnCallChain(db, tmp_path)  # the process was killed, and another one continues
+    assert await restarted.escalate_at(13) == []
+    assert [to for to, _, _ in await restarted.escalate_at(31)] == ["to-manager"]
+    assert [e.text for e in await tickets.list_entries(db, ticket) if e.what == "escalated"] == [
         "to lead: unacknowledged for 10min",
         "to manager: unacknowledged for 30min",
     ]
-    await tickets.record_end(db, "watch", name, again.now, "well again")
-    assert {(to, phase) for to, phase, _ in await again.escalate_at(32)} == {
+    await tickets.record_end(db, "watch", ticket, restarted.now, "well again")
+    assert {(to, phase) for to, phase, _ in await restarted.escalate_at(32)} == {
         ("to-lead", "over"),
         ("to-manager", "over"),
     }
-    assert await again.escalate_at(33) == []
+    assert await restarted.escalate_at(33) == []
 
 
 async def test_acknowledged_alert_does_not_escalate(db: Database, tmp_path: Path) -> None:
-    name, duty = await open_ticket(db), Duty(db, tmp_path)
-    await tickets.apply_act(db, "ann", name, TicketAct.ACK, "")
-    assert await duty.escalate_at(60) == []
+    ticket = await open_ticket(db)
+    chain = OnCallChain(db, tmp_path)
+    await tickets.apply_act(db, "ann", ticket, TicketAct.ACK, "")
+    assert await chain.escalate_at(60) == []

@@ -18,25 +18,25 @@ from tests.support.ports import reserve_port
 
 @pytest.mark.thorough
 def test_killed_store_sends_alert_and_updates_metrics(tmp_path: Path) -> None:
-    reported = tmp_path / "told.jsonl"
-    (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{reported}"\n')
+    alert_file = tmp_path / "told.jsonl"
+    (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{alert_file}"\n')
     env = {**os.environ, "CHAOS_CONSOLE_HOME": str(tmp_path / "home"), "CHAOS_CONSOLE_CONFIG": str(tmp_path / "c.toml")}
     with run_console(env, "sim", "--speed", "2") as cluster:
         assert cluster.stdout is not None
-        at = dict(cluster.stdout.readline().strip().split("=", 1) for _ in range(10))
-        where = ["--docker-host", at["DOCKER_HOST"], "--project", at["PROJECT"]]
-        with reserve_port() as port, run_console(env, "watch", *where, "--port", str(port)):
-            page = f"http://127.0.0.1:{port}"
-            _wait_until(lambda: _fetch_status(f"{page}/ready") == 200)
-            name = next(n for n in _list_instances(at["DOCKER_HOST"]) if "tikv1" in n)
-            _call_engine(at["DOCKER_HOST"], f"/containers/{name}/kill")
-            _wait_until(lambda: reported.exists() and reported.stat().st_size > 0)
-            families = {f.name: f for f in text_string_to_metric_families(_fetch_text(f"{page}/metrics"))}
-    (line,) = reported.read_text().splitlines()[:1]
+        sim_env = dict(cluster.stdout.readline().strip().split("=", 1) for _ in range(10))
+        cluster_options = ["--docker-host", sim_env["DOCKER_HOST"], "--project", sim_env["PROJECT"]]
+        with reserve_port() as port, run_console(env, "watch", *cluster_options, "--port", str(port)):
+            base_url = f"http://127.0.0.1:{port}"
+            _wait_until(lambda: _fetch_status(f"{base_url}/ready") == 200)
+            name = next(n for n in _list_instances(sim_env["DOCKER_HOST"]) if "tikv1" in n)
+            _call_engine(sim_env["DOCKER_HOST"], f"/containers/{name}/kill")
+            _wait_until(lambda: alert_file.exists() and alert_file.stat().st_size > 0)
+            families = {f.name: f for f in text_string_to_metric_families(_fetch_text(f"{base_url}/metrics"))}
+    (line,) = alert_file.read_text().splitlines()[:1]
     assert (json.loads(line)["component"], json.loads(line)["phase"]) == ("tikv1", "began")
-    well = {s.labels["name"]: s.value for s in families["chaos_console_component_well"].samples}
-    assert well["tikv1"] == 0.0
-    assert well["tikv0"] == 1.0
+    health = {s.labels["name"]: s.value for s in families["chaos_console_component_well"].samples}
+    assert health["tikv1"] == 0.0
+    assert health["tikv0"] == 1.0
     assert {s.labels["route"]: s.value for s in families["chaos_console_route_up"].samples} == {"ops": 1.0}
 
 
@@ -63,6 +63,7 @@ def _fetch_status(url: str) -> int:
 
 
 def _call_engine(host: str, path: str) -> bytes:
+    """Call the Docker API, with POST for a kill and GET otherwise."""
     command = ["curl", "-s", "--unix-socket", host.removeprefix("unix://")]
     method = ["-X", "POST"] if path.endswith("/kill") else []
     return subprocess.run([*command, *method, f"http://x{path}"], capture_output=True, check=True).stdout

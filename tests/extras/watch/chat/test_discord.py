@@ -20,28 +20,37 @@ from tests.ui.fake_session import FakeSession
 
 from .bench import DISCORD_SETTINGS, Bench, build_interaction, sign_discord_request
 
+# These values are defined by the Discord API.
+PING = PONG = 1
+MESSAGE_REPLY = 4
+DEFERRED_REPLY = 5
+EPHEMERAL_FLAG = 64
+
 
 def build_discord(bench: Bench | None = None, **more: Any) -> Discord:
-    return Discord(replace(DISCORD_SETTINGS, **more), (bench or Bench()).commands, LateAnswers(30.0))
+    return Discord(replace(DISCORD_SETTINGS, **more), (bench or Bench()).commands, LateAnswers(max_immediate_s=30.0))
 
 
 async def test_a_ping_is_answered() -> None:
-    assert (await build_discord().handle_request(*sign_discord_request({"type": 1, "id": "1"}))).body == {"type": 1}
+    assert (await build_discord().handle_request(*sign_discord_request({"type": PING, "id": "1"}))).body == {
+        "type": PONG
+    }
 
 
 async def test_a_command_is_answered_as_plain_text() -> None:
     body = (await build_discord().handle_request(*sign_discord_request(build_interaction("status")))).body
-    assert body["type"] == 4
+    assert body["type"] == MESSAGE_REPLY
     assert body["data"]["content"].startswith("```\n")
     assert body["data"]["allowed_mentions"] == {"parse": []}
 
 
 async def test_forged_old_and_replayed_requests_are_refused() -> None:
     """Each request is valid except for one flaw."""
-    there, (headers, body) = build_discord(), sign_discord_request(build_interaction())
-    other = Ed25519PrivateKey.generate().sign(headers["X-Signature-Timestamp"].encode() + body).hex()
+    discord = build_discord()
+    headers, body = sign_discord_request(build_interaction())
+    wrong_signature = Ed25519PrivateKey.generate().sign(headers["X-Signature-Timestamp"].encode() + body).hex()
     forged = [
-        ({**headers, "X-Signature-Ed25519": other}, body),
+        ({**headers, "X-Signature-Ed25519": wrong_signature}, body),
         ({**headers, "X-Signature-Ed25519": "zz"}, body),
         ({**headers, "X-Signature-Timestamp": str(int(time.time()) + 1)}, body),
         (headers, body.replace(b"status", b"revert")),
@@ -51,57 +60,68 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
     ]
     for wrong in forged:
         with pytest.raises(ForbiddenError):
-            await there.handle_request(*wrong)
-    await there.handle_request(headers, body)
+            await discord.handle_request(*wrong)
+    await discord.handle_request(headers, body)
     with pytest.raises(ForbiddenError, match="replayed request"):
-        await there.handle_request(headers, body)
+        await discord.handle_request(headers, body)
 
 
 async def test_members_of_other_servers_learn_nothing() -> None:
     for wrong in ({"guild_id": "333"}, {"guild_id": None}):
         body = (await build_discord().handle_request(*sign_discord_request(build_interaction(**wrong)))).body
         assert "its configured server" in body["data"]["content"]
-        assert body["data"]["flags"] == 64
+        assert body["data"]["flags"] == EPHEMERAL_FLAG
 
 
-@pytest.mark.parametrize(("roles", "person", "may"), [((), "5", False), (("9001",), "5", True), ((), "7", True)])
-async def test_only_configured_roles_and_users_are_operators(roles: tuple[str, ...], person: str, may: bool) -> None:
-    bench, given = Bench(), build_interaction("revert", roles=roles)
-    given["member"]["user"]["id"] = person
-    body = (await build_discord(bench).handle_request(*sign_discord_request(given))).body
-    assert ("To confirm: revert" in body["data"]["content"]) is may
-    assert bench.done == [("revert", f"discord:{person}", may)]
-    assert body["data"]["flags"] == 64
+@pytest.mark.parametrize(
+    ("roles", "user_id", "is_operator"),
+    [((), "5", False), (("9001",), "5", True), ((), "7", True)],
+    ids=["ordinary user", "operator role", "operator user"],
+)
+async def test_only_configured_roles_and_users_are_operators(
+    roles: tuple[str, ...], user_id: str, is_operator: bool
+) -> None:
+    bench = Bench()
+    interaction = build_interaction("revert", roles=roles)
+    interaction["member"]["user"]["id"] = user_id
+    body = (await build_discord(bench).handle_request(*sign_discord_request(interaction))).body
+    assert ("To confirm: revert" in body["data"]["content"]) is is_operator
+    assert bench.done == [("revert", f"discord:{user_id}", is_operator)]
+    assert body["data"]["flags"] == EPHEMERAL_FLAG
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b'{"type": 9}', b'{"type": 2, "guild_id": "222"}', b"[" * 5000])
 async def test_signed_malformed_request_is_refused(body: bytes) -> None:
     from .bench import SIGNING_KEY
 
-    at = str(int(time.time()))
-    headers = {"X-Signature-Ed25519": SIGNING_KEY.sign(at.encode() + body).hex(), "X-Signature-Timestamp": at}
+    timestamp = str(int(time.time()))
+    headers = {
+        "X-Signature-Ed25519": SIGNING_KEY.sign(timestamp.encode() + body).hex(),
+        "X-Signature-Timestamp": timestamp,
+    }
     with pytest.raises((ValueError, ForbiddenError)):
         await build_discord().handle_request(headers, body)
 
 
 async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -> None:
     """The answer arrives even if the API is busy."""
-    bench, go_on = Bench(), asyncio.Event()
+    bench = Bench()
+    unblock = asyncio.Event()
     search = bench.session.search
 
     class SlowSearch:
         async def find(self, question: str) -> Any:
-            await go_on.wait()
+            await unblock.wait()
             return await search.find(question)
 
     monkeypatch.setattr(FakeSession, "search", SlowSearch())
     api = LocalHttp(LocalResponse(429, headers={"Retry-After": "0.1"}), LocalResponse(200, {}))
     with serve_http(api) as url:
-        late = LateAnswers(0.01)
-        there = Discord(replace(DISCORD_SETTINGS, api=url), bench.commands, late)
-        reply = await there.handle_request(*sign_discord_request(build_interaction("search", "tikv1")))
-        assert reply.body["type"] == 5
-        go_on.set()
+        late = LateAnswers(max_immediate_s=0.01)
+        discord = Discord(replace(DISCORD_SETTINGS, api=url), bench.commands, late)
+        reply = await discord.handle_request(*sign_discord_request(build_interaction("search", "tikv1")))
+        assert reply.body["type"] == DEFERRED_REPLY
+        unblock.set()
         await api.wait_for_requests(2)
         await late.close()
     assert (api.asked[0].method, api.asked[0].path) == ("PATCH", "/webhooks/111/late/messages/@original")
@@ -114,9 +134,9 @@ def test_all_commands_are_registered() -> None:
         assert register_commands(replace(DISCORD_SETTINGS, api=url), "t0ken", build_commands({})) == len(
             build_commands({})
         )
-    (asked,) = api.asked
-    assert (asked.method, asked.path) == ("PUT", "/applications/111/guilds/222/commands")
-    assert asked.headers["Authorization"] == "Bot t0ken"
-    assert {c["name"] for c in asked.body} == set(build_commands({}))
-    assert all(len(c["description"]) <= 100 and c["name"] == c["name"].lower() for c in asked.body)
-    assert "inject" not in json.dumps([c["name"] for c in asked.body])
+    (request,) = api.asked
+    assert (request.method, request.path) == ("PUT", "/applications/111/guilds/222/commands")
+    assert request.headers["Authorization"] == "Bot t0ken"
+    assert {c["name"] for c in request.body} == set(build_commands({}))
+    assert all(len(c["description"]) <= 100 and c["name"] == c["name"].lower() for c in request.body)
+    assert "inject" not in json.dumps([c["name"] for c in request.body])

@@ -20,7 +20,7 @@ def build_slack(
     bench: Bench | None = None, late: LateAnswers | None = None, answers: str = SLACK_SETTINGS.answers
 ) -> Slack:
     settings = replace(SLACK_SETTINGS, answers=answers)
-    return Slack(settings, SLACK_SECRET, (bench or Bench()).commands, late or LateAnswers(30.0))
+    return Slack(settings, SLACK_SECRET, (bench or Bench()).commands, late or LateAnswers(max_immediate_s=30.0))
 
 
 @pytest.mark.parametrize(("command", "text"), [("/status", ""), ("/chaos", "status"), ("/chaos", "")])
@@ -31,7 +31,8 @@ async def test_command_is_the_slash_name_or_the_first_word(command: str, text: s
 
 
 async def test_forged_old_and_replayed_requests_are_refused() -> None:
-    there, (headers, body) = build_slack(), sign_slack_request(command="/status")
+    slack = build_slack()
+    headers, body = sign_slack_request(command="/status")
     for wrong in (
         sign_slack_request(secret="guessed", command="/status"),
         sign_slack_request(time.time() - 600, command="/status"),
@@ -39,10 +40,10 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
         ({}, body),
     ):
         with pytest.raises(ForbiddenError):
-            await there.handle_request(*wrong)
-    await there.handle_request(headers, body)
+            await slack.handle_request(*wrong)
+    await slack.handle_request(headers, body)
     with pytest.raises(ForbiddenError, match="replayed request"):
-        await there.handle_request(headers, body)
+        await slack.handle_request(headers, body)
 
 
 async def test_empty_secret_verifies_no_request() -> None:
@@ -52,12 +53,14 @@ async def test_empty_secret_verifies_no_request() -> None:
         )
 
 
-@pytest.mark.parametrize(("person", "may"), [("U5", False), ("U7", True), ("", False)])
-async def test_only_configured_users_are_operators(person: str, may: bool) -> None:
+@pytest.mark.parametrize(
+    ("user_id", "is_operator"), [("U5", False), ("U7", True), ("", False)], ids=["ordinary user", "operator", "no user"]
+)
+async def test_only_configured_users_are_operators(user_id: str, is_operator: bool) -> None:
     bench = Bench()
-    body = (await build_slack(bench).handle_request(*sign_slack_request(command="/revert", user_id=person))).body
-    assert ("To confirm: revert" in body["text"]) is may
-    assert bench.done == [("revert", f"slack:{person}", may)]
+    body = (await build_slack(bench).handle_request(*sign_slack_request(command="/revert", user_id=user_id))).body
+    assert ("To confirm: revert" in body["text"]) is is_operator
+    assert bench.done == [("revert", f"slack:{user_id}", is_operator)]
 
 
 async def test_answer_has_no_mentions_or_formatting() -> None:
@@ -66,21 +69,24 @@ async def test_answer_has_no_mentions_or_formatting() -> None:
 
 
 async def test_a_late_answer_goes_to_slack_and_nowhere_else(monkeypatch: pytest.MonkeyPatch) -> None:
-    api, late, bench, go_on = LocalHttp(), LateAnswers(0.01), Bench(), asyncio.Event()
+    api = LocalHttp()
+    late = LateAnswers(max_immediate_s=0.01)
+    bench = Bench()
+    unblock = asyncio.Event()
 
     async def wait_for_figures() -> str:
-        await go_on.wait()
+        await unblock.wait()
         return "PASS uptime"
 
     monkeypatch.setattr(bench, "figures", wait_for_figures)
     with serve_http(api) as url:
-        there = build_slack(bench, late, answers=f"{url}/commands/")
+        slack = build_slack(bench, late, answers=f"{url}/commands/")
         for path in ("elsewhere/x", "commands/x"):
             body = (
-                await there.handle_request(*sign_slack_request(command="/stats", response_url=f"{url}/{path}"))
+                await slack.handle_request(*sign_slack_request(command="/stats", response_url=f"{url}/{path}"))
             ).body
             assert "Working on it" in body["text"]
-        go_on.set()
+        unblock.set()
         await api.wait_for_requests(1)
         await late.close()
     assert [a.path for a in api.asked] == ["/commands/x"]

@@ -18,7 +18,7 @@ from .bench import Bench
 
 
 @pytest.fixture(autouse=True)
-def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+def _short_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command_module, "ANSWER_TIMEOUT_S", 0.3)
 
 
@@ -28,10 +28,10 @@ def build_request(name: str, text: str = "", *, operator: bool = False, who: str
 
 @pytest.mark.parametrize("name", build_commands({}))
 async def test_every_command_answers(name: str) -> None:
-    said = await Bench().commands.run_command(build_request(name, "tikv1"))
-    assert said
-    assert "The command failed" not in said
-    assert "\x1b" not in said
+    reply = await Bench().commands.run_command(build_request(name, "tikv1"))
+    assert reply
+    assert "The command failed" not in reply
+    assert "\x1b" not in reply
 
 
 @pytest.mark.parametrize("name", build_commands({}))
@@ -47,37 +47,38 @@ async def test_no_command_injects(name: str) -> None:
 async def test_status_gives_level_and_pd_leader() -> None:
     bench = Bench()
     bench.session.set(fakes.build_view(project=HOSTILE_TEXT))
-    said = await bench.commands.run_command(build_request("status"))
-    assert "GREEN" in said
-    assert "PD leader" in said
-    assert "\x1b" not in said
+    reply = await bench.commands.run_command(build_request("status"))
+    assert "GREEN" in reply
+    assert "PD leader" in reply
+    assert "\x1b" not in reply
 
 
 async def test_diagnosis_suggests_action_only_while_cause_is_active() -> None:
     bench = Bench()
     for view, has_action in ((fakes.build_explained(), True), (fakes.build_ended(), False)):
         bench.session.set(view)
-        said = await bench.commands.run_command(build_request("diagnose", "inc-3"))
-        assert "tikv1 was killed" in said
-        assert ("Action: Restart tikv1" in said) is has_action
+        reply = await bench.commands.run_command(build_request("diagnose", "inc-3"))
+        assert "tikv1 was killed" in reply
+        assert ("Action: Restart tikv1" in reply) is has_action
 
 
 async def test_capacity_shows_impact_of_losing_one_store() -> None:
-    bench, cluster = Bench(), fakes.build_view().cluster
+    bench = Bench()
+    cluster = fakes.build_view().cluster
     sized = {
         name: replace(store, pd=replace(store.pd, capacity="100GiB", available="80GiB") if store.pd else None)
         for name, store in cluster.stores.items()
     }
     bench.session.set(fakes.build_view(cluster=replace(cluster, stores=sized)))
-    said = await bench.commands.run_command(build_request("capacity"))
-    assert "tikv1: 80GiB free of 100GiB" in said
-    assert "would need 30% of the others' space" in said
+    reply = await bench.commands.run_command(build_request("capacity"))
+    assert "tikv1: 80GiB free of 100GiB" in reply
+    assert "would need 30% of the others' space" in reply
 
 
 async def test_docs_list_the_components() -> None:
-    said = await Bench().commands.run_command(build_request("docs"))
-    assert "PD members" in said
-    assert "tikv1, store" in said
+    reply = await Bench().commands.run_command(build_request("docs"))
+    assert "PD members" in reply
+    assert "tikv1, store" in reply
 
 
 async def test_non_operator_cannot_revert_and_is_audited() -> None:
@@ -85,12 +86,12 @@ async def test_non_operator_cannot_revert_and_is_audited() -> None:
     commands = bench.commands
     assert "operators" in await commands.run_command(build_request("revert"))
     assert "operators" in await commands.run_command(build_request("ack", "T3"))
-    assert bench.done == [("revert", "discord:5", False), ("ack", "discord:5", False)]
+    assert bench.done == [("revert", "discord:5", False), ("ack", "discord:5", False)]  # command, user, allowed
     assert not bench.session.list_calls("act")
 
 
-def extract_code(said: str) -> str:
-    return said.rpartition("revert ")[2].strip()
+def extract_code(reply: str) -> str:
+    return reply.rpartition("revert ")[2].strip()
 
 
 async def test_revert_is_confirmed_by_its_requester() -> None:
@@ -121,8 +122,8 @@ async def test_expired_code_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_commands_are_rate_limited_by_person() -> None:
     commands = Bench().commands
-    said = [await commands.run_command(build_request("invite")) for _ in range(command_module.MAX_PER_MINUTE + 1)]
-    assert "Rate limit" in said[-1]
+    replies = [await commands.run_command(build_request("invite")) for _ in range(command_module.MAX_PER_MINUTE + 1)]
+    assert "Rate limit" in replies[-1]
     assert "Rate limit" not in await commands.run_command(build_request("invite", who="discord:6"))
 
 
@@ -130,7 +131,7 @@ async def test_unknown_command_suggests_closest_match() -> None:
     assert "did you mean stat" in await Bench().commands.run_command(build_request("statsu"))
 
 
-class Wise:
+class EchoAdvisor:
     """An advisor with a topic of its own."""
 
     topics = {"review": "look over what changed"}
@@ -140,7 +141,7 @@ class Wise:
 
 
 async def test_advisor_answers_if_available() -> None:
-    context = replace(Bench().commands.context, advisor=Wise())
+    context = replace(Bench().commands.context, advisor=EchoAdvisor())
     commands = SlashCommands(context)
     assert await commands.run_command(build_request("ask", "why?")) == "ask: why?"
     assert await commands.run_command(build_request("review", "today")) == "review: today"
@@ -153,7 +154,8 @@ async def test_help_lists_all_commands() -> None:
 
 
 async def test_only_commands_that_exist_are_timed() -> None:
-    commands, times = Bench().commands, list[float]()
+    commands = Bench().commands
+    times = list[float]()
     commands.context = replace(commands.context, record_answer_time=times.append)
     for name in ("status", "nonsense", "stats"):
         await commands.run_command(build_request(name))

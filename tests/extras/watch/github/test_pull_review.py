@@ -25,7 +25,7 @@ PATCH = "@@ -1,3 +1,4 @@\n services:\n+    privileged: true\n-    mem_limit: 1g\
 SIGNING_SECRET = "github-signs-with-this"
 
 
-def build_answers(text: str, name: str, comments: list[dict[str, Any]]) -> list[LocalResponse]:
+def build_responses(text: str, name: str, comments: list[dict[str, Any]]) -> list[LocalResponse]:
     """Return the answers of GitHub to one review: the files, the content, the comments, and the comment's address."""
     return [
         LocalResponse(200, [{"filename": name, "status": "modified", "patch": PATCH}, {"filename": "main.go"}]),
@@ -36,7 +36,7 @@ def build_answers(text: str, name: str, comments: list[dict[str, Any]]) -> list[
 
 
 def test_a_compose_file_is_reviewed_in_one_comment() -> None:
-    api = LocalHttp(*build_answers(COMPOSE_TEXT, "deploy/docker-compose.yaml", [{"id": 3, "body": "looks good"}]))
+    api = LocalHttp(*build_responses(COMPOSE_TEXT, "deploy/docker-compose.yaml", [{"id": 3, "body": "looks good"}]))
     with serve_http(api) as url:
         assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
     files, content, _, comment = api.asked
@@ -51,7 +51,7 @@ def test_a_compose_file_is_reviewed_in_one_comment() -> None:
 
 
 def test_new_commits_change_the_comment() -> None:
-    api = LocalHttp(*build_answers(COMPOSE_TEXT, "compose.yml", [{"id": 3, "body": f"{COMMENT_MARK}\n\nearlier"}]))
+    api = LocalHttp(*build_responses(COMPOSE_TEXT, "compose.yml", [{"id": 3, "body": f"{COMMENT_MARK}\n\nearlier"}]))
     with serve_http(api) as url:
         review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL)
     assert (api.asked[-1].method, api.asked[-1].path) == ("PATCH", "/repos/ann/shop/issues/comments/3")
@@ -70,7 +70,7 @@ def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
         build_content(json.dumps({"a": "x" * 800_000})),
         LocalResponse(404, {}),
         *[build_content("{}")] * 20,
-        *build_answers(COMPOSE_TEXT, "", [])[1:],
+        *build_responses(COMPOSE_TEXT, "", [])[1:],
     )
     with serve_http(api) as url:
         assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
@@ -82,14 +82,14 @@ def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
 
 
 def test_other_files_are_left_alone() -> None:
-    api = LocalHttp(*build_answers("name: ci\non: push\n", ".github/workflows/ci.yml", []))
+    api = LocalHttp(*build_responses("name: ci\non: push\n", ".github/workflows/ci.yml", []))
     with serve_http(api) as url:
         assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == ""
-    assert len(api.asked) == 2
+    assert len(api.asked) == 2  # the file list and the content, but no comment
 
 
 @pytest.mark.parametrize(
-    ("action", "more", "found"),
+    ("action", "pull_fields", "is_reviewed"),
     [
         ("opened", {}, True),
         ("synchronize", {}, True),
@@ -99,9 +99,9 @@ def test_other_files_are_left_alone() -> None:
         ("opened", {"number": "many"}, False),
     ],
 )
-def test_only_relevant_deliveries_are_reviewed(action: str, more: dict[str, Any], found: bool) -> None:
-    pull = {"number": 7, "head": {"sha": "c0ffee"}, **more}
-    assert find_pull_request({"action": action, "pull_request": pull}) == (PULL if found else None)
+def test_only_relevant_deliveries_are_reviewed(action: str, pull_fields: dict[str, Any], is_reviewed: bool) -> None:
+    pull = {"number": 7, "head": {"sha": "c0ffee"}, **pull_fields}
+    assert find_pull_request({"action": action, "pull_request": pull}) == (PULL if is_reviewed else None)
 
 
 @pytest.mark.thorough
@@ -110,7 +110,7 @@ async def test_a_signed_delivery_leads_to_a_comment_and_an_audit_row(
 ) -> None:
     monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
     monkeypatch.setenv("GITHUB_SECRET", SIGNING_SECRET)
-    api = LocalHttp(*build_answers(COMPOSE_TEXT, "docker-compose.yaml", []))
+    api = LocalHttp(*build_responses(COMPOSE_TEXT, "docker-compose.yaml", []))
     pull = {"number": 7, "head": {"sha": "c0ffee"}, "title": "more memory"}
     raw = json.dumps(
         {"action": "opened", "pull_request": pull, "repository": {"full_name": "Ann/shop"}, "sender": {"login": "ann"}}

@@ -23,11 +23,11 @@ ISSUE_URL = "https://github.com/ann/shop/issues/12"
 async def db(tmp_path: Path) -> AsyncIterator[Database]:
     opened = await Database.open_in(tmp_path)
     now = time.time()
-    said = {"fault": "kill", "confidence": 0.9, "narrative": "killed, says @ops"}
+    diagnosis = {"fault": "kill", "confidence": 0.9, "narrative": "killed, says @ops"}
     await tickets.record_incident(
         opened,
         "w",
-        tickets.IncidentSnapshot("l", "p", "LIVE", "tikv1", "exited", "critical", now, now, ["it is gone"], said),
+        tickets.IncidentSnapshot("l", "p", "LIVE", "tikv1", "exited", "critical", now, now, ["it is gone"], diagnosis),
     )
     yield opened
     await opened.close()
@@ -40,11 +40,11 @@ async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPa
         settings = GitHubSettings("ann/shop", api=url)
         assert await open_ticket_issue(db, settings, "t1") == ("T1", ISSUE_URL)
         assert await open_ticket_issue(db, settings, "T1") == ("T1", ISSUE_URL)
-    (asked,) = api.asked
-    assert (asked.path, asked.headers["Authorization"]) == ("/repos/ann/shop/issues", "Bearer t0ken-of-github")
-    assert asked.body["title"] == "T1 tikv1: kill 90%"
-    assert asked.body["body"].startswith("# Post-mortem of T1")
-    assert "@ops" not in asked.body["body"]
+    (request,) = api.asked
+    assert (request.path, request.headers["Authorization"]) == ("/repos/ann/shop/issues", "Bearer t0ken-of-github")
+    assert request.body["title"] == "T1 tikv1: kill 90%"
+    assert request.body["body"].startswith("# Post-mortem of T1")
+    assert "@ops" not in request.body["body"]
     assert [e.text for e in await tickets.list_entries(db, "T1") if e.what == "issue"] == [ISSUE_URL]
 
 

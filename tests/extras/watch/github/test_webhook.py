@@ -52,15 +52,15 @@ def test_other_events_are_ignored(body: dict[str, Any]) -> None:
     assert parse_event(body, NOW) is None
 
 
-@pytest.mark.parametrize("odd", [None, [], "x", 1e300, {"a": []}])
-def test_malformed_payload_does_not_raise(odd: Any) -> None:
+@pytest.mark.parametrize("bad_value", [None, [], "x", 1e300, {"a": []}])
+def test_malformed_payload_does_not_raise(bad_value: Any) -> None:
     for body in (PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT):
         for key in body:
-            parse_event({**body, key: odd}, NOW)
+            parse_event({**body, key: bad_value}, NOW)
         inner = next(k for k in ("pull_request", "workflow_run", "release", "head_commit") if k in body)
-        held: Any = body[inner]
-        for key in held:
-            parse_event({**body, inner: {**held, key: odd}}, NOW)
+        nested: Any = body[inner]
+        for key in nested:
+            parse_event({**body, inner: {**nested, key: bad_value}}, NOW)
 
 
 def sign_delivery(body: object, secret: str = WEBHOOK_SECRET) -> tuple[dict[str, str], bytes]:
@@ -68,7 +68,7 @@ def sign_delivery(body: object, secret: str = WEBHOOK_SECRET) -> tuple[dict[str,
     return {"X-Hub-Signature-256": "sha256=" + hmac.new(secret.encode(), raw, "sha256").hexdigest()}, raw
 
 
-class KeptEvents:
+class EventStore:
     def __init__(self) -> None:
         self.events: dict[str, RepositoryEvent] = {}
 
@@ -80,23 +80,23 @@ class KeptEvents:
 
 @pytest.mark.thorough
 async def test_very_large_push_is_accepted() -> None:
-    kept = KeptEvents()
+    store = EventStore()
     files = [f"services/shop/module{n:07}/handler.py" for n in range(25)]
     commits = [{"id": f"{n:040}", "added": files, "modified": files, "message": "one, of, many"} for n in range(10_500)]
     headers, raw = sign_delivery({**PUSH_EVENT, "commits": commits})
     assert 20_000_000 < len(raw) < 25 << 20
-    assert (await Webhook(WEBHOOK_SECRET, "", kept.keep).handle_request(headers, raw)).body == {"new": True}
-    (event,) = kept.events.values()
+    assert (await Webhook(WEBHOOK_SECRET, "", store.keep).handle_request(headers, raw)).body == {"new": True}
+    (event,) = store.events.values()
     assert event.text.startswith("10,500 commits")
 
 
 async def test_signed_delivery_is_stored_once() -> None:
-    kept = KeptEvents()
-    hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", kept.keep)
+    store = EventStore()
+    hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", store.keep)
     headers, raw = sign_delivery(PUSH_EVENT)
     assert (await hook.handle_request(headers, raw)).body == {"new": True}
     assert (await hook.handle_request({**headers, "X-GitHub-Delivery": "another"}, raw)).body == {"new": False}
-    assert len(kept.events) == 1
+    assert len(store.events) == 1
     assert (
         await hook.handle_request(*sign_delivery({**PUSH_EVENT, "repository": {"full_name": "eve/shop"}}))
     ).status == 204
@@ -110,12 +110,12 @@ async def test_signed_delivery_is_stored_once() -> None:
     }  # type: ignore[dict-item]
     with pytest.raises(ForbiddenError, match="too old"):
         await hook.handle_request(*sign_delivery({**PULL_REQUEST, "pull_request": old}))
-    assert len(kept.events) == 1
+    assert len(store.events) == 1
 
 
 async def test_rejected_or_other_repository_delivery_starts_no_review() -> None:
     started: list[PullRequest] = []
-    webhook = Webhook(WEBHOOK_SECRET, "ann/shop", KeptEvents().keep, started.append)
+    webhook = Webhook(WEBHOOK_SECRET, "ann/shop", EventStore().keep, started.append)
     pull = {"number": 7, "head": {"sha": "c0ffee"}, "updated_at": "2020-01-01T00:00:00Z"}
     with pytest.raises(ForbiddenError, match="too old"):
         await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "opened", "pull_request": pull}))
