@@ -23,6 +23,7 @@ FREEZER = Path("/sys/fs/cgroup/freezer")
 
 @pytest.fixture
 def frozen_group() -> Iterator[Path]:
+    """Yield a frozen cgroup. A process that writes 0 to its `cgroup.procs` joins it and hangs."""
     if not os.access(FREEZER, os.W_OK):
         pytest.skip("it needs root and the cgroup v1 freezer")
     group = FREEZER / f"chaos-test-{uuid.uuid4().hex}"
@@ -69,7 +70,7 @@ async def test_hung_checks_keep_their_slots_until_they_exit(
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux scans /proc")
 def test_cleanup_backs_off_while_a_process_survives(monkeypatch: pytest.MonkeyPatch) -> None:
     waits, scans = list[float](), list[int]()
-    monkeypatch.setattr(guardian, "_has_children", lambda: sum(waits) < 600)
+    monkeypatch.setattr(guardian, "_has_children", lambda: sum(waits) < 600)  # The child survives for 600s.
     monkeypatch.setattr(guardian, "_wait_for_children", lambda _, seconds: waits.append(seconds))
     monkeypatch.setattr(guardian, "_signal_all", lambda _, number: scans.append(number))
     guardian._end_descendants(0, 0)

@@ -9,6 +9,7 @@ import pytest
 from console.application.load_command import LoadCommand
 from console.cli.common import CommandError
 from console.cli.load_option import add_load_command
+from console.model.exit_codes import ExitCode
 from console.session.options import Options
 from console.util.secrets import redact_secrets
 
@@ -53,7 +54,7 @@ def test_passwords_are_redacted(command: str, kept: str, password: str) -> None:
 def test_mistakes_are_usage_errors(command: str, message: str) -> None:
     with pytest.raises(CommandError, match=message) as raised:
         add_load_command(Options(), command)
-    assert raised.value.code == 2
+    assert raised.value.code == ExitCode.USAGE
     assert "hunter2" not in raised.value.message
 
 

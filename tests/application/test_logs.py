@@ -11,7 +11,7 @@ from console.model.application import ProbeOutcome, ProbeResult
 def test_ids_are_unique_across_sessions_exact_in_json_and_scattered() -> None:
     sessions = [[int(log.format_id(number)) for number in range(10_000)] for log in (ProbeLog(), ProbeLog())]
     assert len({*sessions[0], *sessions[1]}) == 20_000
-    assert all(10**15 <= probe_id < 2**53 for probe_id in sessions[0])
+    assert all(10**15 <= probe_id < 2**53 for probe_id in sessions[0])  # 16 digits, and exact as a JSON double
     assert {str(probe_id)[0] for probe_id in sessions[0][:40]} == set("12345678")
 
 

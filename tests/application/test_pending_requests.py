@@ -17,6 +17,7 @@ ACK_DELAY_S = 0.25  # Linux delays an ACK by at most 200ms.
 
 @pytest.fixture
 def connection():
+    """Yield both ends of a loopback connection. `list_waits` reports its wait in seconds, or 0 if it is idle."""
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
         socket.create_connection(listener.getsockname(), timeout=5) as client,
@@ -25,7 +26,7 @@ def connection():
         yield client, server
 
 
-def exchange(client: socket.socket, server: socket.socket) -> None:
+def exchange_queries(client: socket.socket, server: socket.socket) -> None:
     for _ in range(30):
         client.send(b"query")
         server.recv(100)
@@ -36,7 +37,7 @@ def exchange(client: socket.socket, server: socket.socket) -> None:
 def test_wait_lasts_from_the_request_until_the_response(connection) -> None:
     client, server = connection
     pending = PendingRequests({client.getpeername()[1]})
-    exchange(client, server)
+    exchange_queries(client, server)
     assert pending.list_waits(os.getpid(), now=0) == [0]
 
     time.sleep(0.02)  # The kernel's clock must advance.
@@ -52,7 +53,7 @@ def test_wait_lasts_from_the_request_until_the_response(connection) -> None:
 @pytest.mark.thorough
 def test_request_that_directly_follows_a_response_is_waiting(connection) -> None:
     client, server = connection
-    exchange(client, server)
+    exchange_queries(client, server)
     client.send(b"query")
     time.sleep(ACK_DELAY_S)
     assert PendingRequests({client.getpeername()[1]}).list_waits(os.getpid(), now=0)[0] > 0
@@ -61,9 +62,9 @@ def test_request_that_directly_follows_a_response_is_waiting(connection) -> None
 def test_request_of_a_busy_tool_is_waiting_although_it_was_acknowledged_immediately(connection) -> None:
     client, server = connection
     pending = PendingRequests({client.getpeername()[1]})
-    exchange(client, server)
+    exchange_queries(client, server)
     pending.measure_baseline(os.getpid())
-    exchange(client, server)
+    exchange_queries(client, server)
     server.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
     client.send(b"query")
     pending.list_waits(os.getpid(), now=0)

@@ -25,6 +25,7 @@ from tests.support.local_http import CLOSE, LocalHttp, LocalResponse, serve_http
 
 
 async def probe_once(**settings) -> ProbeResult:
+    """Start an application with these settings, and send it one probe with the ID 42."""
     application = RealApplication(ApplicationSettings(**settings), ApplicationLogs())
     await application.start(["pd:1", "pd:2"])
     try:
@@ -140,7 +141,7 @@ async def test_a_check_must_fail_before_the_program_starts() -> None:
 
 async def test_start_ignores_gateway_error_but_rejects_surviving_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(real, "RELEASE_TIMEOUT_S", 0.0)
-    with serve_http(LocalHttp(502, 500)) as url:
+    with serve_http(LocalHttp(502, 500)) as url:  # one response for each start
         application = RealApplication(ApplicationSettings(url, command=["sleep", "60"]), ApplicationLogs())
         await application.start([])
         await application.stop()
@@ -148,7 +149,7 @@ async def test_start_ignores_gateway_error_but_rejects_surviving_process(monkeyp
             await application.start([])
 
 
-class Hanging:
+class HangingApplication:
     """An application whose probes never return if they are sent from `began` to `ended`."""
 
     end = ""
@@ -156,28 +157,30 @@ class Hanging:
     def __init__(self, clock: LoopClock, began: float, ended: float) -> None:
         self._clock, self._began, self._ended = clock, began, ended
         self.sent: list[float] = []
-        self.open = self.most_open = 0
+        self.in_flight = self.max_in_flight = 0
 
     def take_panics(self) -> tuple[str, ...]:
         return ()
 
     async def probe(self, probe_id: str) -> ProbeResult:
         self.sent.append(self._clock.now())
-        self.open += 1
-        self.most_open = max(self.most_open, self.open)
+        self.in_flight += 1
+        self.max_in_flight = max(self.max_in_flight, self.in_flight)
         try:
             await asyncio.sleep(1e6 if self._began <= self._clock.now() < self._ended else 0.01)
         finally:
-            self.open -= 1
+            self.in_flight -= 1
         return ProbeResult()
 
 
-async def probe_hanging(began: float, ended: float) -> tuple[Hanging, Cluster]:
+async def probe_hanging(began: float, ended: float) -> tuple[HangingApplication, Cluster]:
     clock = LoopClock(0.0)
-    application = Hanging(clock, began, ended)
+    application = HangingApplication(clock, began, ended)
     observations = []
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(Prober(application, ProbeLog(), 10.0, clock, observations.append).run(), ended + 15)
+        await asyncio.wait_for(
+            Prober(application, ProbeLog(), within_s=10.0, clock=clock, emit=observations.append).run(), ended + 15
+        )
     return application, fold_all(observations)
 
 
@@ -188,19 +191,21 @@ def test_hang_is_measured_accurately_with_few_probes_in_flight(began: float, sec
     (stall,) = list_stalls(cluster.application)
     assert seconds <= stall.seconds <= seconds + 1.5
     assert cluster.application.error == "timed out after 10s"
-    assert application.most_open <= 11
+    assert application.max_in_flight <= 11
+    # At most four probes are sent per second.
     assert all(later - earlier > 0.99 for earlier, later in zip(application.sent, application.sent[4:], strict=False))
 
 
 async def pause_while_hanging() -> tuple[list[str], list[str], int]:
+    """Return the probe log at the start and end of a pause, and the total number of probes sent."""
     clock = LoopClock(0.0)
-    application = Hanging(clock, 5.0, 6.0)
+    application = HangingApplication(clock, began=5.0, ended=6.0)
     log = ProbeLog()
-    prober = Prober(application, log, 10.0, clock, lambda _: None)
+    prober = Prober(application, log, within_s=10.0, clock=clock, emit=lambda _: None)
     async with run_meanwhile("probes", prober.run()):
         await asyncio.sleep(7)
         async with prober.pause():
-            assert not application.open
+            assert not application.in_flight
             first = list(log.iter_lines())
             await asyncio.sleep(30)
             last = list(log.iter_lines())

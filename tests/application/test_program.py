@@ -16,12 +16,12 @@ from console.application.output import MAX_LINE_BYTES, SHOWN_LINES, ProgramOutpu
 from console.application.program import Program, ProgramError, choose_user, describe_exit, start_program
 
 # It prints the ids of a child, of a daemon in a session of its own that ignores SIGTERM, and of itself.
-FAMILY = """
+PROCESS_TREE_SCRIPT = """
 sleep 600 & echo $!
 setsid sh -c 'trap "" TERM; sleep 600 & echo $!'
 echo $$; wait
 """
-CONSOLE = """
+CONSOLE_SCRIPT = """
 import asyncio, sys
 from console.application.program import start_program
 
@@ -73,11 +73,13 @@ async def test_child_process_does_not_outlive_program() -> None:
 @on_linux
 @pytest.mark.thorough
 def test_nothing_outlives_a_killed_console() -> None:
-    with subprocess.Popen([sys.executable, "-c", CONSOLE, FAMILY], stdout=subprocess.PIPE) as console:
-        family = [psutil.Process(int(word)) for word in console.stdout.readline().split()]
+    with subprocess.Popen(
+        [sys.executable, "-c", CONSOLE_SCRIPT, PROCESS_TREE_SCRIPT], stdout=subprocess.PIPE
+    ) as console:
+        processes = [psutil.Process(int(word)) for word in console.stdout.readline().split()]
         console.kill()
-    assert len(family) == 3
-    assert not psutil.wait_procs(family, timeout=60)[1]
+    assert len(processes) == 3
+    assert not psutil.wait_procs(processes, timeout=60)[1]  # The second list holds the survivors.
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
@@ -89,7 +91,11 @@ async def test_a_program_runs_as_the_user_who_called_sudo(monkeypatch: pytest.Mo
     assert program.output.list_last_lines() == (uid, uid, str(nobody.pw_gid), nobody.pw_dir)
 
 
-@pytest.mark.parametrize(("own_uid", "caller"), [(1001, "1000"), (0, "4000000123"), (0, "me")])
+@pytest.mark.parametrize(
+    ("own_uid", "caller"),
+    [(1001, "1000"), (0, "4000000123"), (0, "me")],
+    ids=["not root", "unknown UID", "invalid UID"],
+)
 def test_program_is_refused_if_privileges_cannot_be_dropped(
     monkeypatch: pytest.MonkeyPatch, own_uid: int, caller: str
 ) -> None:
@@ -115,7 +121,7 @@ async def test_python_output_is_not_buffered(monkeypatch: pytest.MonkeyPatch) ->
     [
         ("(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; exit 7) &", 7),
         ("sleep 600 & exit 3", 3),
-        ("timeout 0.05 cat", 124),
+        ("timeout 0.05 cat", 124),  # the exit code of `timeout`, because stdin stays open
         ("true", 0),
     ],
     ids=["daemon", "failed start script", "open input", "no daemon"],

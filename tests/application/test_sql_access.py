@@ -15,7 +15,7 @@ from console.application.sql_inspection import MISSING_GRANT, inspect_sessions
 from console.model.sql_evidence import ConnectResult
 from console.settings import SqlSettings
 
-GREETING = b"\x01\x00\x00\x00\x0a"
+GREETING = b"\x01\x00\x00\x00\x0a"  # a MySQL packet header and protocol version 10
 
 
 async def serve(greeting: bytes) -> tuple[asyncio.Server, str]:
@@ -39,6 +39,7 @@ async def test_open_port_must_also_greet(greeting: bytes, result: ConnectResult)
 @pytest.mark.parametrize(
     ("code", "logins", "result"),
     [(1045, 1, ConnectResult.ACCEPTED), (3118, 1, ConnectResult.ACCEPTED), (1040, 3, ConnectResult.REJECTED)],
+    ids=["access denied", "account locked", "too many connections"],
 )
 async def test_only_an_overloaded_server_gets_another_login(monkeypatch, code: int, logins: int, result) -> None:
     log_in = AsyncMock(side_effect=aiomysql.OperationalError(code, "rejected"))
@@ -63,7 +64,11 @@ async def test_queries_are_limited_and_select_no_literals() -> None:
         assert not re.search(r"\b(info|query|key|key_info(?!->>'\$\.(db|table)_name'))\b", query)
 
 
-@pytest.mark.parametrize(("code", "problem"), [(1227, MISSING_GRANT), (1105, "query failed (error 1105)")])
+@pytest.mark.parametrize(
+    ("code", "problem"),
+    [(1227, MISSING_GRANT), (1105, "query failed (error 1105)")],
+    ids=["missing privilege", "other error"],
+)
 async def test_failed_query_is_reported_without_its_message(code: int, problem: str) -> None:
     session = Mock(execute=AsyncMock(side_effect=aiomysql.OperationalError(code, "near 'secret'")))
     assert (await inspect_sessions(session)).problem == problem

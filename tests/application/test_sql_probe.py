@@ -70,6 +70,7 @@ async def test_failed_server_is_an_outage_only_while_clients_are_sent_to_it(
 ) -> None:
     address = endpoint and f"127.0.0.1:{ports[endpoint]}"
     result = await SqlProbe(SqlLab(*(ports[name] for name in servers)), SqlSettings(address=address)).probe_once()
+    # `error` is the expected prefix. If it is empty, the whole message must be empty.
     assert (result.error[: len(error) or None], result.failed_servers) == (error, failed)
 
 
@@ -95,6 +96,7 @@ async def test_login_check_rejects_other_databases_and_wrong_users(database: Mar
 @pytest.mark.parametrize(
     ("word", "servers", "endpoint"),
     [("{sql}", (1,), "127.0.0.1:1"), ("", (1, 2), ""), ("{pd}", (1, 2), None), ("", (), None)],
+    ids=["asks for SQL", "no placeholder", "asks only for PD", "no TiDB"],
 )
 async def test_app_is_a_sql_app_unless_it_asks_only_for_pd(
     word: str, servers: tuple[int, ...], endpoint: str | None

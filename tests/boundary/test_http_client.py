@@ -16,9 +16,9 @@ from console.observe import probe
 from .hostile_server import serve_bytes
 
 DEADLINE_S = 60.0
-OK = b"HTTP/1.1 200 OK\r\n"
-WHOLE = OK + b"Content-Length: 2\r\n\r\nab"
-CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
+STATUS_LINE = b"HTTP/1.1 200 OK\r\n"
+RESPONSE = STATUS_LINE + b"Content-Length: 2\r\n\r\nab"
+CHUNKED = STATUS_LINE + b"Transfer-Encoding: chunked\r\n\r\n"
 
 
 @pytest.fixture
@@ -58,30 +58,34 @@ async def serve_in_turn(*responses, bytewise=False):
 @pytest.mark.parametrize("bytewise", [False, True])
 @pytest.mark.parametrize(
     "response",
-    [WHOLE, CHUNKED + b"1;x=y\r\na\r\n1\r\nb\r\n0\r\nTrailer: 1\r\n\r\n", b"HTTP/1.1 100 Continue\r\n\r\n" + WHOLE],
+    [
+        RESPONSE,
+        CHUNKED + b"1;x=y\r\na\r\n1\r\nb\r\n0\r\nTrailer: 1\r\n\r\n",
+        b"HTTP/1.1 100 Continue\r\n\r\n" + RESPONSE,
+    ],
     ids=["length", "chunks", "interim"],
 )
 async def test_keep_alive_connection_is_reused(pool, response, bytewise):
     async with serve_in_turn(*[response] * 4, bytewise=bytewise) as (url, connection_numbers):
         assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
-        with contextlib.closing(probe.Connection(keep_alive=True)) as held:
-            assert [(await held.send_request(url, "/", DEADLINE_S))["status"] for _ in range(2)] == [200, 200]
+        with contextlib.closing(probe.Connection(keep_alive=True)) as connection:
+            assert [(await connection.send_request(url, "/", DEADLINE_S))["status"] for _ in range(2)] == [200, 200]
     assert connection_numbers == [0, 0, 1, 1]
 
 
 async def test_a_body_without_a_length_ends_with_its_connection(pool):
-    async with serve_bytes(OK + b"\r\nab") as address:
+    async with serve_bytes(STATUS_LINE + b"\r\nab") as address:
         assert await fetch(pool, f"http://{address.replace('127.0.0.1', 'localhost')}") == b"ab"
 
 
 async def test_unsolicited_response_is_not_taken_for_the_next(pool):
-    async with serve_in_turn(WHOLE + WHOLE.replace(b"ab", b"no"), WHOLE) as (url, connection_numbers):
+    async with serve_in_turn(RESPONSE + RESPONSE.replace(b"ab", b"no"), RESPONSE) as (url, connection_numbers):
         assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
     assert connection_numbers == [0, 1]
 
 
 async def test_get_is_retried_once_if_keep_alive_connection_closes(pool):
-    async with serve_in_turn(WHOLE, None, WHOLE, None, None) as (url, connection_numbers):
+    async with serve_in_turn(RESPONSE, None, RESPONSE, None, None) as (url, connection_numbers):
         assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
         with pytest.raises(HttpError, match="without sending a response"):
             await fetch(pool, url)
@@ -89,7 +93,7 @@ async def test_get_is_retried_once_if_keep_alive_connection_closes(pool):
 
 
 async def test_post_is_never_retried(pool):
-    async with serve_in_turn(WHOLE, None) as (url, connection_numbers):
+    async with serve_in_turn(RESPONSE, None) as (url, connection_numbers):
         await fetch(pool, url)
         with pytest.raises(HttpError):
             await fetch(pool, url, "POST")
@@ -97,23 +101,23 @@ async def test_post_is_never_retried(pool):
 
 
 @pytest.mark.parametrize(
-    ("first", "more", "message"),
+    ("first", "repeated", "message"),
     [
-        pytest.param(OK, b"A: b\r\n" * 100, "more than 128 headers", id="endless headers"),
-        pytest.param(OK + b"A: ", b"b" * 10_000, "bytes of headers", id="endless header"),
+        pytest.param(STATUS_LINE, b"A: b\r\n" * 100, "more than 128 headers", id="endless headers"),
+        pytest.param(STATUS_LINE + b"A: ", b"b" * 10_000, "bytes of headers", id="endless header"),
         pytest.param(b"", b"HTTP/1.1 100 Continue\r\n\r\n" * 500, "bytes of headers", id="endless interim"),
         pytest.param(CHUNKED + b"1;", b"x" * 10_000, "bytes of headers", id="endless extension"),
         pytest.param(CHUNKED + b"0\r\nA: ", b"b" * 10_000, "bytes of headers", id="endless trailer"),
         pytest.param(CHUNKED + b"5\r\nab", b"", "complete response", id="closed in a chunk"),
-        pytest.param(WHOLE[:-1], b"", "complete response", id="closed in the body"),
-        pytest.param(OK + b"A: \x1b[2J\r\n\r\n", b"", "invalid character", id="control character"),
-        pytest.param(OK + b"Content-Length : 2\r\n\r\nab", b"", "invalid character", id="space in a name"),
-        pytest.param(OK + b"A: b\r\n", b" c\r\n" * 5000, "bytes of headers", id="endless folding"),
+        pytest.param(RESPONSE[:-1], b"", "complete response", id="closed in the body"),
+        pytest.param(STATUS_LINE + b"A: \x1b[2J\r\n\r\n", b"", "invalid character", id="control character"),
+        pytest.param(STATUS_LINE + b"Content-Length : 2\r\n\r\nab", b"", "invalid character", id="space in a name"),
+        pytest.param(STATUS_LINE + b"A: b\r\n", b" c\r\n" * 5000, "bytes of headers", id="endless folding"),
         pytest.param(b"SSH-2.0\r\n", b"", "SSH-2.0", id="no HTTP"),
     ],
 )
-async def test_a_broken_response_is_a_protocol_error(pool, first, more, message):
-    async with serve_bytes(first, more) as address:
+async def test_a_broken_response_is_a_protocol_error(pool, first, repeated, message):
+    async with serve_bytes(first, repeated) as address:
         with pytest.raises(HttpError, match=message) as raised:
             await fetch(pool, f"http://{address}")
     assert raised.value.name == "RemoteProtocolError"
@@ -122,7 +126,7 @@ async def test_a_broken_response_is_a_protocol_error(pool, first, more, message)
 async def test_unread_body_applies_backpressure(pool):
     size = 20 * MAX_UNREAD_BYTES
     async with (
-        serve_bytes(OK + b"\r\n" + bytes(size)) as address,
+        serve_bytes(STATUS_LINE + b"\r\n" + bytes(size)) as address,
         pool.stream("GET", f"http://{address}", connect_s=DEADLINE_S, read_s=DEADLINE_S) as response,
     ):
         for _ in range(200):
@@ -135,7 +139,7 @@ async def test_unread_body_applies_backpressure(pool):
 async def test_a_proxy_gets_a_plain_request_with_its_whole_url():
     async def echo(reader, writer):
         with contextlib.closing(writer):
-            writer.write(OK + b"\r\n" + await reader.readuntil(b"\r\n\r\n"))
+            writer.write(STATUS_LINE + b"\r\n" + await reader.readuntil(b"\r\n\r\n"))
 
     with contextlib.closing(await asyncio.start_server(echo, "127.0.0.1", 0)) as proxy:
         pool = HttpProxyPool(f"http://me:secret@127.0.0.1:{proxy.sockets[0].getsockname()[1]}", None)
@@ -154,7 +158,7 @@ def test_url_parser_escapes_the_request_line():
 
 @pytest.mark.parametrize("bytewise", [False, True])
 async def test_folded_headers_are_unfolded(pool, bytewise):
-    folded = OK + b"A: b\r\n c\r\n\td\r\nContent-Length:\r\n 2\r\n\r\nab"
+    folded = STATUS_LINE + b"A: b\r\n c\r\n\td\r\nContent-Length:\r\n 2\r\n\r\nab"
     async with (
         serve_in_turn(folded, bytewise=bytewise) as (url, _),
         pool.stream("GET", url, connect_s=DEADLINE_S, read_s=DEADLINE_S) as response,
@@ -168,8 +172,9 @@ async def test_reset_does_not_complete_a_body_without_a_length(pool):
 
     async def serve(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(OK + b"\r\n")
+        writer.write(STATUS_LINE + b"\r\n")
         await has_head.wait()
+        # A linger time of zero makes the close send a TCP reset.
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         writer.transport.abort()
 

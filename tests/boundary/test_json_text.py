@@ -8,7 +8,7 @@ from console.boundary.caps import Cap, ExcessError
 from console.boundary.json_text import decode_json
 from console.boundary.toml_text import decode_toml
 
-SMALL_CAP = Cap(1_000_000, 1000)
+SMALL_CAP = Cap(most_bytes=1_000_000, most_items=1000)
 
 
 @pytest.mark.parametrize(
@@ -35,10 +35,10 @@ def test_invalid_json_raises_value_error(text: str) -> None:
 
 
 def test_cluster_json_is_decoded_unchanged() -> None:
-    said = {"id": 18446744073709551615, "t": 1_760_000_000_000_000_000, "x": [1.5, -3, None, True, {"a": "ü"}]}
+    expected = {"id": 18446744073709551615, "t": 1_760_000_000_000_000_000, "x": [1.5, -3, None, True, {"a": "ü"}]}
     assert (
         decode_json('{"id":18446744073709551615,"t":1760000000000000000,"x":[1.5,-3,null,true,{"a":"ü"}]}', SMALL_CAP)
-        == said
+        == expected
     )
 
 

@@ -59,15 +59,15 @@ class HostilePd(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         """Answer with names that hold escape sequences, or with a bomb."""
-        word = self.path.rpartition("/")[2]
-        body = build_bombs().get(word) or json.dumps(HOSTILE_ANSWERS.get(word, {"count": 2**63})).encode()
+        endpoint = self.path.rpartition("/")[2]
+        body = build_bombs().get(endpoint) or json.dumps(HOSTILE_ANSWERS.get(endpoint, {"count": 2**63})).encode()
         self.send_response(200)
-        if word == "status":
+        if endpoint == "status":
             self.send_header("Content-Encoding", "gzip")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
-        if word == "status":
+        if endpoint == "status":
             BOMBS_SENT.release()
 
     do_POST = do_GET
@@ -107,9 +107,9 @@ def test_external_text_sends_no_terminal_escapes(pd: str) -> None:
         for _ in range(3):  # a client that asks again has finished with the last answer
             assert BOMBS_SENT.acquire(timeout=TIMEOUT_S)
         status = Path(f"/proc/{terminal.process.pid}/status")
-        peak = int(re.findall(r"VmHWM:\s+(\d+)", status.read_text())[0]) if status.exists() else 0
+        peak_rss_kb = int(re.findall(r"VmHWM:\s+(\d+)", status.read_text())[0]) if status.exists() else 0
         terminal.send(b"q")
         assert terminal.wait() == 0
         assert terminal.restored
-    assert not [order for order in TERMINAL_SEQUENCES if order in terminal.output]
-    assert peak < 150_000, f"{peak} kB"
+    assert not [sequence for sequence in TERMINAL_SEQUENCES if sequence in terminal.output]
+    assert peak_rss_kb < 150_000, f"{peak_rss_kb} kB"

@@ -8,19 +8,19 @@ import pytest
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.util.safe_output import clean_line
-from tests.support.local_http import LocalHttp, LocalResponse, serve_http
+from tests.support.local_http import CLOSE, LocalHttp, LocalResponse, serve_http
 
 
 @pytest.mark.parametrize(
-    "held", [{"data": {"data": {"pager": "pagerduty:abc12"}}}, {"data": {"pager": "pagerduty:abc12"}}], ids=["v2", "v1"]
+    "body", [{"data": {"data": {"pager": "pagerduty:abc12"}}}, {"data": {"pager": "pagerduty:abc12"}}], ids=["v2", "v1"]
 )
-def test_vault_reference_resolves_to_its_field(held: object) -> None:
-    vault = LocalHttp(LocalResponse(body=held))
+def test_vault_reference_resolves_to_its_field(body: object) -> None:
+    vault = LocalHttp(LocalResponse(body=body))
     with serve_http(vault) as url:
         environ = {"VAULT_ADDR": url, "VAULT_TOKEN": "t0ken"}
         assert resolve_secret("vault:secret/data/chaos#pager", environ) == "pagerduty:abc12"
-    (asked,) = vault.asked
-    assert (asked.method, asked.path, asked.headers["X-Vault-Token"]) == ("GET", "/v1/secret/data/chaos", "t0ken")
+    (request,) = vault.asked
+    assert (request.method, request.path, request.headers["X-Vault-Token"]) == ("GET", "/v1/secret/data/chaos", "t0ken")
     assert "abc12" not in clean_line("it went to pagerduty:abc12")
 
 
@@ -29,7 +29,7 @@ def test_vault_reference_resolves_to_its_field(held: object) -> None:
     [
         (LocalResponse(403, {"errors": ["permission denied"]}), "Vault returned HTTP 403"),
         (LocalResponse(200, {"data": {"data": {"other": "x"}}}), "no text field of that name"),
-        (LocalResponse(0), "no response"),
+        (LocalResponse(CLOSE), "no response"),
     ],
 )
 def test_vault_failure_is_a_one_line_error(answer: LocalResponse, message: str) -> None:
@@ -43,9 +43,9 @@ def test_file_and_env_references_resolve(tmp_path: Path) -> None:
     assert resolve_secret(f"secret:{tmp_path}/key") == "from a file"
     assert resolve_secret("env:KEY", {"KEY": "from outside"}) == "from outside"
     assert resolve_secret("json://x") == "json://x"
-    for wrong in ("env:KEY", "secret:/nowhere", "vault:x", "vault:secret/data/x#y"):
+    for unresolvable in ("env:KEY", "secret:/nowhere", "vault:x", "vault:secret/data/x#y"):
         with pytest.raises(MissingSecretError):
-            resolve_secret(wrong, {})
+            resolve_secret(unresolvable, {})
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

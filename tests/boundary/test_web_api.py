@@ -10,7 +10,7 @@ from console.boundary.web_api import ApiError, call_api
 @pytest.mark.thorough
 async def test_socks_proxy_that_hangs_up_is_an_api_error(monkeypatch):
     async def hang_up(reader, writer):
-        await reader.readexactly(3)
+        await reader.readexactly(3)  # the SOCKS5 greeting
         writer.close()
 
     for name in ("http_proxy", "no_proxy"):

@@ -30,22 +30,24 @@ from .labs import remove_generator
 
 RATE = 60
 RAW_LOAD = LoadRequest(rate=RATE, is_raw=True)
-Play = Callable[[Callable[[Session], Awaitable[None]]], None]
+RunScenario = Callable[[Callable[[Session], Awaitable[None]]], None]
 
 
 @pytest.fixture
-def play(monkeypatch: pytest.MonkeyPatch) -> Play:
+def run_scenario(monkeypatch: pytest.MonkeyPatch) -> RunScenario:
+    """Return a function that runs a scenario in virtual time, on a cluster without a load generator."""
     monkeypatch.setattr(virtual_session, "World", lambda spec: remove_generator(World(spec)))
 
-    async def open_and_play(scene: Callable[[Session], Awaitable[None]]) -> None:
-        async with open_virtual_session(1, cluster=ClusterSpec()) as session:
+    async def open_and_run(scenario: Callable[[Session], Awaitable[None]]) -> None:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec()) as session:
             await asyncio.sleep(3)
-            await scene(session)
+            await scenario(session)
 
-    return lambda scene: run_in_virtual_time(open_and_play(scene))
+    return lambda scenario: run_in_virtual_time(open_and_run(scenario))
 
 
 def list_counts(session: Session) -> list[int]:
+    """Return the number of completed operations in each one-second interval."""
     return [interval.count for interval in session.view().cluster.workload.intervals]
 
 
@@ -60,9 +62,11 @@ async def revert(session: Session) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("workload", "share"), [("a", 0.5), ("b", 0.05), ("c", 0.0)])
-def test_load_keeps_its_rate_and_mix_and_leaves_no_key(play: Play, workload: str, share: float) -> None:
-    async def scene(session: Session) -> None:
+@pytest.mark.parametrize(("workload", "write_fraction"), [("a", 0.5), ("b", 0.05), ("c", 0.0)])
+def test_load_keeps_its_rate_and_mix_and_leaves_no_key(
+    run_scenario: RunScenario, workload: str, write_fraction: float
+) -> None:
+    async def scenario(session: Session) -> None:
         world = get_world_lab(session).world
         message = await session.operations.set_load(on=True, request=LoadRequest(workload, RATE, is_raw=True))
         assert message.startswith(f"load on: YCSB {workload.upper()}")
@@ -78,18 +82,18 @@ def test_load_keeps_its_rate_and_mix_and_leaves_no_key(play: Play, workload: str
         world.raw.serve = count_writes
         await asyncio.sleep(5.5)
         assert list_counts(session) == pytest.approx([RATE] * 5, abs=2)
-        assert sum(writes) / len(writes) == pytest.approx(share, rel=0.5)
+        assert sum(writes) / len(writes) == pytest.approx(write_fraction, rel=0.5)
         assert (session.view().load_on, session.view().cluster.workload.counted_by) == (True, "client")
         assert await session.operations.toggle_load() == "load off: records deleted"
         assert (world.raw.committed, session.view().load_on) == ({}, None)
         assert not await session.resources.actor.db.fetch_rows("SELECT 1 FROM check_keys")
 
-    play(scene)
+    run_scenario(scenario)
 
 
 @pytest.mark.thorough
-def test_stall_is_not_followed_by_a_catch_up(play: Play) -> None:
-    async def scene(session: Session) -> None:
+def test_stall_is_not_followed_by_a_catch_up(run_scenario: RunScenario) -> None:
+    async def scenario(session: Session) -> None:
         await session.builtin_load.start(RAW_LOAD)
         await asyncio.sleep(10)
         await inject(session, "pause", "tikv1")
@@ -101,12 +105,12 @@ def test_stall_is_not_followed_by_a_catch_up(play: Play) -> None:
         assert list_counts(session)[-1] == pytest.approx(RATE, abs=2)
         assert max(each.mean_us or 0 for each in session.view().cluster.workload.intervals) > 300_000
 
-    play(scene)
+    run_scenario(scenario)
 
 
 @pytest.mark.thorough
-def test_workload_pause_is_an_incident_but_start_and_stop_are_not(play: Play) -> None:
-    async def scene(session: Session) -> None:
+def test_workload_pause_is_an_incident_but_start_and_stop_are_not(run_scenario: RunScenario) -> None:
+    async def scenario(session: Session) -> None:
         await session.builtin_load.start(RAW_LOAD)
         await asyncio.sleep(10)
         await session.builtin_load.stop()
@@ -124,12 +128,12 @@ def test_workload_pause_is_an_incident_but_start_and_stop_are_not(play: Play) ->
         await asyncio.sleep(3)
         assert list_counts(session)[-2:] == pytest.approx([20, 20], abs=2)
 
-    play(scene)
+    run_scenario(scenario)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "params"), [("overload", {"threads": 8, "rate": 400}), ("hot-keys", {"threads": 1})])
-def test_second_client_is_excluded_from_workload_metrics(play: Play, kind: str, params: Any) -> None:
+def test_second_client_is_excluded_from_workload_metrics(run_scenario: RunScenario, kind: str, params: Any) -> None:
     async def count_requests(world: World) -> Counter[bytes]:
         keys = Counter[bytes]()
         serve = world.raw.serve
@@ -144,7 +148,7 @@ def test_second_client_is_excluded_from_workload_metrics(play: Play, kind: str, 
         world.raw.serve = serve
         return keys
 
-    async def scene(session: Session) -> None:
+    async def scenario(session: Session) -> None:
         world = get_world_lab(session).world
         await session.builtin_load.start(RAW_LOAD)
         await inject(session, kind, "load", **params)
@@ -155,14 +159,14 @@ def test_second_client_is_excluded_from_workload_metrics(play: Play, kind: str, 
         await revert(session)
         assert (await count_requests(world)).total() == pytest.approx(RATE, abs=2)
 
-    play(scene)
+    run_scenario(scenario)
 
 
 @pytest.mark.parametrize(
     ("obstacle", "reason"), [("", "`:load raw`"), ("tidb", "TiDB is registered"), ("label", "chaos-console.allow")]
 )
-def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: str) -> None:
-    async def scene(session: Session) -> None:
+def test_load_writes_nothing_without_consent(run_scenario: RunScenario, obstacle: str, reason: str) -> None:
+    async def scenario(session: Session) -> None:
         world = get_world_lab(session).world
         if obstacle == "tidb":
             world.pd.registered[b"/tidb/ddl"] = b"{}"
@@ -171,28 +175,28 @@ def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: 
         assert reason in await session.operations.set_load(on=True, request=LoadRequest(is_raw=bool(obstacle)))
         assert (world.raw.committed, session.builtin_load.state) == ({}, None)
 
-    play(scene)
+    run_scenario(scenario)
 
 
 @pytest.mark.thorough
-def test_experiment_on_idle_cluster_starts_workload_or_shows_fix(play: Play) -> None:
-    async def scene(session: Session) -> None:
+def test_experiment_on_idle_cluster_starts_workload_or_shows_fix(run_scenario: RunScenario) -> None:
+    async def scenario(session: Session) -> None:
         assert await needs_builtin_load(RunHarness(session, Path("/nowhere")), build_experiment())
         assert "--raw" in (await start_builtin_load(session, print)).reason
         session.resources.settings.safety.raw = True
         assert await start_builtin_load(session, print) is None
         assert not await needs_builtin_load(RunHarness(session, Path("/nowhere")), build_experiment())
 
-    play(scene)
+    run_scenario(scenario)
 
 
 def test_workload_is_refused_if_project_has_load_generator() -> None:
-    async def scene() -> None:
-        async with open_virtual_session(1) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1) as session:
             assert "has its own load generator, ycsb" in await session.operations.set_load(on=True, request=RAW_LOAD)
             assert session.builtin_load.state is None
 
-    run_in_virtual_time(scene())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.parametrize(
@@ -219,8 +223,8 @@ def test_load_request_is_parsed() -> None:
 
 
 @pytest.mark.thorough
-def test_demo_suggests_raw_setting_in_config_file(play: Play) -> None:
-    async def scene(session: Session) -> None:
+def test_demo_suggests_raw_setting_in_config_file(run_scenario: RunScenario) -> None:
+    async def scenario(session: Session) -> None:
         lines = list[str]()
         options = PlayOptions(lambda _, line: lines.append(line), auto=True)
         await GuidedDemo(session, find_script("store-kill"), options).run()
@@ -228,4 +232,4 @@ def test_demo_suggests_raw_setting_in_config_file(play: Play) -> None:
         assert len(refusals) == 2  # the workload and the consistency check
         assert all(line.endswith("RawKV-only, set `raw = true` under [safety] in the config file") for line in refusals)
 
-    play(scene)
+    run_scenario(scenario)

@@ -38,8 +38,8 @@ def server() -> Iterator[SimServer]:
 
 def start_command(server: SimServer, *words: str) -> subprocess.Popen[str]:
     command = [sys.executable, "-m", "console", "load", "--raw", "--rate", "20", *words]
-    where = ["--docker-host", server.addresses.docker_host]
-    return subprocess.Popen([*command, *where], cwd=ROOT, stdout=subprocess.PIPE, text=True)
+    engine_option = ["--docker-host", server.addresses.docker_host]
+    return subprocess.Popen([*command, *engine_option], cwd=ROOT, stdout=subprocess.PIPE, text=True)
 
 
 def test_command_prints_intervals_and_removes_its_keys(server: SimServer) -> None:
@@ -67,7 +67,7 @@ async def test_workload_is_shared_and_keys_are_removed_after_sigkill(
             assert not isinstance(done, Refusal), done
             load = ProcessIdentity(*list_journal(tmp_path)[0])
             if is_load_killed:
-                os.kill(load.pid, signal.SIGSTOP)
+                os.kill(load.pid, signal.SIGSTOP)  # Keep it from cleaning up when its console dies.
             command.kill()
             if is_load_killed:
                 os.kill(load.pid, signal.SIGKILL)

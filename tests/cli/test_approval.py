@@ -11,6 +11,7 @@ from console.cli.audit import audit
 from console.cli.common import CommandError
 from console.cli.experiment import experiment
 from console.cli.experiment_files import load_experiment
+from console.model.exit_codes import ExitCode
 
 DATA_EXPERIMENT = "data-missing-label"
 
@@ -22,7 +23,7 @@ def test_ask_person_setting_refuses_noninteractive_run(line, tmp_path, monkeypat
     monkeypatch.chdir(tmp_path)
     (tmp_path / "config.toml").write_text("[safety]\nask_person = true")
     (tmp_path / "plan.json").write_text(json.dumps({"title": "Data", "experiments": [DATA_EXPERIMENT]}))
-    assert CliRunner().invoke(experiment, [*line.split(), "--sim"]).exit_code == 3
+    assert CliRunner().invoke(experiment, [*line.split(), "--sim"]).exit_code == ExitCode.REFUSED
     assert "ask_person" in CliRunner().invoke(audit, ["show", "--json"]).output
 
 
@@ -35,7 +36,8 @@ def test_approval_is_requested_only_when_needed():
 
 
 def test_approval_follows_terminal_confirmation(monkeypatch):
-    answers, experiments = [False, True], [load_experiment(DATA_EXPERIMENT)]
+    answers = [False, True]  # popped from the end: confirm, then decline
+    experiments = [load_experiment(DATA_EXPERIMENT)]
     monkeypatch.setattr(experiment_files, "_has_terminal", lambda: True)
     monkeypatch.setattr(click, "confirm", lambda *_, **__: answers.pop())
     assert experiment_files.ask_for_approval(experiments, required=True).endswith("at the terminal")

@@ -11,6 +11,7 @@ import pytest
 from console.cli.argument_aliases import correct_order, describe_misplaced
 from console.cli.main import COMMANDS, cli, run
 from console.cli.run import run as default_command
+from console.model.exit_codes import ExitCode
 
 OLDER_SPELLINGS = {"--duration", "--seconds", "--hold", "--output", "--simulated", "--address"}
 
@@ -60,7 +61,7 @@ def test_command_parsed_as_option_value_gets_a_hint() -> None:
 
 @pytest.mark.parametrize("words", ["help --all", "--help --all", "--all -h"])
 def test_the_whole_help_lists_every_command(capsys: pytest.CaptureFixture[str], words: str) -> None:
-    assert run(words.split()) == 0
+    assert run(words.split()) == ExitCode.OK
     first_words = {line.split()[0] for line in capsys.readouterr().out.splitlines() if line.strip()}
     assert first_words >= {*cli.list_commands(click.Context(cli)), "--debug", "Exit"}
 
@@ -69,7 +70,7 @@ def test_the_help_fits_one_screen_and_says_where_the_rest_is(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
-    assert run(["help"]) == 0
+    assert run(["help"]) == ExitCode.OK
     lines = capsys.readouterr().out.splitlines()
     assert len(lines) <= 23  # and the prompt
     assert max(map(len, lines)) <= 80
@@ -90,11 +91,11 @@ def test_the_help_fits_one_screen_and_says_where_the_rest_is(
     ],
 )
 def test_mistyped_command_gets_the_right_hint(typed: str, words: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(typed.split()) == 2
+    assert run(typed.split()) == ExitCode.USAGE
     assert words in capsys.readouterr().err
 
 
 @pytest.mark.thorough
 def test_inject_accepts_ui_command_syntax(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["--sim", "inject", "stop", "tikv1", "45s", "grace=3", "--dry-run", "--json"]) == 0
+    assert run(["--sim", "inject", "stop", "tikv1", "45s", "grace=3", "--dry-run", "--json"]) == ExitCode.OK
     assert json.loads(capsys.readouterr().out)["expires_s"] == 45

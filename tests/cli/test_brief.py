@@ -7,6 +7,7 @@ import yaml
 
 from console.cli.main import run
 from console.experiments import library
+from console.model.exit_codes import ExitCode
 
 
 def test_a_brief_needs_no_approval_and_keeps_its_criteria(tmp_path, monkeypatch, capsys):
@@ -14,7 +15,7 @@ def test_a_brief_needs_no_approval_and_keeps_its_criteria(tmp_path, monkeypatch,
     document = yaml.safe_load(library.find_experiment("tier-client").read_text())
     document["extensions"][0] |= {"security": True, "success_criteria": ["logged_secrets = 0"]}
     (tmp_path / "own.yaml").write_text(yaml.safe_dump(document))
-    assert run(["experiment", "brief", str(tmp_path / "own.yaml")]) == 0
+    assert run(["experiment", "brief", str(tmp_path / "own.yaml")]) == ExitCode.OK
     brief = capsys.readouterr().out
     assert "- logged_secrets = 0" in brief
     assert "- none" not in brief
@@ -22,13 +23,13 @@ def test_a_brief_needs_no_approval_and_keeps_its_criteria(tmp_path, monkeypatch,
 
 def test_brief_works_with_missing_or_unusable_database(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
-    assert run(["experiment", "brief", "tier-client"]) == 0
+    assert run(["experiment", "brief", "tier-client"]) == ExitCode.OK
     brief = capsys.readouterr().out
     assert not (tmp_path / "console.db").exists()
     with contextlib.closing(sqlite3.connect(tmp_path / "console.db")) as connection:
-        connection.execute("PRAGMA user_version=999")
-    assert run(["experiment", "brief", "tier-client"]) == 0
+        connection.execute("PRAGMA user_version=999")  # a schema from a future release
+    assert run(["experiment", "brief", "tier-client"]) == ExitCode.OK
     printed = capsys.readouterr()
     assert printed.out == brief
     assert "the brief lacks baseline" in printed.err
-    assert run(["experiment", "brief", "tier-client", "--previous", "r1"]) == 6
+    assert run(["experiment", "brief", "tier-client", "--previous", "r1"]) == ExitCode.NOT_RUN

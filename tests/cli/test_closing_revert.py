@@ -10,12 +10,15 @@ import pytest
 
 from console.cli import app, common
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 
 
 @pytest.mark.parametrize("outcome", Outcome)
 @pytest.mark.parametrize(
-    ("ending", "code"), [(0, 0), (KeyboardInterrupt(), 130), (SystemExit(143), 143), (common.CommandError("x", 6), 6)]
+    ("ending", "code"),
+    [(0, 0), (KeyboardInterrupt(), 130), (SystemExit(143), 143), (common.CommandError("x", 6), 6)],
+    ids=["success", "SIGINT", "SIGTERM", "command error"],
 )
 def test_incomplete_revert_is_reported(tmp_path: Path, monkeypatch, capsys, *, outcome, ending, code) -> None:
     session = AsyncMock()
@@ -37,6 +40,6 @@ def test_incomplete_revert_is_reported(tmp_path: Path, monkeypatch, capsys, *, o
     exit_code = run(["app", "test", "--junit", str(tmp_path / "junit.xml")])
 
     is_incomplete = outcome is not Outcome.COMPLETE
-    assert exit_code == (4 if is_incomplete else code)
+    assert exit_code == (ExitCode.ROLLBACK if is_incomplete else code)
     assert ("kill on tikv0: start failed" in capsys.readouterr().err) is is_incomplete
     assert (ET.parse(tmp_path / "junit.xml").find(".//error[@type='exit 4']") is not None) is is_incomplete

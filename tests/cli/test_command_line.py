@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from console.model.exit_codes import ExitCode
 from tests.conftest import RECORDS
 from tests.support.marks import parametrize_first_quick
 
@@ -21,44 +22,48 @@ NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
 @parametrize_first_quick(
     ("arguments", "code", "message"),
     [
-        (("stauts",), 2, "did you mean 'status'"),
-        (("--bogus",), 2, "--bogus"),
-        (("replay", "nowhere.jsonl", "--json"), 2, "nowhere.jsonl"),
-        (("replay", "x", "--json", "--without", "dokcer"), 2, "dokcer"),
-        (("inject", "kill"), 2, "TARGET"),
-        (("inject", "--kube", "murder", "tikv0"), 2, "unknown fault type 'murder'"),
-        (("inject", "kill", "tikv0", "--param", "grace"), 2, "grace"),
-        (("inject", "kill", "tikv0", "--duration", "15m", *NO_ENGINE), 2, "must be 1s to 600s, got 900s"),
-        (("inject", "stop", "tikv0", "--param", "grace=99", *NO_ENGINE), 2, "BAD_PARAMETER"),
-        (("inject", "kill", "tikv0", "--abort-if", "soon", *NO_ENGINE), 2, "BAD_ABORT"),
-        (("inject", "game-master", "random", *NO_ENGINE), 5, "the engine socket does not exist"),
-        (("inject", "kill", "tikv0", "--sim", "--watch", "--read-only"), 3, "READ_ONLY"),
-        (("status", "--pd", "127.0.0.1:1", "--sim"), 2, "--pd"),
-        (("status", "--pd", ","), 2, "--pd"),
-        (("status", "--docker-host", ""), 2, "--docker-host"),
-        (("status", "--project", " "), 2, "--project"),
-        (("status", "--sim", "--speed", "nan"), 2, "finite"),
-        (("inject", "kill", "tikv0", "--duration", "nan"), 2, "finite"),
-        (("inject", "kill", "tikv0", "--param", "grace=inf"), 2, "grace"),
-        (("status", "--docker-host", "unix:///no/such.sock"), 5, "the engine socket does not exist"),
-        (("inject", "kill", "tikv0", "--docker-host", "unix:///no/such.sock"), 5, "the engine socket does not exist"),
-        (("status", "--pd", "127.0.0.1:1", "--wait", "1"), 5, "no cluster data received"),
-        (("revert", "abc"), 2, "no active injection"),
-        (("arm", " "), 2, "reason"),
-        (("report",), 2, "--from"),
-        (("export", "--out", "/no/such/folder/x"), 6, "no such directory"),
-        (("experiment",), 2, "missing command; choose one of: "),
-        (("kpi", "--route", "nobody"), 2, "unknown route"),
-        (("bot", "register"), 2, "not configured"),
-        (("demo",), 2, "--auto"),
-        (("demo", "--auto", "--scenario", "x"), 2, "store-kill"),
-        (("demo", "--auto", "--scenario", "./x.toml"), 2, "x.toml: No such file"),
-        (("demo", "--record", "x.cast", "--kube"), 2, "requires a simulated cluster"),
-        (("demo", "--record", "/proc/x.cast"), 2, "/proc/x.cast"),
-        (("demo", "--record", "x.cast", "--target", "nobody"), 3, "'nobody' matches no target"),
-        (("replay", RECORD_PATH, "--record", RECORD_PATH), 2, "refusing to overwrite"),
-        (("run",), 2, "terminal"),
-        ((), 2, "terminal"),
+        (("stauts",), ExitCode.USAGE, "did you mean 'status'"),
+        (("--bogus",), ExitCode.USAGE, "--bogus"),
+        (("replay", "nowhere.jsonl", "--json"), ExitCode.USAGE, "nowhere.jsonl"),
+        (("replay", "x", "--json", "--without", "dokcer"), ExitCode.USAGE, "dokcer"),
+        (("inject", "kill"), ExitCode.USAGE, "TARGET"),
+        (("inject", "--kube", "murder", "tikv0"), ExitCode.USAGE, "unknown fault type 'murder'"),
+        (("inject", "kill", "tikv0", "--param", "grace"), ExitCode.USAGE, "grace"),
+        (("inject", "kill", "tikv0", "--duration", "15m", *NO_ENGINE), ExitCode.USAGE, "must be 1s to 600s, got 900s"),
+        (("inject", "stop", "tikv0", "--param", "grace=99", *NO_ENGINE), ExitCode.USAGE, "BAD_PARAMETER"),
+        (("inject", "kill", "tikv0", "--abort-if", "soon", *NO_ENGINE), ExitCode.USAGE, "BAD_ABORT"),
+        (("inject", "game-master", "random", *NO_ENGINE), ExitCode.UNREACHABLE, "the engine socket does not exist"),
+        (("inject", "kill", "tikv0", "--sim", "--watch", "--read-only"), ExitCode.REFUSED, "READ_ONLY"),
+        (("status", "--pd", "127.0.0.1:1", "--sim"), ExitCode.USAGE, "--pd"),
+        (("status", "--pd", ","), ExitCode.USAGE, "--pd"),
+        (("status", "--docker-host", ""), ExitCode.USAGE, "--docker-host"),
+        (("status", "--project", " "), ExitCode.USAGE, "--project"),
+        (("status", "--sim", "--speed", "nan"), ExitCode.USAGE, "finite"),
+        (("inject", "kill", "tikv0", "--duration", "nan"), ExitCode.USAGE, "finite"),
+        (("inject", "kill", "tikv0", "--param", "grace=inf"), ExitCode.USAGE, "grace"),
+        (("status", "--docker-host", "unix:///no/such.sock"), ExitCode.UNREACHABLE, "the engine socket does not exist"),
+        (
+            ("inject", "kill", "tikv0", "--docker-host", "unix:///no/such.sock"),
+            ExitCode.UNREACHABLE,
+            "the engine socket does not exist",
+        ),
+        (("status", "--pd", "127.0.0.1:1", "--wait", "1"), ExitCode.UNREACHABLE, "no cluster data received"),
+        (("revert", "abc"), ExitCode.USAGE, "no active injection"),
+        (("arm", " "), ExitCode.USAGE, "reason"),
+        (("report",), ExitCode.USAGE, "--from"),
+        (("export", "--out", "/no/such/folder/x"), ExitCode.NOT_RUN, "no such directory"),
+        (("experiment",), ExitCode.USAGE, "missing command; choose one of: "),
+        (("kpi", "--route", "nobody"), ExitCode.USAGE, "unknown route"),
+        (("bot", "register"), ExitCode.USAGE, "not configured"),
+        (("demo",), ExitCode.USAGE, "--auto"),
+        (("demo", "--auto", "--scenario", "x"), ExitCode.USAGE, "store-kill"),
+        (("demo", "--auto", "--scenario", "./x.toml"), ExitCode.USAGE, "x.toml: No such file"),
+        (("demo", "--record", "x.cast", "--kube"), ExitCode.USAGE, "requires a simulated cluster"),
+        (("demo", "--record", "/proc/x.cast"), ExitCode.USAGE, "/proc/x.cast"),
+        (("demo", "--record", "x.cast", "--target", "nobody"), ExitCode.REFUSED, "'nobody' matches no target"),
+        (("replay", RECORD_PATH, "--record", RECORD_PATH), ExitCode.USAGE, "refusing to overwrite"),
+        (("run",), ExitCode.USAGE, "terminal"),
+        ((), ExitCode.USAGE, "terminal"),
     ],
 )
 def test_failure_prints_one_line_and_sets_the_exit_code(arguments: tuple[str, ...], code: int, message: str) -> None:
@@ -72,7 +77,7 @@ def test_failure_prints_one_line_and_sets_the_exit_code(arguments: tuple[str, ..
 @pytest.mark.thorough
 def test_simulated_dry_run_prints_preview() -> None:
     result = run_console("inject", "kill", "tikv0", "--sim", "--dry-run")
-    assert result.returncode == 0, result.stderr
+    assert result.returncode == ExitCode.OK, result.stderr
     assert "symptoms        exit code 137" in result.stdout
     assert "expires         automatically after 300s" in result.stdout
 
@@ -92,7 +97,7 @@ def test_launcher_ignores_package_in_working_directory(tmp_path: Path) -> None:
 def test_lab_without_an_engine_is_a_one_line_error(command: str) -> None:
     """Docker Compose would print eighty lines."""
     result = run_console(command, DOCKER_HOST="unix:///no/such.sock")
-    assert (result.returncode, result.stdout) == (5, "")
+    assert (result.returncode, result.stdout) == (ExitCode.UNREACHABLE, "")
     (line,) = result.stderr.strip().splitlines()
     assert line.startswith("chaos-console: no Docker engine is available: ")
 
@@ -103,10 +108,9 @@ def test_lab_without_an_engine_is_a_one_line_error(command: str) -> None:
     [("injections",), ("arm", "because"), ("revert",), ("revert", "x1"), ("audit", "show"), ("tickets", "list")],
 )
 def test_unusable_database_is_a_one_line_error(tmp_path: Path, arguments: tuple[str, ...]) -> None:
-    """The error says that the injected faults cannot be determined."""
     (tmp_path / "home" / "console.db").mkdir(parents=True)
     result = run_console(*arguments, CHAOS_CONSOLE_HOME=str(tmp_path / "home"))
-    assert result.returncode == 6
+    assert result.returncode == ExitCode.NOT_RUN
     assert result.stdout == ""
     (line,) = result.stderr.strip().splitlines()
     assert line.startswith("chaos-console: ")
@@ -118,7 +122,7 @@ def test_bad_settings_file_is_a_one_line_error(tmp_path: Path) -> None:
     path = tmp_path / "bad.toml"
     path.write_text("[observe]\npoll='x'\n")
     result = run_console("status", "--pd", "127.0.0.1:1", CHAOS_CONSOLE_CONFIG=str(path))
-    assert result.returncode == 2
+    assert result.returncode == ExitCode.USAGE
     assert "observe.poll" in result.stderr
     assert str(path) in result.stderr
 
@@ -139,21 +143,21 @@ def test_bad_settings_file_is_a_one_line_error(tmp_path: Path) -> None:
 )
 def test_offline_commands_work_without_a_cluster(arguments: tuple[str, ...]) -> None:
     result = run_console(*arguments)
-    assert result.returncode == 0, result.stderr
+    assert result.returncode == ExitCode.OK, result.stderr
     assert result.stdout.strip()
 
 
 @pytest.mark.thorough
 def test_help_omits_unset_limits() -> None:
-    said = run_console("inject", "--help").stdout
-    assert "--for TIME" in said
-    assert "None" not in said
+    help_text = run_console("inject", "--help").stdout
+    assert "--for TIME" in help_text
+    assert "None" not in help_text
 
 
 @pytest.mark.thorough
 def test_replay_prints_json() -> None:
     result = run_console("replay", RECORD_PATH, "--json", "--reveal")
-    assert result.returncode == 0, result.stderr
+    assert result.returncode == ExitCode.OK, result.stderr
     answer = json.loads(result.stdout)
     assert answer["record"] == 1
     assert answer["incidents"][0]["fault"] == "kill"
@@ -174,7 +178,7 @@ def test_unusable_state_directory_is_a_one_line_error(tmp_path: Path) -> None:
     blocked = tmp_path / "file"
     blocked.write_text("in the way")
     result = run_console("audit", "verify", CHAOS_CONSOLE_HOME=str(blocked / "below"))
-    assert result.returncode == 6
+    assert result.returncode == ExitCode.NOT_RUN
     assert "Traceback" not in result.stderr
 
 
@@ -191,6 +195,6 @@ def test_light_command_imports_no_heavy_module() -> None:
 
 def test_dumb_terminal_is_a_one_line_error() -> None:
     done = run_console("run", "--sim", TERM="dumb")
-    assert done.returncode == 2
+    assert done.returncode == ExitCode.USAGE
     assert "TERM=dumb" in done.stderr
     assert done.stderr.count("\n") == 1

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from console.cli.common import CommandError
 from console.cli.experiment import experiment
 from console.cli.experiment_runtime import RuntimeArgs, build_runtime_fields
+from console.model.exit_codes import ExitCode
 
 EXPERIMENT_FILE = """
 title: Varied
@@ -33,19 +34,24 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
     values, env = tmp_path / "values.yaml", tmp_path / "values.env"
     values.write_text("configuration: {port: 1, host: here}\nsecrets: {shop: {token: filed}}\n")
     env.write_text("# a comment\nFROM_FILE=after\n")
-    given = build_runtime_fields(
+    fields = build_runtime_fields(
         RuntimeArgs(variables=["port:int=7", "name=x"], var_files=[str(values), str(env)], dry="pause", fail_fast=True)
     )
-    assert given["variables"]["configuration"] == {"port": 7, "host": "here", "name": "x"}
-    assert given["variables"]["secrets"] == {"shop": {"token": "filed"}}
+    assert fields["variables"]["configuration"] == {"port": 7, "host": "here", "name": "x"}
+    assert fields["variables"]["secrets"] == {"shop": {"token": "filed"}}
     assert os.environ["FROM_FILE"] == "after"
-    assert given["variables"]["words"][:2] == ["--var port:int=7", "--var name=x"]
-    assert (given["dry"], given["fail_fast"], given["hypothesis"], given["rollbacks"]) == ("pause", True, None, None)
+    assert fields["variables"]["words"][:2] == ["--var port:int=7", "--var name=x"]
+    assert (fields["dry"], fields["fail_fast"], fields["hypothesis"], fields["rollbacks"]) == (
+        "pause",
+        True,
+        None,
+        None,
+    )
     assert set(build_runtime_fields(RuntimeArgs()).values()) == {None}
 
 
 @pytest.mark.parametrize(
-    ("variables", "name", "content", "said"),
+    ("variables", "name", "content", "message"),
     [
         (["nothing"], "", "", "--var nothing: expected NAME"),
         (["n:int=many"], "", "", "'many'"),
@@ -58,15 +64,15 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
     ],
 )
 def test_unavailable_variable_or_file_is_a_one_line_error(
-    tmp_path: Path, variables: list[str], name: str, content: str, said: str
+    tmp_path: Path, variables: list[str], name: str, content: str, message: str
 ) -> None:
     files = [str(tmp_path / name)] if name else []
     for file in files:
         Path(file).write_text(content)
     with pytest.raises(CommandError, match=r"(?s)^[^\n]*$") as failed:
         build_runtime_fields(RuntimeArgs(variables=variables, var_files=files))
-    assert said in failed.value.message
-    assert failed.value.exit_code == 2
+    assert message in failed.value.message
+    assert failed.value.exit_code == ExitCode.USAGE
 
 
 def validate_file(file: Path, *words: str) -> tuple[int, str]:
@@ -77,17 +83,17 @@ def validate_file(file: Path, *words: str) -> tuple[int, str]:
 
 @pytest.mark.thorough
 def test_validate_reports_console_and_chaostoolkit_problems(tmp_path: Path) -> None:
-    """Problems from both validators are printed one per line, in file order, and nothing is run."""
+    """One run prints the problems from both validators."""
     file = tmp_path / "x.yaml"
     file.write_text(EXPERIMENT_FILE)
-    assert validate_file(file)[0] == 0
-    assert validate_file(file, "--var", "settle=2.5")[0] == 0
-    code, said = validate_file(file, "--var", "settle=long")
-    assert (code, "method/0/pauses: before and after must be numbers of seconds" in said) == (2, True)
+    assert validate_file(file)[0] == ExitCode.OK
+    assert validate_file(file, "--var", "settle=2.5")[0] == ExitCode.OK
+    code, output = validate_file(file, "--var", "settle=long")
+    assert (code, "method/0/pauses: before and after must be numbers of seconds" in output) == (ExitCode.USAGE, True)
     file.write_text(
         EXPERIMENT_FILE.replace('path: "true"', "path: no-such-command").replace("blast_radius", "blast_radios")
     )
-    code, said = validate_file(file)
-    assert code == 2
-    assert "x.yaml:9: method/0/provider/path: path 'no-such-command' cannot be found" in said
-    assert "blast_radios: unknown field; did you mean blast_radius?" in said
+    code, output = validate_file(file)
+    assert code == ExitCode.USAGE
+    assert "x.yaml:9: method/0/provider/path: path 'no-such-command' cannot be found" in output
+    assert "blast_radios: unknown field; did you mean blast_radius?" in output

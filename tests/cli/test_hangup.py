@@ -18,6 +18,8 @@ from tests.experiments.served import ROOT, serve_cluster, wait_until
 from tests.faults.journal_file import map_states
 
 TIMEOUT_S = 90
+SIGHUP_EXIT = 129
+SIGTERM_EXIT = 143
 PRINT_DISPOSITION = "import signal; print(signal.getsignal(signal.SIGHUP).name)"
 SLOW_CLEANUP = """
 import asyncio, os, signal
@@ -53,7 +55,9 @@ def start_process(*command: str, **options: object) -> Iterator[subprocess.Popen
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("words", "code"), [(("watch", "--sim"), 143), (("load", "--sim"), 143), (("sim",), 0)])
+@pytest.mark.parametrize(
+    ("words", "code"), [(("watch", "--sim"), SIGTERM_EXIT), (("load", "--sim"), SIGTERM_EXIT), (("sim",), 0)]
+)
 def test_a_command_under_nohup_is_ended_by_sigterm_but_not_by_sighup(words: tuple[str, ...], code: int) -> None:
     with start_process("nohup", sys.executable, "-u", "-m", "console", *words) as process:
         assert process.stdout.readline()
@@ -75,7 +79,7 @@ def test_the_app_inherits_the_disposition(launcher: tuple[str, ...], expected: s
 @pytest.mark.thorough
 def test_a_second_sighup_does_not_interrupt_the_cleanup() -> None:
     with start_process(*WITH_DEFAULT_SIGHUP, sys.executable, "-c", SLOW_CLEANUP) as process:
-        assert (process.stdout.read().strip(), process.wait()) == ("reverted", 129)
+        assert (process.stdout.read().strip(), process.wait()) == ("reverted", SIGHUP_EXIT)
 
 
 @pytest.mark.thorough
@@ -93,5 +97,5 @@ def test_a_closed_terminal_ends_the_command_and_reverts_its_fault(tmp_path: Path
         os.close(terminal)
         os.killpg(process.pid, signal.SIGHUP)
         # A write to the closed terminal can fail before the signal is handled, which exits with 1.
-        assert process.wait(TIMEOUT_S) in (129, 1)
+        assert process.wait(TIMEOUT_S) in (SIGHUP_EXIT, 1)
         assert list(map_states(database).values()) == ["reverted"]

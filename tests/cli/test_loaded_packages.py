@@ -18,7 +18,7 @@ from console.cli.main import run
 code = run(sys.argv[1:])
 print(json.dumps([code, sorted(set(sys.modules) - before)]))
 """
-OWN_BASE = {
+BASE_PACKAGES = {
     "boundary",
     "cli",
     "extras",
@@ -32,11 +32,11 @@ OWN_BASE = {
     "session",
     "settings",
 }
-OWN_BY_COMMAND = {
-    "inject kill tikv1": {*OWN_BASE, "storage", "tikv", "cluster"},
-    "revert": {*OWN_BASE, "storage", "tikv", "consistency"},
+PACKAGES_BY_COMMAND = {
+    "inject kill tikv1": {*BASE_PACKAGES, "storage", "tikv", "cluster"},
+    "revert": {*BASE_PACKAGES, "storage", "tikv", "consistency"},
     "status": {
-        *OWN_BASE,
+        *BASE_PACKAGES,
         "application",
         "storage",
         "tikv",
@@ -66,11 +66,11 @@ DOCKER_SDK = {"docker", "requests", "urllib3"}  # `revert` needs it for the help
 @pytest.mark.thorough
 def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
     with serve_cluster(tmp_path, speed=3) as served:
-        for words, allowed in OWN_BY_COMMAND.items():
+        for words, allowed in PACKAGES_BY_COMMAND.items():
             command = [sys.executable, "-c", RUN_AND_LIST, *words.split()]
             done = subprocess.run(command, cwd=ROOT, env=served.env, capture_output=True, text=True, check=True)
             code, modules = json.loads(done.stdout.splitlines()[-1])
-            assert code in (0, 1), done.stderr
+            assert code in (0, 1), done.stderr  # `status` exits with 1 while the cluster is degraded.
             assert {name.split(".")[1] for name in modules if name.startswith("console.")} <= allowed, words
             libraries = {name.split(".")[0] for name in modules}
             assert not libraries & HEAVY_LIBRARIES, words

@@ -16,8 +16,8 @@ pytestmark = pytest.mark.thorough
 @pytest.fixture
 def run_on_macos(tmp_path):
     def run(*words, **environment):
-        imitation = str(Path(__file__).with_name("macos"))
-        return run_console(*words, PYTHONPATH=imitation, CHAOS_CONSOLE_HOME=str(tmp_path / "state"), **environment)
+        macos_shims = str(Path(__file__).with_name("macos"))
+        return run_console(*words, PYTHONPATH=macos_shims, CHAOS_CONSOLE_HOME=str(tmp_path / "state"), **environment)
 
     return run
 
@@ -35,8 +35,8 @@ def test_a_cluster_is_watched_through_pd(run_on_macos):
 
 def test_the_watchdog_reverts_a_fault(run_on_macos):
     with SimServer() as server:
-        place = ("--docker-host", server.addresses.docker_host)
-        done = run_on_macos("inject", "kill", "tikv1", "--duration", "2", *place)
+        engine_option = ("--docker-host", server.addresses.docker_host)
+        done = run_on_macos("inject", "kill", "tikv1", "--duration", "2", *engine_option)
         assert done.returncode == 0, done.stderr
         while not (reverts := [row for row in read_audit(run_on_macos) if "watchdog" in row.values()]):
             time.sleep(0.5)

@@ -7,20 +7,23 @@ import pytest
 
 from console.cli.main import run
 from console.diagnose.llm.model_client import build_model_settings
+from console.model.exit_codes import ExitCode
 from console.session.diagnoser import PROMPTS_FOLDER, save_prompt, save_tool_calls
 from console.settings import DiagnoseSettings, get_state_dir
 
 
-@pytest.mark.parametrize(("given", "asked"), [("Sonnet", "claude-sonnet-5-5"), ("my-gateway/x", "my-gateway/x")])
-def test_model_alias_is_resolved(given, asked):
-    assert build_model_settings(DiagnoseSettings(model=given)).model == asked
+@pytest.mark.parametrize(
+    ("configured", "resolved"), [("Sonnet", "claude-sonnet-5-5"), ("my-gateway/x", "my-gateway/x")]
+)
+def test_model_alias_is_resolved(configured, resolved):
+    assert build_model_settings(DiagnoseSettings(model=configured)).model == resolved
 
 
 def test_the_last_request_is_printed(capsys):
-    assert run(["diagnose", "--last-request"]) == 6
+    assert run(["diagnose", "--last-request"]) == ExitCode.NOT_RUN
     assert "no saved model request" in capsys.readouterr().err
     folder = get_state_dir() / PROMPTS_FOLDER / "flight"
     save_prompt(folder, "1", {"model": "m"}, SimpleNamespace(components=["tikv0"]))
     save_tool_calls(folder, "1", [])
-    assert run(["diagnose", "--last-request"]) == 0
+    assert run(["diagnose", "--last-request"]) == ExitCode.OK
     assert json.loads(capsys.readouterr().out)["request"] == {"model": "m"}

@@ -9,14 +9,15 @@ from typing import Any
 import pytest
 
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from tests.support.local_http import LocalHttp, LocalRequest, LocalResponse, serve_http
 
 PREFIX = "/pd/api/v1"
 SCHEDULE = {"leader-schedule-limit": 4, "region-schedule-limit": 2048, "replica-schedule-limit": 64}
 
 
-class OnePd(LocalHttp):
-    """A PD with one member and three stores. `schedule`: its configuration; `status`: of the first store."""
+class SingleMemberPd(LocalHttp):
+    """A PD with three stores. `schedule` overrides its config, and `status` the first store's status."""
 
     def __init__(self, schedule: Mapping[str, Any], status: Mapping[str, Any]) -> None:
         super().__init__()
@@ -54,17 +55,18 @@ class OnePd(LocalHttp):
 @pytest.mark.parametrize(
     ("schedule", "status", "code", "message"),
     [
-        ({}, {}, 0, ""),
-        ({"halt-scheduling": "true"}, {}, 1, "scheduling-stopped"),  # PD reports its configuration last
-        (dict.fromkeys(SCHEDULE, 0), {}, 1, "scheduling-stopped"),
-        ({}, {"available": "0B"}, 1, "disk-full"),
+        ({}, {}, ExitCode.OK, ""),
+        # PD reports its configuration last.
+        ({"halt-scheduling": "true"}, {}, ExitCode.CHECK_FAILED, "scheduling-stopped"),
+        (dict.fromkeys(SCHEDULE, 0), {}, ExitCode.CHECK_FAILED, "scheduling-stopped"),
+        ({}, {"available": "0B"}, ExitCode.CHECK_FAILED, "disk-full"),
     ],
-    ids=["well", "halted", "no limits", "full"],
+    ids=["healthy", "halted", "no limits", "full"],
 )
 def test_both_commands_give_the_same_verdict(
     schedule: dict[str, Any], status: dict[str, Any], code: int, message: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    with serve_http(OnePd(schedule, status)) as url:
+    with serve_http(SingleMemberPd(schedule, status)) as url:
         for command in (["status"], ["incidents", "--wait", "1"]):
             assert run([*command, "--pd", url]) == code
             assert message in capfd.readouterr().out

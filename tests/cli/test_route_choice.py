@@ -11,6 +11,7 @@ from console.settings import AlertRoute
 
 
 def send_to_files(folder, *, gate_passed):
+    """Return the delivery messages. `broken` points to a directory, and `pager` does not subscribe to runs."""
     routes = [
         AlertRoute(name="broken", to=f"file:{folder}", sources=["runs"]),
         AlertRoute(name="lead", to=f"file:{folder}/lead", sources=["runs"]),

@@ -10,6 +10,7 @@ import pytest
 
 from console.cli.main import run
 from console.faults.scratch.lifecycle import ScratchRequest
+from console.model.exit_codes import ExitCode
 from console.model.scratch import ScratchSpec
 from console.platforms.docker import commands
 
@@ -38,6 +39,7 @@ Up = Callable[..., tuple[int, str]]
 
 @pytest.fixture
 def specs(monkeypatch: pytest.MonkeyPatch) -> list[ScratchSpec]:
+    """Record the spec of each requested lab instead of starting it."""
     started = []
 
     async def start(request: ScratchRequest, _timeout_s: float) -> int:
@@ -50,6 +52,8 @@ def specs(monkeypatch: pytest.MonkeyPatch) -> list[ScratchSpec]:
 
 @pytest.fixture
 def up(tmp_path: Path, capsys: pytest.CaptureFixture[str], specs: list[ScratchSpec]) -> Up:
+    """Return a function that runs `up --scratch` with a config file, and returns the exit code and stderr."""
+
     def run_up(option: str, content: bytes, *more: str) -> tuple[int, str]:
         (tmp_path / "own.toml").write_bytes(content)
         return run(["up", "--scratch", *more, option, str(tmp_path / "own.toml")]), capsys.readouterr().err
@@ -62,7 +66,7 @@ def test_store_config_is_passed_without_paths_and_addresses(up: Up, specs: list[
     content = TIKV_TOML.replace("\n", "\r\n").encode(encoding)
     code, errors = up("--config", content, "--set", "raftstore.apply-pool-size=1")
     config = tomllib.loads(specs[0].format_config("tikv2"))
-    assert (code, config["raftstore"]) == (0, {"raft-log-gc-count-limit": 137, "apply-pool-size": 1})
+    assert (code, config["raftstore"]) == (ExitCode.OK, {"raft-log-gc-count-limit": 137, "apply-pool-size": 1})
     assert (config["server"], config["storage"]["block-cache"]) == ({"labels": {"zone": "z1"}}, {"capacity": "256MB"})
     assert ": server.addr, storage.data-dir, security.ca-path\n" in errors
     assert 'server.labels."topology.io/rack"' in errors
@@ -88,4 +92,4 @@ def test_pd_config_is_passed_without_unsupported_settings(up: Up, specs: list[Sc
 )
 def test_invalid_config_file_is_rejected_with_reason(up: Up, option: str, content: bytes, cause: str) -> None:
     code, errors = up(option, content)
-    assert (code, cause in errors, errors.count("\n")) == (2, True, 1), errors
+    assert (code, cause in errors, errors.count("\n")) == (ExitCode.USAGE, True, 1), errors

@@ -15,6 +15,7 @@ APP_TEST = ["app", "test", "--url", "http://127.0.0.1:1/"]
 
 @pytest.fixture
 def specs(monkeypatch: pytest.MonkeyPatch) -> list[ScratchSpec]:
+    """Record the spec of each requested lab and fail its start, so the command exits with NOT_RUN."""
     requested = []
 
     async def refuse(_name: str, request: lifecycle.ScratchRequest, **_: object) -> None:

@@ -7,11 +7,12 @@ import pytest
 from console.cli.common import CommandError
 from console.cli.console_screen import check_screen_settings, find_mistake
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from console.settings import ScreenSettings, get_config_path
 
 
 @pytest.mark.parametrize(
-    ("screen", "said"),
+    ("screen", "message"),
     [
         (
             ScreenSettings(theme="cahos"),
@@ -25,11 +26,11 @@ from console.settings import ScreenSettings, get_config_path
         (ScreenSettings(keys={"diagnose": "f5, ctrl+r"}), "screen.keys: cannot bind diagnose to ctrl+r"),
     ],
 )
-def test_settings_mistake_is_one_line_with_the_file(screen: ScreenSettings, said: str) -> None:
+def test_settings_mistake_is_one_line_with_the_file(screen: ScreenSettings, message: str) -> None:
     with pytest.raises(CommandError) as raised:
         check_screen_settings(screen)
-    assert raised.value.exit_code == 2
-    assert raised.value.message.startswith(f"{get_config_path()}: {said}")
+    assert raised.value.exit_code == ExitCode.USAGE
+    assert raised.value.message.startswith(f"{get_config_path()}: {message}")
     assert "\n" not in raised.value.message
 
 
@@ -44,10 +45,10 @@ def test_valid_screen_settings_pass() -> None:
 
 def test_revert_ignores_bad_screen_settings(capfd: pytest.CaptureFixture[str]) -> None:
     get_config_path().write_text('[screen]\ntheme = "cahos"\n')
-    assert run(["revert"]) == 0
+    assert run(["revert"]) == ExitCode.OK
     assert "cahos" not in "".join(capfd.readouterr())
 
 
 def test_unknown_theme_is_refused_with_a_suggestion(capfd: pytest.CaptureFixture[str]) -> None:
-    assert run(["run", "--theme", "projektor"]) == 2
+    assert run(["run", "--theme", "projektor"]) == ExitCode.USAGE
     assert "'projector'" in capfd.readouterr().err

@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from console.model.exit_codes import ExitCode
 from console.settings import get_config_path
 from console.sim.server import SimServer
 from console.storage import Database
@@ -23,14 +24,14 @@ def server():
 
 @pytest.fixture
 def run_command(server, tmp_path):
-    """Return a function that runs a command; `here=False` leaves out the cluster's address."""
+    """Return a function that runs a command; `with_engine=False` leaves out the cluster's address."""
 
-    def run_in_home(*words, here=True, home="home"):
-        place = ("--docker-host", server.addresses.docker_host) if here else ()
-        return run_console(*words, *place, CHAOS_CONSOLE_HOME=str(tmp_path / home))
+    def run_in_home(*words, with_engine=True, home="home"):
+        engine_option = ("--docker-host", server.addresses.docker_host) if with_engine else ()
+        return run_console(*words, *engine_option, CHAOS_CONSOLE_HOME=str(tmp_path / home))
 
     yield run_in_home
-    run_in_home("revert", here=False)
+    run_in_home("revert", with_engine=False)
 
 
 def test_incident_is_marked_injected_only_if_in_local_journal(run_command):
@@ -52,11 +53,11 @@ async def test_short_command_does_not_record_and_defers_tickets_to_console(
     if is_console_open:
         db = await Database.open(tmp_path / "home" / "console.db")
         ((lab,),) = await db.fetch_rows("SELECT DISTINCT lab FROM injections", ())
-        await acquire_lease(db, lab, CONSOLE_LEASE, "a console", 300)
+        await acquire_lease(db, lab, CONSOLE_LEASE, holder="a console", seconds=300)
         await db.close()
-    assert run_command(command, "--wait", "3").returncode == 1
+    assert run_command(command, "--wait", "3").returncode == ExitCode.CHECK_FAILED
     assert list(tmp_path.glob("home/records/*.jsonl*")) == []
-    assert bool(json.loads(run_command("tickets", "list", "--json", here=False).stdout)) is not is_console_open
+    assert bool(json.loads(run_command("tickets", "list", "--json", with_engine=False).stdout)) is not is_console_open
 
 
 HOUR_S = 3600
@@ -91,10 +92,11 @@ async def test_existing_incident_gets_start_time_from_open_console_ticket(run_co
     await db.execute("UPDATE tickets SET began_wall = began_wall - ?", (3 * HOUR_S,))
     ((ticket,),) = await db.fetch_rows("SELECT id FROM tickets WHERE component = 'tikv1'", ())
     if is_console_open:
-        await acquire_lease(db, lab, CONSOLE_LEASE, "a console", 300)
+        await acquire_lease(db, lab, CONSOLE_LEASE, holder="a console", seconds=300)
     await db.close()
-    incident, answer = find_store_incident(run_command), run_command("ask", "--ticket", ticket, "what happened?").stdout
-    assert run_command("revert", here=False, home="elsewhere").returncode == 0
+    incident = find_store_incident(run_command)
+    answer = run_command("ask", "--ticket", ticket, "what happened?").stdout
+    assert run_command("revert", with_engine=False, home="elsewhere").returncode == 0
     assert (incident["found"], incident["dated"]) == (True, is_console_open)
     assert incident["ago_s"] // HOUR_S == (3 if is_console_open else 0)
     assert f"tikv1 has been paused for {'3h' if is_console_open else 'at least'}" in answer
@@ -106,7 +108,9 @@ def test_a_local_model_answers_after_the_rules_and_its_request_is_saved(run_comm
     assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
     heads = [line for line in run_command("diagnose").stdout.splitlines() if " on tikv1, " in line]
     assert [head.partition(":")[0] for head in heads] == ["rules", "local-model"]
-    assert "response_format" in json.loads(run_command("diagnose", "--last-request", here=False).stdout)["request"]
+    assert (
+        "response_format" in json.loads(run_command("diagnose", "--last-request", with_engine=False).stdout)["request"]
+    )
 
 
 def test_rule_diagnosis_remains_if_the_model_fails(run_command):
@@ -114,7 +118,7 @@ def test_rule_diagnosis_remains_if_the_model_fails(run_command):
     assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
     failed = run_command("diagnose", "--json")
     answer = json.loads(failed.stdout)
-    assert (failed.returncode, answer["author"], answer["component"]) == (1, "rules", "tikv1")
+    assert (failed.returncode, answer["author"], answer["component"]) == (ExitCode.CHECK_FAILED, "rules", "tikv1")
     assert "is unreachable" in answer["model_error"]
     assert answer["model_error"] in failed.stderr
 
@@ -124,29 +128,29 @@ def test_logs_are_searched_on_request_and_the_output_says_so(run_command, server
     assert {f["where"] for f in json.loads(searched.stdout)} == {"log"}
     assert "log lines of" in searched.stderr
     for options in ((), ("--pd", server.addresses.pd["pd0"])):
-        without = run_command("search", *options, "versioninfo", here=False)
-        assert without.returncode == 1
+        without = run_command("search", *options, "versioninfo", with_engine=False)
+        assert without.returncode == ExitCode.CHECK_FAILED
         assert "logs were not searched" in without.stderr
-    assert "logs were not searched" in run_command("search", "sigkill", here=False).stderr
+    assert "logs were not searched" in run_command("search", "sigkill", with_engine=False).stderr
 
 
 def test_a_disarmed_console_refuses_an_experiment_before_its_baseline(run_command):
     assert run_command("inject", "cpu", "tikv1").returncode == 0
-    assert run_command("revert", here=False).returncode == 0
+    assert run_command("revert", with_engine=False).returncode == 0
     refused = run_command("experiment", "run", "domain-n-1")
-    assert (refused.returncode, refused.stdout) == (3, "")
+    assert (refused.returncode, refused.stdout) == (ExitCode.REFUSED, "")
     assert all(part in refused.stderr for part in ("DISARMED", "`chaos-console arm REASON`", "press A"))
     as_json = run_command("experiment", "run", "domain-n-1", "--json")
-    assert (as_json.returncode, json.loads(as_json.stdout)) == (3, [])
-    assert json.loads(run_command("experiment", "runs", "--json", here=False).stdout) == []
-    rows = json.loads(run_command("audit", "list", "--action", "refused", "--json", here=False).stdout)
+    assert (as_json.returncode, json.loads(as_json.stdout)) == (ExitCode.REFUSED, [])
+    assert json.loads(run_command("experiment", "runs", "--json", with_engine=False).stdout) == []
+    rows = json.loads(run_command("audit", "list", "--action", "refused", "--json", with_engine=False).stdout)
     assert ["DISARMED" in str(row) for row in rows] == [True, True]
 
 
 def test_regions_are_listed_and_a_dead_store_fails_the_check(run_command):
     healthy = run_command("regions")
-    assert (healthy.returncode, len(healthy.stdout.splitlines())) == (0, 13)
+    assert (healthy.returncode, len(healthy.stdout.splitlines())) == (0, 13)  # a header and 12 regions
     assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
     degraded = run_command("regions", "--json")
-    assert degraded.returncode == 1
+    assert degraded.returncode == ExitCode.CHECK_FAILED
     assert {region["peers"]["tikv1"] for region in json.loads(degraded.stdout)["regions"]} == {"down"}

@@ -20,6 +20,7 @@ def test_fast_simulation_reverts_before_the_real_time_deadline(
 ) -> None:
     relax_deadlines(monkeypatch.setattr)
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+    # Disable the real-time deadline, so that only simulated time can end the fault.
     monkeypatch.setattr("console.faults.revert_scheduler.is_expired", lambda *_: False)
     assert run_command(["inject", "pause", "tikv1", "--sim", "--watch", "--speed", "5", "--for", "10s", "--json"]) == 0
     (injection,) = json.loads(capsys.readouterr().out)

@@ -8,10 +8,11 @@ from console.cli.common import CommandError, read_simulated_size
 
 
 @pytest.mark.parametrize(
-    ("stores", "zones", "size"), [(None, None, (3, 0)), (6, None, (6, 0)), (9, 3, (9, 3)), (None, 5, (5, 5))]
+    ("stores", "zones", "stores_and_zones"),
+    [(None, None, (3, 0)), (6, None, (6, 0)), (9, 3, (9, 3)), (None, 5, (5, 5))],
 )
-def test_every_zone_has_a_store(stores, zones, size) -> None:
-    assert read_simulated_size(sim=True, stores=stores, zones=zones) == size
+def test_every_zone_has_a_store(stores, zones, stores_and_zones) -> None:
+    assert read_simulated_size(sim=True, stores=stores, zones=zones) == stores_and_zones
 
 
 @pytest.mark.parametrize(

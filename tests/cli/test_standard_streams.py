@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from console.model.exit_codes import ExitCode
 from console.model.fault import Injection
 from console.settings import get_state_dir
 from console.storage import Database
@@ -53,8 +54,8 @@ def run_console(*words: str, stdout: Any, **more: Any) -> tuple[int, str]:
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
 def test_unwritable_stdout_sets_the_exit_code(words: list[str]) -> None:
     with open_full_disk() as stdout:
-        said = "chaos-console: failed to write to standard output: No space left on device\n"
-        assert run_console(*words, stdout=stdout) == (1, said)
+        stderr = "chaos-console: failed to write to standard output: No space left on device\n"
+        assert run_console(*words, stdout=stdout) == (1, stderr)
     with open_closed_pipe() as stdout:
         assert run_console(*words, stdout=stdout) == (141, ""), "141 is the shell's exit code for SIGPIPE"
 
@@ -66,9 +67,9 @@ async def test_failed_revert_keeps_its_exit_code_without_stdout() -> None:
     await remember_lab(db, "e/lab", "unix:///nowhere.sock", "lab")
     await Journal(db, "e/lab").begin(Injection("x", "e/lab", "kill", (), undo={"container": "c"}))
     await db.close()
-    for lost in (open_full_disk, open_closed_pipe):
-        with lost() as stdout:
-            assert run_console("revert", "--json", stdout=stdout)[0] == 5
+    for open_unwritable in (open_full_disk, open_closed_pipe):
+        with open_unwritable() as stdout:
+            assert run_console("revert", "--json", stdout=stdout)[0] == ExitCode.UNREACHABLE
 
 
 @pytest.mark.thorough
@@ -76,9 +77,9 @@ def test_open_file_limit_is_a_one_line_error() -> None:
     def limit_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
 
-    code, said = run_console("status", "--sim", stdout=subprocess.DEVNULL, preexec_fn=limit_open_files)
-    assert (code, said.count("\n")) == (6, 1), said
-    assert "Too many open files; the open file limit is 20" in said
+    code, stderr = run_console("status", "--sim", stdout=subprocess.DEVNULL, preexec_fn=limit_open_files)
+    assert (code, stderr.count("\n")) == (ExitCode.NOT_RUN, 1), stderr
+    assert "Too many open files; the open file limit is 20" in stderr
 
 
 ASCII_ENVIRONMENT = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}  # Python would make UTF-8 of it

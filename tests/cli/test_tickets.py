@@ -12,7 +12,7 @@ from tests.support.builders import build_exit_incident
 
 def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monkeypatch, capsys):
     async def list_faults(db, until):
-        return [FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), 100.0, 200.0)]
+        return [FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), began_wall=100.0, ended_wall=200.0)]
 
     async def add_tickets():
         async with open_database(tmp_path) as db:

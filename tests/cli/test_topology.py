@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from console.sim.server import SimServer
 from tests.support.local_http import LocalHttp, LocalRequest, LocalResponse, serve_http
 
@@ -23,14 +24,15 @@ def call_pd(server: SimServer, path: str, body: object = None) -> Any:
         return json.load(response)
 
 
-def build_rule(name: str, count: int, *sites: str) -> dict[str, Any]:
+def build_rule(name: str, replicas: int, *sites: str) -> dict[str, Any]:
     constraints = [{"key": "site", "op": "in", "values": sites}] if sites else []
-    return {"group_id": "pd", "id": name, "role": "voter", "count": count, "label_constraints": constraints}
+    return {"group_id": "pd", "id": name, "role": "voter", "count": replicas, "label_constraints": constraints}
 
 
 @pytest.mark.parametrize(
     ("sites", "rules", "is_single_point"),
     [
+        # Each letter is the site of one store.
         ("aabbcc", [], False),
         ("aabc", [build_rule("default", 2, "a"), build_rule("rest", 1, "b", "c")], True),
         ("aabbc", [build_rule("default", 5)], False),
@@ -57,7 +59,9 @@ def test_spof_and_the_guard_agree_about_a_site(
         points = [point["what"] for point in json.loads(capfd.readouterr().out)["single_points"]]
         assert points == (["site=a"] if is_single_point else [])
         targets = ",".join(f"tikv{number}" for number, site in enumerate(sites) if site == "a")
-        assert run(["inject", "kill", targets, "--dry-run", *engine]) == (3 if is_single_point else 0)
+        assert run(["inject", "kill", targets, "--dry-run", *engine]) == (
+            ExitCode.REFUSED if is_single_point else ExitCode.OK
+        )
         assert ("would lose quorum" if is_single_point else "quorum holds") in "".join(capfd.readouterr())
 
 
@@ -112,6 +116,7 @@ def read_status(pd: MockPd, capfd: pytest.CaptureFixture[str], *options: str) ->
     return status
 
 
+# Each store is given as overrides of a healthy one, so `{}` is healthy. `age_s` is its heartbeat age.
 NEVER_UP = {"state_name": "Down", "age_s": None}
 STALE_OFFLINE = {"state_name": "Offline", "age_s": 5000}
 TIFLASH = {"labels": [{"key": "engine", "value": "tiflash"}]}
@@ -133,7 +138,7 @@ TIFLASH = {"labels": [{"key": "engine", "value": "tiflash"}]}
     ],
 )
 def test_cluster_is_healthy_only_if_a_store_serves(stores: list[dict], levels: list[str], capfd) -> None:
-    assert read_status(MockPd(stores, []), capfd)["level"] in levels
+    assert read_status(MockPd(stores=stores, extra_members=[]), capfd)["level"] in levels
 
 
 @pytest.mark.parametrize(
@@ -141,12 +146,14 @@ def test_cluster_is_healthy_only_if_a_store_serves(stores: list[dict], levels: l
 )
 def test_destroyed_store_stays_down_when_its_address_is_reused(old_store: dict, capfd) -> None:
     stores = [{}, {}, {"address": "here"}, {**old_store, "address": "here"}]
-    status = read_status(MockPd(stores, []), capfd, "--for", "3")
+    status = read_status(MockPd(stores=stores, extra_members=[]), capfd, "--for", "3")
     assert status["troubles"] == ["store-4 is down: it was destroyed or replaced"]
     assert (status["stores"]["store-4"]["probe"], status["incidents"]) == ("unknown", [])
 
 
 @pytest.mark.parametrize(("is_learner", "level"), [(False, "RED"), (True, "YELLOW")])
 def test_status_asks_etcd_whether_an_unstarted_member_votes(is_learner: bool, level: str, capfd) -> None:
-    status = read_status(MockPd([{}, {}, {}], [{"ID": "13195394291058371180", "isLearner": is_learner}]), capfd)
+    status = read_status(
+        MockPd(stores=[{}, {}, {}], extra_members=[{"ID": "13195394291058371180", "isLearner": is_learner}]), capfd
+    )
     assert (status["level"], status["pd"]["members"]["member-131953"]["health"]) == (level, "lost")

@@ -47,32 +47,32 @@ async def wait_until(done: Callable[[], bool]) -> None:
 @pytest.mark.thorough
 async def test_web_server_requires_the_token(tmp_path: Path) -> None:
     with serve_page(tmp_path) as address:
-        bare = address.partition("?")[0]
+        tokenless_url = address.partition("?")[0]
         jar = aiohttp.CookieJar(unsafe=True)  # for an address without a name
-        async with aiohttp.ClientSession() as stranger, aiohttp.ClientSession(cookie_jar=jar) as owner:
-            answers = [
-                (await stranger.get(bare)).status,
-                (await stranger.get(f"{bare}?token=guess")).status,
-                (await stranger.get(f"{bare}ws")).status,
-                (await stranger.get(address, headers={"Host": "elsewhere.example"})).status,
-                (await stranger.get(address, headers={"Origin": "http://elsewhere.example"})).status,
+        async with aiohttp.ClientSession() as anonymous, aiohttp.ClientSession(cookie_jar=jar) as owner:
+            statuses = [
+                (await anonymous.get(tokenless_url)).status,
+                (await anonymous.get(f"{tokenless_url}?token=guess")).status,
+                (await anonymous.get(f"{tokenless_url}ws")).status,
+                (await anonymous.get(address, headers={"Host": "elsewhere.example"})).status,
+                (await anonymous.get(address, headers={"Origin": "http://elsewhere.example"})).status,
                 (await owner.get(address)).status,
-                (await owner.get(bare)).status,  # by its cookie
+                (await owner.get(tokenless_url)).status,  # by its cookie
             ]
-        assert answers == [403, 403, 403, 403, 403, 200, 200]
+        assert statuses == [403, 403, 403, 403, 403, 200, 200]
 
 
 @pytest.mark.skipif(CHROMIUM_PATH is None, reason="no Chromium here")
 async def test_closing_the_page_reverts_its_fault(tmp_path: Path) -> None:
     home = tmp_path / "home"
     with serve_page(home) as address:
-        async with open_page(address, tmp_path / "browser") as opened:
+        async with open_page(address, tmp_path / "browser") as page:
             await wait_until(lambda: any((home / "records").glob("*.jsonl")))  # the session has begun
             for _ in range(6):  # on a busy host the page may not listen yet, so the command is typed again
                 await asyncio.sleep(4)
-                await opened.type_text("\x1b:inject kill tikv1\n")
+                await page.type_text("\x1b:inject kill tikv1\n")
                 await asyncio.sleep(3)
-                await opened.type_text("\n")
+                await page.type_text("\n")
                 await asyncio.sleep(3)
                 if await asyncio.to_thread(lambda: "inject" in list_audit_actions(home)):
                     break
@@ -84,14 +84,16 @@ async def test_closing_the_page_reverts_its_fault(tmp_path: Path) -> None:
 async def test_page_has_keyboard_focus_and_makes_no_external_request(tmp_path: Path) -> None:
     home = tmp_path / "home"
     with serve_page(home) as address:
-        async with open_page(address, tmp_path / "browser") as opened:
+        async with open_page(address, tmp_path / "browser") as page:
             await wait_until(lambda: any((home / "records").glob("*.jsonl")))
-            assert await opened.evaluate("document.title") == "Chaos Console"
-            assert "xterm" in await opened.evaluate("document.activeElement.className")
-            own = "performance.getEntriesByType('resource').filter(e => !e.name.startsWith(location.origin))"
-            assert await opened.evaluate(f"{own}.map(e => e.name)") == []
-            await opened.evaluate("document.activeElement.blur()")
-            await opened.hold_ctrl("r")
+            assert await page.evaluate("document.title") == "Chaos Console"
+            assert "xterm" in await page.evaluate("document.activeElement.className")
+            external_resources = (
+                "performance.getEntriesByType('resource').filter(e => !e.name.startsWith(location.origin))"
+            )
+            assert await page.evaluate(f"{external_resources}.map(e => e.name)") == []
+            await page.evaluate("document.activeElement.blur()")
+            await page.hold_ctrl("r")
             await wait_until(lambda: "disarm" in list_audit_actions(home))
 
 

@@ -22,12 +22,12 @@ def observe(t: float, src: str, kind: str, data: Any) -> Observation:
     return Observation(t, src, kind, data)
 
 
-def build_store(id_: int, name: str, beat: float, state: str = "Up", leaders: int = 4) -> dict[str, Any]:
+def build_store(id_: int, name: str, heartbeat_s: float, state: str = "Up", leaders: int = 4) -> dict[str, Any]:
     return {
         "id": id_,
         "addr": f"{name}:20160",
         "state": state,
-        "last_heartbeat": int(beat * 1e9),
+        "last_heartbeat": int(heartbeat_s * 1e9),
         "leaders": leaders,
         "regions": 12,
         "slow_score": 1,
@@ -106,6 +106,7 @@ def test_store_is_joined_by_address() -> None:
 
 def test_heartbeat_age_is_correct_after_pd_clock_jumps_forward() -> None:
     """The heartbeat first appears in the same response as another store's heartbeat from after the jump."""
+    # Each row is a poll time, then the heartbeats of tikv0 and tikv1 on PD's clock.
     rows = [(10, 1008, 1008), (20, 1018, 1018), (30, 1027, 1629)]  # PD's clock jumps 600 s ahead at 28
     cluster = Cluster()
     for t, first, second in rows:
@@ -119,8 +120,10 @@ def test_heartbeat_age_is_correct_after_pd_clock_jumps_back() -> None:
     answers = []
     for t in range(0, 160, 2):
         clock = 1000 if t < 40 else 960
-        beat = t - t % 10
-        answers.append(observe(t, "pd0", "stores", {"status": 200, "body": [build_store(1, "tikv0", beat + clock)]}))
+        heartbeat_s = t - t % 10
+        answers.append(
+            observe(t, "pd0", "stores", {"status": 200, "body": [build_store(1, "tikv0", heartbeat_s + clock)]})
+        )
     cluster = fold_all(answers)
     reported = cluster.stores["tikv0"].pd
     assert reported is not None
@@ -160,7 +163,7 @@ def test_downtime_starts_when_timed_out_request_was_sent() -> None:
             observe(12.4, "tikv0", "status", {"error": "ReadTimeout", "msg": ""}),
         ]
     )
-    assert cluster.get_port_probe("tikv0").down_since == pytest.approx(10.4)
+    assert cluster.get_port_probe("tikv0").down_since == pytest.approx(10.4)  # Without an RTT, 2s is assumed.
     timed = fold_all([observe(12.4, "tikv0", "status", {"error": "ReadTimeout", "msg": "", "rtt_ms": 500})])
     assert timed.get_port_probe("tikv0").down_since == pytest.approx(11.9)
 
@@ -197,19 +200,34 @@ SUMMARY_LINE = (
 
 
 def build_summary(t: float, takes: float, count: int, avg: int = 1000) -> Observation:
+    """Build a go-ycsb summary line. `takes` (seconds), `count` and `avg` (microseconds) cover the whole run."""
     return observe(t, "ycsb", "line", SUMMARY_LINE.format(takes=takes, count=count, avg=avg))
 
 
 def test_throughput_is_computed_per_interval() -> None:
-    load = fold_all([build_summary(1, 100.0, 100_000), build_summary(2, 101.0, 100_300)]).workload
+    load = fold_all(
+        [build_summary(t=1, takes=100.0, count=100_000), build_summary(t=2, takes=101.0, count=100_300)]
+    ).workload
     assert [round(i.ops) for i in load.intervals] == [300]
     assert load.intervals[0].p99_us == 77
 
 
 def test_unchanged_count_gives_zero_throughput_and_no_latency() -> None:
-    load = fold_all([build_summary(1, 1.0, 500), build_summary(2, 2.0, 500), build_summary(3, 3.0, 500)]).workload
+    load = fold_all(
+        [
+            build_summary(t=1, takes=1.0, count=500),
+            build_summary(t=2, takes=2.0, count=500),
+            build_summary(t=3, takes=3.0, count=500),
+        ]
+    ).workload
     assert [i.ops for i in load.intervals] == [0.0, 0.0]
-    served = fold_all([build_summary(1, 1.0, 1000), build_summary(2, 2.0, 2000), build_summary(3, 3.0, 2000)]).workload
+    served = fold_all(
+        [
+            build_summary(t=1, takes=1.0, count=1000),
+            build_summary(t=2, takes=2.0, count=2000),
+            build_summary(t=3, takes=3.0, count=2000),
+        ]
+    ).workload
     assert [i.mean_us for i in served.intervals] == [pytest.approx(1000), None], "no completions, so no latency"
 
 
@@ -222,29 +240,35 @@ def test_interval_latency_comes_from_the_differences() -> None:
 
 def fold_long_run(hours: float, ops: int, mean_us: float, then: Sequence[tuple[int, float]]) -> Workload:
     """Fold the output of a client that has run for hours: a minute of it, then seconds as given (ops, mean)."""
-    begun = 3600 * hours
-    count, spent = int(begun * ops), begun * ops * mean_us
+    elapsed_s = 3600 * hours
+    count, total_us = int(elapsed_s * ops), elapsed_s * ops * mean_us
     lines, t = [], 0.0
     for n, mean in [*[(ops, mean_us)] * 60, *then]:
-        count, spent, t = count + n, spent + n * mean, t + 1.0
-        lines.append(build_summary(t, begun + t, count, round(spent / count)))
+        count, total_us, t = count + n, total_us + n * mean, t + 1.0
+        lines.append(build_summary(t, elapsed_s + t, count, round(total_us / count)))
     return fold_all(lines).workload
 
 
 @pytest.mark.parametrize("hours", [0.2, 1, 7])
 def test_latency_stays_accurate_in_long_run(hours: float) -> None:
     """The printed average covers the whole run and is rounded to 1 us: one interval is too short, several suffice."""
-    last = fold_long_run(hours, 3000, 880.4, []).intervals[-1]
+    last = fold_long_run(hours=hours, ops=3000, mean_us=880.4, then=[]).intervals[-1]
     assert last.mean_us == pytest.approx(880.4, abs=500)
 
 
 def test_latency_increase_late_in_long_run_is_measured() -> None:
-    load = fold_long_run(1, 3000, 900, [(160, 50_000)] * 12)
+    load = fold_long_run(hours=1, ops=3000, mean_us=900, then=[(160, 50_000)] * 12)
     assert load.intervals[-1].mean_us == pytest.approx(50_000, rel=0.25)
 
 
 def test_counter_reset_counts_as_restart() -> None:
-    load = fold_all([build_summary(1, 9.0, 9000), build_summary(2, 1.0, 100), build_summary(3, 2.0, 200)]).workload
+    load = fold_all(
+        [
+            build_summary(t=1, takes=9.0, count=9000),
+            build_summary(t=2, takes=1.0, count=100),
+            build_summary(t=3, takes=2.0, count=200),
+        ]
+    ).workload
     assert load.counters.restarts == 1
     assert [round(i.ops) for i in load.intervals] == [100]
 
@@ -255,8 +279,8 @@ def test_errors_are_counted_per_interval() -> None:
     )
     load = fold_all(
         [
-            observe(1, "ycsb", "line", error.format(n=2)), build_summary(1, 1.0, 10),
-            observe(2, "ycsb", "line", error.format(n=5)), build_summary(2, 2.0, 20),
+            observe(1, "ycsb", "line", error.format(n=2)), build_summary(t=1, takes=1.0, count=10),
+            observe(2, "ycsb", "line", error.format(n=5)), build_summary(t=2, takes=2.0, count=20),
         ]
     ).workload  # fmt: skip
     assert load.intervals[-1].errors == 3
@@ -279,11 +303,11 @@ def test_network_disconnect_after_exit_is_not_a_partition() -> None:
     def build_event(kind: str, action: str, **attributes: str) -> dict[str, Any]:
         return {"Type": kind, "Action": action, "Actor": {"Attributes": attributes}}
 
-    gone = build_event("network", "disconnect", container="abcdef0123456789", name="lab")
+    disconnect = build_event("network", "disconnect", container="abcdef0123456789", name="lab")
     die = build_event("container", "die", name="p-tikv0-1", exitCode="137")
     seen = [observe(1, "docker", "containers", listed)]
-    assert fold_all([*seen, observe(2, "docker", "event", gone)]).instances["tikv0"].networks == ()
-    after = fold_all([*seen, observe(2, "docker", "event", die), observe(3, "docker", "event", gone)]).instances[
+    assert fold_all([*seen, observe(2, "docker", "event", disconnect)]).instances["tikv0"].networks == ()
+    after = fold_all([*seen, observe(2, "docker", "event", die), observe(3, "docker", "event", disconnect)]).instances[
         "tikv0"
     ]
     assert (after.state, after.exit_code, after.networks) == ("exited", 137, ("lab",))

@@ -17,14 +17,16 @@ from console.tikv.names import find_role
 
 
 def observe_stores(t: float, *rows: tuple[int, str], **more: Any) -> Observation:
+    """Build PD's store list at time `t` from (store ID, address) rows. `more` overrides fields in every row."""
     body = [{"id": n, "addr": a, "state": "Up", "last_heartbeat": int(1e18), "leaders": 4, **more} for n, a in rows]
     return Observation(t, "pd0", "stores", {"status": 200, "body": body})
 
 
-def observe_containers(t: float, *boxes: tuple[str, str, list[str]]) -> Observation:
+def observe_containers(t: float, *containers: tuple[str, str, list[str]]) -> Observation:
+    """Build the container list at time `t` from (service, role, addresses) rows."""
     rows = [
         {"name": f"lab-{s}-1", "service": s, "role": r, "state": "running", "networks": ["lab"], "addresses": a}
-        for s, r, a in boxes
+        for s, r, a in containers
     ]
     return Observation(t, DOCKER, "containers", rows)
 
@@ -71,9 +73,9 @@ def test_new_store_has_grace_period_for_first_heartbeat(t: float, condition: Con
 
 
 def test_stores_are_joined_with_containers_by_address() -> None:
-    boxes = [("blob-a", "store", ["172.18.0.4"]), ("blob-b", "store", ["172.18.0.5"])]
+    containers = [("blob-a", "store", ["172.18.0.4"]), ("blob-b", "store", ["172.18.0.5"])]
     rows = [(1, "172.18.0.4:20160"), (2, "172.18.0.5:20160")]
-    assert map_store_ids(fold_all([observe_containers(0, *boxes), observe_stores(1, *rows)])) == {
+    assert map_store_ids(fold_all([observe_containers(0, *containers), observe_stores(1, *rows)])) == {
         "blob-a": 1,
         "blob-b": 2,
     }
@@ -99,9 +101,9 @@ def test_probed_store_and_pd_store_are_merged() -> None:
 
 
 def test_stores_on_one_host_network_are_distinguished_by_port() -> None:
-    boxes = [("one", "store", ["host-a", "host-a:20160"]), ("two", "store", ["host-a", "host-a:20161"])]
+    containers = [("one", "store", ["host-a", "host-a:20160"]), ("two", "store", ["host-a", "host-a:20161"])]
     rows = [(1, "host-a:20160"), (2, "host-a:20161"), (3, "host-a:20162")]
-    assert map_store_ids(fold_all([observe_containers(0, *boxes), observe_stores(1, *rows)])) == {
+    assert map_store_ids(fold_all([observe_containers(0, *containers), observe_stores(1, *rows)])) == {
         "one": 1,
         "two": 2,
         "host-a": 3,
@@ -122,9 +124,9 @@ def test_tiflash_and_tombstones_are_not_missing_stores() -> None:
 
 
 def test_members_are_joined_by_pd_name_and_address() -> None:
-    boxes = [("placement-a", "pd", ["172.18.0.2", "pd-0"]), ("placement-b", "pd", ["172.18.0.3", "pd-1"])]
+    containers = [("placement-a", "pd", ["172.18.0.2", "pd-0"]), ("placement-b", "pd", ["172.18.0.3", "pd-1"])]
     names = {"pd-0": "http://172.18.0.2:2379", "pd-1": "http://elsewhere:2379"}
-    cluster = fold_all([observe_containers(0, *boxes), observe_members(1, names, "pd-1")])
+    cluster = fold_all([observe_containers(0, *containers), observe_members(1, names, "pd-1")])
     assert cluster.leader == "placement-b"
     assert set(cluster.members) == {"pd0", "placement-a", "placement-b"}  # pd0 is the member that was asked
     view = Observation(2, "pd0", "health", {"status": 200, "body": {"pd-0": True, "pd-1": False}})
@@ -146,14 +148,16 @@ def test_role_falls_back_to_the_name(name: str, expected: Role) -> None:
 
 
 PD_URLS = {f"pd{n}": f"http://pd{n}:2379" for n in range(3)}
-PD_BOXES = [(name, "pd", [name]) for name in (*PD_URLS, "pd3")]
+PD_CONTAINERS = [(name, "pd", [name]) for name in (*PD_URLS, "pd3")]
 
 
 def test_unlisted_container_with_pd_port_is_not_a_member() -> None:
     refusal = {"status": 404, "body": "not found"}
     early, late = (Observation(t, "pd3", "ping", refusal) for t in (1, 3))
-    theirs = Observation(4, "pd3", "members", observe_members(4, {"pd3": "http://pd3:2379"}, "pd3").data)
-    cluster = fold_all([observe_containers(0, *PD_BOXES), early, observe_members(2, PD_URLS, "pd0"), late, theirs])
+    foreign_members = Observation(4, "pd3", "members", observe_members(4, {"pd3": "http://pd3:2379"}, "pd3").data)
+    cluster = fold_all(
+        [observe_containers(0, *PD_CONTAINERS), early, observe_members(2, PD_URLS, "pd0"), late, foreign_members]
+    )
     assert list_components(cluster, Role.PD) == list(PD_URLS)
     assert (set(cluster.members), cluster.leader) == (set(PD_URLS), "pd0")
     joined = fold_all([observe_members(5, {**PD_URLS, "pd3": "http://pd3:2379"}, "pd0")], cluster)
@@ -163,7 +167,7 @@ def test_unlisted_container_with_pd_port_is_not_a_member() -> None:
 def test_a_member_that_has_never_started_has_no_name_and_still_counts() -> None:
     listed = observe_members(1, PD_URLS, "pd0")
     listed.data["body"]["n"] = 4
-    assert "pd3" in list_components(fold_all([observe_containers(0, *PD_BOXES), listed]), Role.PD)
+    assert "pd3" in list_components(fold_all([observe_containers(0, *PD_CONTAINERS), listed]), Role.PD)
 
 
 @pytest.mark.parametrize(
@@ -182,10 +186,10 @@ def test_network_event_is_matched_to_container(actor: dict[str, Any]) -> None:
 
 
 def test_leader_reported_before_member_list_is_not_a_leader_change() -> None:
-    boxes = [(f"pd{n}", "pd", [f"10.0.0.{n}:2379"]) for n in range(2)]
+    containers = [(f"pd{n}", "pd", [f"10.0.0.{n}:2379"]) for n in range(2)]
     names = {"pd1": "http://10.0.0.0:2379", "pd-b": "http://10.0.0.1:2379"}  # the address counts, not the name
-    named = Observation(1, "pd0", "leader", {"status": 200, "body": {"name": "pd-b"}})
-    cluster = fold_all([observe_containers(0, *boxes), named, observe_members(2, names, "pd-b")])
+    leader_response = Observation(1, "pd0", "leader", {"status": 200, "body": {"name": "pd-b"}})
+    cluster = fold_all([observe_containers(0, *containers), leader_response, observe_members(2, names, "pd-b")])
     assert (cluster.leader, cluster.leader_changed, cluster.member_names["pd1"]) == ("pd1", None, "pd0")
 
 
@@ -203,8 +207,8 @@ def test_leader_uses_component_name_instead_of_pd_member_name() -> None:
     assert fold_all(stream).leader_changed is None
 
 
-@pytest.mark.parametrize(("state", "left"), [("Up", {"tikv0": 1}), ("Offline", {"tikv0": 1, "tikv1": 2})])
-def test_store_is_removed_when_missing_from_full_list(state: str, left: dict[str, int]) -> None:
+@pytest.mark.parametrize(("state", "remaining"), [("Up", {"tikv0": 1}), ("Offline", {"tikv0": 1, "tikv1": 2})])
+def test_store_is_removed_when_missing_from_full_list(state: str, remaining: dict[str, int]) -> None:
     """A list with only offline stores is the response to a filtered query, so it removes nothing."""
     both = observe_stores(1, (1, "tikv0:20160"), (2, "tikv1:20160"))
-    assert map_store_ids(fold_all([both, observe_stores(2, (1, "tikv0:20160"), state=state)])) == left
+    assert map_store_ids(fold_all([both, observe_stores(2, (1, "tikv0:20160"), state=state)])) == remaining

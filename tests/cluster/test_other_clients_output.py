@@ -14,6 +14,7 @@ OLD_GO_YCSB = "{op}   - Count: {n}, Avg(us): 800, Min(us): 300, Max(us): 90000, 
 
 
 def read_lines(*lines: tuple[float, str]) -> Workload:
+    """Fold (time, output line) pairs into a workload."""
     cluster = Cluster()
     for t, line in lines:
         cluster = fold_line(cluster, Observation(t, YCSB, "line", line))
@@ -27,8 +28,8 @@ def test_sysbench_output_becomes_intervals() -> None:
 
 
 def test_go_tpc_operations_are_merged_into_one_interval() -> None:
-    at_once = [(GO_TPC.format(op=op)) for op in ("NEW_ORDER", "PAYMENT", "PAYMENT_ERR")]
-    load = read_lines(*((t + n / 100, line) for t in (10, 20) for n, line in enumerate(at_once)))
+    report_lines = [(GO_TPC.format(op=op)) for op in ("NEW_ORDER", "PAYMENT", "PAYMENT_ERR")]
+    load = read_lines(*((t + n / 100, line) for t in (10, 20) for n, line in enumerate(report_lines)))
     assert [(i.count, i.ops, i.errors, i.mean_us) for i in load.intervals] == [(1000, 100, 500, 16_000)] * 2
 
 
@@ -54,6 +55,7 @@ def test_java_ycsb_output_becomes_intervals(rate: str, read: str) -> None:
         (20, start.replace("10 sec", "20 sec") + JAVA_READS.format(read=read) + failures),
         (30, JAVA.format(t=30) + "0 current ops/sec; est completion in 3 minutes "),
     )
+    # In the second interval, a quarter of the 5,005 operations fail.
     assert [(round(i.ops), i.errors) for i in load.intervals] == [(500, 0), (375, 1251), (0, 0)]
     assert load.intervals[0].mean_us == pytest.approx(400.25, abs=0.1)
     assert (load.not_understood, read_lines((40, "[OVERALL], RunTime(ms), 40000")).finished) == (0, True)

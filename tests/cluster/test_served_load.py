@@ -25,9 +25,9 @@ def test_throughput_is_summed_over_all_stores() -> None:
     for n in range(5):
         cluster = _scrape(cluster, 5.0 * n, {"tikv0": 500.0 * n, "tikv1": 1000.0 * n}, errors=15.0 * n)
     assert cluster.workload.by_stores
-    assert measure_cluster("throughput", cluster) == pytest.approx(300 - 6)
+    assert measure_cluster("throughput", cluster) == pytest.approx(300 - 6)  # requests/s minus errors/s
     assert measure_cluster("latency", cluster) == pytest.approx(2.0)
-    assert measure_cluster("errors", cluster) == pytest.approx(2.0)
+    assert measure_cluster("errors", cluster) == pytest.approx(2.0)  # percent
 
 
 def test_client_metrics_replace_store_metrics() -> None:

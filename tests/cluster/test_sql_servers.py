@@ -64,6 +64,7 @@ def test_tidb_pod_is_identified_by_label_not_port() -> None:
 
 
 def _list_container(role: Role) -> Observation:
+    """Build a container list with one running server, named `a`."""
     return Observation(0, DOCKER, "containers", [{"name": "a", "service": "a", "role": role.value, "state": "running"}])
 
 
@@ -79,7 +80,8 @@ def test_server_exit_opens_incident_without_status_port(role: Role) -> None:
 
 
 def test_guessed_port_is_ignored_until_first_response() -> None:
-    cluster, seen = fold(Cluster(), _list_container(Role.TIFLASH)), []
+    cluster = fold(Cluster(), _list_container(Role.TIFLASH))
+    seen = []
     for t, answer in enumerate((REFUSED, OK, REFUSED)):
         cluster = fold(cluster, Observation(t, "a", "status", answer))
         seen += [h.well for h in evaluate_components(cluster, Role.TIFLASH)]
@@ -87,6 +89,7 @@ def test_guessed_port_is_ignored_until_first_response() -> None:
 
 
 def _list_in_etcd(t: float, **leases: bool) -> Observation:
+    """Build PD's list of TiDB servers. Each keyword is a host, and says whether it still holds its lease."""
     pairs = {f"{host}:4000/info": '{"version":"8.0.11","status_port":10080}' for host in leases}
     pairs |= {f"{host}:4000/ttl": "1" for host, has_lease in leases.items() if has_lease}
     rows: list[dict[str, Any]] = [
@@ -110,6 +113,7 @@ def test_pd_lease_shows_tidb_liveness_without_a_platform() -> None:
 
 
 def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:
+    """Fold a store scrape and a TiDB scrape every 5s. With `per_round=None`, only the store is scraped."""
     for n in rounds:
         if per_round is not None:
             page = PAGE.format(done=per_round * n, spent=per_round * n * 0.004, failed=per_round * n // 2)
@@ -119,28 +123,32 @@ def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:
 
 
 def test_tidb_remains_workload_source_after_it_goes_down() -> None:
-    cluster = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(6), 500)
+    cluster = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(6), per_round=500)
     assert cluster.workload.counted_by == "tidb"
     assert [measure_cluster(name, cluster) for name in ("throughput", "latency", "errors")] == pytest.approx(
         [200, 4, 20]
     )
     cluster = fold_all([Observation(t, "a", "status", REFUSED) for t in range(27, 45)], cluster)
     assert (cluster.workload.counted_by, measure_cluster("throughput", cluster)) == ("tidb", 0)
-    assert _scrape(cluster, range(9, 150), None).workload.counted_by == "tidb", "background requests are ignored"
+    assert _scrape(cluster, range(9, 150), per_round=None).workload.counted_by == "tidb", (
+        "background requests are ignored"
+    )
 
 
 def test_idle_tidb_and_client_output_take_precedence_over_tidb_counters() -> None:
     start = fold(Cluster(), _list_container(Role.TIDB))
-    assert _scrape(start, range(6), 0).workload.counted_by == "stores"
+    assert _scrape(start, range(6), per_round=0).workload.counted_by == "stores"
     line = "[ 10s ] thds: 4 tps: 50.00 qps: 900.00 (r/w/o: 1/1/1) lat (ms,95%): 9.00 err/s: 0.00 reconn/s: 0.00"
-    heard = fold_all([Observation(26, YCSB, "line", line)], _scrape(start, range(6), 500))
-    assert _scrape(heard, range(6, 9), 500).workload.counted_by == "client"
+    with_client_output = fold_all([Observation(26, YCSB, "line", line)], _scrape(start, range(6), per_round=500))
+    assert _scrape(with_client_output, range(6, 9), per_round=500).workload.counted_by == "client"
 
 
 def test_idle_tidb_background_requests_are_not_client_load() -> None:
-    idle = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(8), 0)
+    idle = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(8), per_round=0)
     assert (measure_cluster("throughput", idle), is_serving_load(idle)) == (None, False)
-    assert is_serving_load(_scrape(Cluster(), range(8), None)), "without TiDB, the same requests are a client's"
+    assert is_serving_load(_scrape(Cluster(), range(8), per_round=None)), (
+        "without TiDB, the same requests are a client's"
+    )
 
 
 def test_hung_tidb_contributes_no_throughput_until_it_recovers() -> None:
@@ -153,4 +161,5 @@ def test_hung_tidb_contributes_no_throughput_until_it_recovers() -> None:
             cluster = fold(cluster, Observation(t + 0.3, "b", "sql-metrics", {"sql_n": 50.0 * (t - 20 * (t > 30))}))
     rates = {round(each.t): round(each.ops) for each in cluster.workload.intervals}
     assert [rates[t] for t in (8, 15, 29, 35)] == [100, 50, 50, 100]
+    # At 50 statements/s, `a` serves for 39s and `b` for 19s.
     assert sum(each.count for each in cluster.workload.intervals) == pytest.approx(50 * 39 + 50 * 19, abs=40)

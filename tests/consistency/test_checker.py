@@ -40,7 +40,7 @@ def test_jepsen_etcd_histories_match_known_verdicts() -> None:
 def test_checker_agrees_with_brute_force(tmp_path: Path) -> None:
     verdicts = Counter[Verdict]()
     for seed in range(1000):
-        history = read_events(generate_case(seed, 8), tmp_path)
+        history = read_events(generate_case(seed, size=8), tmp_path)
         analysis = history.evaluate()
         verdicts[analysis.verdict] += 1
         assert (analysis.verdict is not Verdict.VIOLATED) == has_order(history.operations), seed
@@ -53,7 +53,7 @@ def test_checker_agrees_with_brute_force(tmp_path: Path) -> None:
 def test_checker_agrees_with_porcupine(tmp_path: Path) -> None:
     if (porcupine := build_porcupine(tmp_path)) is None:
         pytest.skip("Porcupine needs Go and its module")
-    cases = [generate_case(seed, 40) for seed in range(2000)]
+    cases = [generate_case(seed, size=40) for seed in range(2000)]
     text = "".join(format_lines(events) + END_OF_HISTORY for events in cases)
     answers = subprocess.run([porcupine], input=text, capture_output=True, text=True, check=True).stdout.split()
     for seed, (events, answer) in enumerate(zip(cases, answers, strict=True)):
@@ -65,7 +65,7 @@ def test_checker_agrees_with_porcupine(tmp_path: Path) -> None:
 
 
 def build_operations(*rows: tuple[str, Any] | tuple[str, Any, OperationOutcome]) -> list[Operation]:
-    """Return operations that follow each other, one a second, each of another client."""
+    """Turn (function, value, outcome=DONE) rows into sequential operations. Client N starts at second N."""
     return [Operation(n, row[0], row[1], (*row, DONE)[2], n, n + 0.5) for n, row in enumerate(rows, 1)]
 
 
@@ -119,7 +119,10 @@ def test_indeterminate_write_may_apply_late_and_no_reads_is_not_tested(rows: lis
 
 
 def test_search_budget_applies_only_to_repeated_values(tmp_path: Path) -> None:
-    repeated, unique = (read_events(generate_events(Random(1), 300, 5, n), tmp_path).operations for n in (3, 0))
+    # `values=0` makes every value unique.
+    repeated, unique = (
+        read_events(generate_events(Random(1), size=300, clients=5, values=n), tmp_path).operations for n in (3, 0)
+    )
     assert check_history(repeated, Model.REGISTER).verdict is Verdict.VALID
     assert check_history(repeated, Model.REGISTER, budget=500).verdict is Verdict.UNKNOWN
     assert check_history(unique, Model.REGISTER, budget=0).verdict is Verdict.VALID

@@ -17,6 +17,12 @@ from console.model.consistency import Operation, OperationOutcome
 
 from .histories import format_lines
 
+# The exit codes of `history check`.
+VALID = 0
+VIOLATED = 1
+BAD_INPUT = 2
+NOT_TESTED = 6
+
 
 def build_events(*rows: tuple[Any, ...]) -> list[dict[str, Any]]:
     return [dict(zip(("process", "type", "f", "value", "time"), row, strict=False)) for row in rows]
@@ -37,6 +43,8 @@ EDN = """{:process 0, :type :invoke, :f :write, :value 1}
 
 @pytest.fixture
 def check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Any:
+    """Return a function that runs `history check` on file content, and returns the exit code and output."""
+
     def run(content: str | bytes, *options: str) -> tuple[int, str]:
         (tmp_path / "h.json").write_bytes(content.encode() if isinstance(content, str) else content)
         code = run_command(["history", "check", str(tmp_path / "h.json"), *options])
@@ -67,35 +75,37 @@ def test_every_form_of_a_file_gets_the_same_verdict(check: Any, content: Any, mo
     monkeypatch.setattr(history_text, "HEAD_LENGTH", 50)
     code, output = check(content, "--json")
     answer = json.loads(output)
-    assert (code, answer["verdict"], answer["checked"]) == (1, "violated", 3)
+    assert (code, answer["verdict"], answer["checked"]) == (VIOLATED, "violated", 3)
     assert [each["began"]["event"] for each in answer["evidence"]] == [1, 3, 5]
 
 
 def build_keyed(key: int, *rows: tuple[Any, ...]) -> list[tuple[Any, ...]]:
+    """Wrap each value as [key, value], which is Jepsen's format for independent keys."""
     return [(*row[:3], [key, row[3]]) for row in rows]
 
 
-ADD_1, READ_SET = ((0, "invoke", "add", 1), (0, "ok", "add", 1)), (1, "invoke", "read", None)
+ADD_1 = (0, "invoke", "add", 1), (0, "ok", "add", 1)
+READ_SET = (1, "invoke", "read", None)
 READ_NOTHING = (1, "invoke", "read", None), (1, "ok", "read", None)
 
 
 @pytest.mark.parametrize(
     ("rows", "model", "code"),
     [
-        ([("nemesis", "info", "start", "cut"), *WRITE_1, (-1, "info", "stop", None), *READ_1], "register", 0),
-        ([WRITE_1[0], *READ_1], "register", 0),
-        ([WRITE_1[0], (0, "info", "write", "timed-out"), *READ_NOTHING, *READ_1], "register", 0),
-        ([WRITE_1[0], (0, "fail", "write", 1), *READ_1], "register", 1),
-        ([(0, "invoke", "write", True), (0, "ok", "write", True), *READ_1], "register", 1),
-        ([*build_keyed(1, *WRITE_1), *build_keyed(2, *READ_NOTHING), *build_keyed(1, *READ_1)], "register", 0),
-        ([*build_keyed(1, *WRITE_1), *build_keyed(2, *READ_1)], "register", 1),
-        ([*build_keyed(1, *WRITE_1), READ_1[0], (1, "ok", "read", [2, None])], "register", 0),
-        ([(*row, t) for row, t in zip((*READ_1, *WRITE_1), (30, 40, 10, 20), strict=True)], "register", 0),
-        ([], "register", 6),
-        ([*ADD_1, READ_SET, (1, "ok", "read", [1])], "set", 0),
-        ([*ADD_1, READ_SET, (1, "ok", "read", [])], "set", 1),
-        ([*build_keyed(1, *ADD_1, READ_SET, (1, "ok", "read", [1]))], "set", 0),
-        (ADD_1, "set", 6),
+        ([("nemesis", "info", "start", "cut"), *WRITE_1, (-1, "info", "stop", None), *READ_1], "register", VALID),
+        ([WRITE_1[0], *READ_1], "register", VALID),
+        ([WRITE_1[0], (0, "info", "write", "timed-out"), *READ_NOTHING, *READ_1], "register", VALID),
+        ([WRITE_1[0], (0, "fail", "write", 1), *READ_1], "register", VIOLATED),
+        ([(0, "invoke", "write", True), (0, "ok", "write", True), *READ_1], "register", VIOLATED),
+        ([*build_keyed(1, *WRITE_1), *build_keyed(2, *READ_NOTHING), *build_keyed(1, *READ_1)], "register", VALID),
+        ([*build_keyed(1, *WRITE_1), *build_keyed(2, *READ_1)], "register", VIOLATED),
+        ([*build_keyed(1, *WRITE_1), READ_1[0], (1, "ok", "read", [2, None])], "register", VALID),
+        ([(*row, t) for row, t in zip((*READ_1, *WRITE_1), (30, 40, 10, 20), strict=True)], "register", VALID),
+        ([], "register", NOT_TESTED),
+        ([*ADD_1, READ_SET, (1, "ok", "read", [1])], "set", VALID),
+        ([*ADD_1, READ_SET, (1, "ok", "read", [])], "set", VIOLATED),
+        ([*build_keyed(1, *ADD_1, READ_SET, (1, "ok", "read", [1]))], "set", VALID),
+        (ADD_1, "set", NOT_TESTED),
     ],
 )
 def test_jepsen_history_formats_get_their_verdicts(check: Any, rows: Any, model: str, code: int) -> None:
@@ -135,7 +145,7 @@ def test_unreadable_history_is_a_one_line_error(
 ) -> None:
     monkeypatch.setattr(history_parser, "HISTORY_FILE", Cap(1_000_000, 10))
     code, output = check(content)
-    assert code == 2
+    assert code == BAD_INPUT
     assert cause in output
     assert output.count("\n") == 1
 
@@ -146,11 +156,11 @@ def test_run_directory_resolves_to_its_history_file(tmp_path: Path, capsys: pyte
 
     assert "no history.edn" in check_folder()[1]
     (tmp_path / "history-1.jsonl").write_text(LINES)
-    assert check_folder() == (1, f"checking {tmp_path}/history-1.jsonl\n")
+    assert check_folder() == (VIOLATED, f"checking {tmp_path}/history-1.jsonl\n")
     (tmp_path / "history-2.jsonl").write_text(LINES)
     assert "history-1.jsonl, history-2.jsonl; specify one" in check_folder()[1]
     (tmp_path / "history.edn").write_text(EDN)
-    assert check_folder() == (1, f"checking {tmp_path}/history.edn\n")
+    assert check_folder() == (VIOLATED, f"checking {tmp_path}/history.edn\n")
 
 
 def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check: Any, tmp_path: Path) -> None:
@@ -173,7 +183,7 @@ def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check:
             writer.add_invocation(operation)
             writer.add_completion(operation)
     code, output = check((tmp_path / "own.jsonl").read_bytes())
-    assert code == 1
+    assert code == VIOLATED
     assert output.splitlines()[:2] == [
         "violated: 2 operations checked, 1 write got no response",
         "Client 3 found nothing in a swap on tikv2 at 12.4s, although the write of 41 was acknowledged at 11.9s.",
@@ -187,60 +197,91 @@ def test_clojure_output_beside_the_operations_is_skipped(check: Any) -> None:
      b", :at [clojure.lang.AFn$1 run "AFn.java" 22]}, :on #object[java.net.Socket 0x1f "S[a=/1]"], #_ :gone
      :more [#inst "2024-01-01" ##Inf 1/2 -1.5E-3 2.5M #"\d+" #'a/b #:x{:y 1} #_ 7]}
     """
-    assert check(nemesis + EDN)[0] == 1
+    assert check(nemesis + EDN)[0] == VIOLATED
     bank = "{:process 0 :type :invoke :f :read}{:process 0 :type :ok :f :read :value {0 5, 1 5M}}"
-    assert check(bank * 2, "--model", "bank")[0] == 0
-    assert check(bank + bank.replace("5M", "nil"), "--model", "bank")[0] == 1
+    assert check(bank * 2, "--model", "bank")[0] == VALID
+    assert check(bank + bank.replace("5M", "nil"), "--model", "bank")[0] == VIOLATED
 
 
-def do(function: str, asked: Any, answered: Any = ..., outcome: str = "ok") -> list[tuple[Any, ...]]:
+def call(function: str, invoked: Any, returned: Any = ..., outcome: str = "ok") -> list[tuple[Any, ...]]:
     """Return the two events of an operation."""
-    return [(0, "invoke", function, asked), (0, outcome, function, asked if answered is ... else answered)]
+    return [(0, "invoke", function, invoked), (0, outcome, function, invoked if returned is ... else returned)]
 
 
-def read(answered: Any) -> list[tuple[Any, ...]]:
-    return do("read", None, answered)
+def read(returned: Any) -> list[tuple[Any, ...]]:
+    return call("read", None, returned)
 
 
-TRANSFER = do("transfer", {"from": 0, "to": 1, "amount": 5})
+TRANSFER = call("transfer", {"from": 0, "to": 1, "amount": 5})
 BALANCES = read({"0": 5, "1": 5})
-FROM_ZERO = [*read(0), *do("cas", [0, 3]), *read(3)]
+FROM_ZERO = [*read(0), *call("cas", [0, 3]), *read(3)]
+# Each case has the events, command options, exit code and a part of the output.
 CASES = {
-    "long fork": ([*do("write", [["w", 0, 1]]), *read([["r", 0, 1]])], "", 2, "transaction steps"),
-    "sequential": ([*do("write", 0), *do("read", 0, [0, ["0_0"]])], "", 2, "with an argument"),
-    "versions": ([*do("write", [None, 3], [1, 3]), *read([1, 3])], "", 2, "different invocation and completion values"),
-    "dirty read": ([*do("write", 1), *do("write", 2), *do("read", 1), *do("read", 3, 3, "fail")], "", 2, "argument"),
-    "comments": ([*do("write", [1, 7]), *do("read", [1, None], [1, [7]])], "", 2, "every read returns a list"),
-    "rows with versions": ([*do("write", 1), *read({"value": 1, "version": 2})], "", 2, "every read returns a map"),
-    "several registers": ([*do("write", {"a": 1}), *do("write", {"b": 2}), *read({"a": 1, "b": 2})], "", 2, "maps"),
-    "keys or pairs": ([*do("write", [1, 3]), *do("write", [2, 4]), *read([1, 3])], "", 2, "[key, null]"),
-    "balances": (BALANCES, "", 2, "--model bank"),
-    "counter": ([*do("add", 1), *read(1)], "--model set", 2, "must return a list"),
+    "long fork": ([*call("write", [["w", 0, 1]]), *read([["r", 0, 1]])], "", BAD_INPUT, "transaction steps"),
+    "sequential": ([*call("write", 0), *call("read", 0, [0, ["0_0"]])], "", BAD_INPUT, "with an argument"),
+    "versions": (
+        [*call("write", [None, 3], [1, 3]), *read([1, 3])],
+        "",
+        BAD_INPUT,
+        "different invocation and completion values",
+    ),
+    "dirty read": (
+        [*call("write", 1), *call("write", 2), *call("read", 1), *call("read", 3, 3, "fail")],
+        "",
+        BAD_INPUT,
+        "argument",
+    ),
+    "comments": (
+        [*call("write", [1, 7]), *call("read", [1, None], [1, [7]])],
+        "",
+        BAD_INPUT,
+        "every read returns a list",
+    ),
+    "rows with versions": (
+        [*call("write", 1), *read({"value": 1, "version": 2})],
+        "",
+        BAD_INPUT,
+        "every read returns a map",
+    ),
+    "several registers": (
+        [*call("write", {"a": 1}), *call("write", {"b": 2}), *read({"a": 1, "b": 2})],
+        "",
+        BAD_INPUT,
+        "maps",
+    ),
+    "keys or pairs": ([*call("write", [1, 3]), *call("write", [2, 4]), *read([1, 3])], "", BAD_INPUT, "[key, null]"),
+    "balances": (BALANCES, "", BAD_INPUT, "--model bank"),
+    "counter": ([*call("add", 1), *read(1)], "--model set", BAD_INPUT, "must return a list"),
     "unnamed add": (
-        [*do("add", None, 1), *do("add", None, None, "info"), *read([1, 2])],
+        [*call("add", None, 1), *call("add", None, None, "info"), *read([1, 2])],
         "--model set",
-        2,
+        BAD_INPUT,
         "both unknown",
     ),
-    "one damaged read": ([*do("write", 1), *read(1), *read([1])], "", 1, "no client wrote it"),
-    "invented value": ([*do("write", 1), *read(9)], "", 1, "no client wrote it.\n"),
-    "first value": (FROM_ZERO, "", 2, "--initial 0"),
-    "first value given": (FROM_ZERO, "--initial 0", 0, "3 operations"),
-    "first value again": ([*FROM_ZERO, *read(0)], "--initial 0", 1, "swap of 0 for 3"),
-    "first value lost": (read(None), "--initial 0", 1, "before the history began"),
-    "first value or a read of the future": ([*FROM_ZERO, *do("write", 0)], "", 1, "--initial 0"),
-    "first value is no JSON": (FROM_ZERO, "--initial zero", 2, "is not valid JSON"),
-    "register read early": ([*read(None), *do("write", 1), *do("write", 2)], "", 6, "after 2 of 2"),
-    "set read early": ([*do("add", 1), *read([1]), *do("add", 2)], "--model set", 6, "1 acknowledged element"),
-    "duplicate": ([*do("add", 1), *read([1, 1])], "--model set", 1, "1 2 times"),
-    "added twice": ([*do("add", 1), *do("add", 1), *read([1, 1])], "--model set", 0, "valid"),
-    "damaged set": ([*do("add", 1), *read([1]), *read(1)], "--model set", 1, "a set must be a list"),
-    "bank read early": ([*BALANCES, *BALANCES, *TRANSFER], "--model bank", 6, "after 1 of 1"),
-    "bank read once": ([*TRANSFER, *BALANCES], "--model bank", 6, "only once"),
-    "no balance": ([*read({"0": 10, "1": None}), *BALANCES], "--model bank", 1, "read nothing in account 1"),
-    "no accounts": ([*BALANCES, *read(None)], "--model bank", 1, "a bank must map accounts"),
-    "overdrawn": (read({"0": 11, "1": -1}), "--model bank", 1, "--negative-balances"),
-    "overdraft allowed": (read({"0": 11, "1": -1}), "--model bank --negative-balances", 0, "valid"),
+    "one damaged read": ([*call("write", 1), *read(1), *read([1])], "", VIOLATED, "no client wrote it"),
+    "invented value": ([*call("write", 1), *read(9)], "", VIOLATED, "no client wrote it.\n"),
+    "first value": (FROM_ZERO, "", BAD_INPUT, "--initial 0"),
+    "first value given": (FROM_ZERO, "--initial 0", VALID, "3 operations"),
+    "first value again": ([*FROM_ZERO, *read(0)], "--initial 0", VIOLATED, "swap of 0 for 3"),
+    "first value lost": (read(None), "--initial 0", VIOLATED, "before the history began"),
+    "first value or a read of the future": ([*FROM_ZERO, *call("write", 0)], "", VIOLATED, "--initial 0"),
+    "first value is no JSON": (FROM_ZERO, "--initial zero", BAD_INPUT, "is not valid JSON"),
+    "register read early": ([*read(None), *call("write", 1), *call("write", 2)], "", NOT_TESTED, "after 2 of 2"),
+    "set read early": (
+        [*call("add", 1), *read([1]), *call("add", 2)],
+        "--model set",
+        NOT_TESTED,
+        "1 acknowledged element",
+    ),
+    "duplicate": ([*call("add", 1), *read([1, 1])], "--model set", VIOLATED, "1 2 times"),
+    "added twice": ([*call("add", 1), *call("add", 1), *read([1, 1])], "--model set", VALID, "valid"),
+    "damaged set": ([*call("add", 1), *read([1]), *read(1)], "--model set", VIOLATED, "a set must be a list"),
+    "bank read early": ([*BALANCES, *BALANCES, *TRANSFER], "--model bank", NOT_TESTED, "after 1 of 1"),
+    "bank read once": ([*TRANSFER, *BALANCES], "--model bank", NOT_TESTED, "only once"),
+    "no balance": ([*read({"0": 10, "1": None}), *BALANCES], "--model bank", VIOLATED, "read nothing in account 1"),
+    "no accounts": ([*BALANCES, *read(None)], "--model bank", VIOLATED, "a bank must map accounts"),
+    "overdrawn": (read({"0": 11, "1": -1}), "--model bank", VIOLATED, "--negative-balances"),
+    "overdraft allowed": (read({"0": 11, "1": -1}), "--model bank --negative-balances", VALID, "valid"),
 }
 
 

@@ -34,42 +34,44 @@ Check = Callable[..., CheckState]
 def check(tmp_path: Path) -> Check:
     """Return a function that runs one fault under a slow check with all oracles."""
 
-    async def play(act: str, target: str, spec: ClusterSpec, *, reverts: bool, concludes: bool) -> CheckState:
+    async def scenario(fault: str, target: str, spec: ClusterSpec, *, reverts: bool, concludes: bool) -> CheckState:
         world = World(spec)
         world.advance(SETTLE_S)
         lab = WorldLab(world, LoopClock(spec.epoch + SETTLE_S))
         db = Database.open_in_memory(tmp_path)
         ticking = asyncio.create_task(keep_advancing(lab))
-        order = build_config(lab, db.path, Settings(), "run", spec.stores)
-        running = WorldRecorder(lab, db, replace(order, oracles=tuple(Oracle), settle_s=90, check_rate=10))
-        states = running.follow_states()
+        config = build_config(lab, db.path, Settings(), "run", spec.stores)
+        recorder = WorldRecorder(lab, db, replace(config, oracles=tuple(Oracle), settle_s=90, check_rate=10))
+        states = recorder.follow_states()
         while (await anext(states)).analysis.checked < 20:
             continue
-        names = (world.pd.elections.leader,) if target == "pd-leader" else TARGETS_BY_ACT.get(act, ("tikv1",))
-        revert = await stage_fault(lab, act, names)
+        names = (world.pd.elections.leader,) if target == "pd-leader" else TARGETS_BY_ACT.get(fault, ("tikv1",))
+        revert = await stage_fault(lab, fault, names)
         await asyncio.sleep(FAULT_S)
         if reverts:
             await revert()
         await asyncio.sleep(2)
         if concludes:
-            running.send_line(CONCLUDE_LINE)
-        running.stop()
+            recorder.send_line(CONCLUDE_LINE)
+        recorder.stop()
         last = [state async for state in states][-1]
         ticking.cancel()
         await db.close()
         assert (last.phase, last.error, world.raw.committed) == (CheckPhase.ENDED, "", {})
         return last
 
-    def run(act: str, target: str = "", *, reverts: bool = True, concludes: bool = True, **spec: object) -> CheckState:
-        return run_in_virtual_time(play(act, target, ClusterSpec(**spec), reverts=reverts, concludes=concludes))
+    def run(
+        fault: str, target: str = "", *, reverts: bool = True, concludes: bool = True, **spec: object
+    ) -> CheckState:
+        return run_in_virtual_time(scenario(fault, target, ClusterSpec(**spec), reverts=reverts, concludes=concludes))
 
     return run
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("act", ["kill", *sorted(SIMULATED_FAULTS - {"kill"})])
-def test_faults_cause_no_false_positives(check: Check, act: str) -> None:
-    results = check(act, zones=count_zones(act)).oracles
+@pytest.mark.parametrize("fault", ["kill", *sorted(SIMULATED_FAULTS - {"kill"})])
+def test_faults_cause_no_false_positives(check: Check, fault: str) -> None:
+    results = check(fault, zones=count_zones(fault)).oracles
     assert {result.oracle: result.violations for result in results} == dict.fromkeys(Oracle, 0), results
 
 
@@ -77,7 +79,7 @@ def test_faults_cause_no_false_positives(check: Check, act: str) -> None:
 def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> None:
     result = check(FaultType.KILL, "pd-leader").oracles[0]
     assert result.violations == 0
-    assert " and pd" in result.message
+    assert " and pd" in result.message  # The message names two PD members.
 
 
 @pytest.mark.thorough

@@ -67,7 +67,7 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
                 wait_until(lambda: count_keys(server) > 10, "the first keys", TIMEOUT_S)
                 recorder = ProcessIdentity(*list_journal(tmp_path)[0])
                 if is_recorder_killed:
-                    os.kill(recorder.pid, signal.SIGSTOP)
+                    os.kill(recorder.pid, signal.SIGSTOP)  # Keep it from cleaning up when its console dies.
             finally:
                 console.kill()
         if is_recorder_killed:

@@ -50,35 +50,36 @@ Check = Callable[..., tuple[CheckState, World]]
 def check(tmp_path: Path) -> Check:
     """Return a function that runs one fault under a check, at a third of the default request rate."""
 
-    async def play(act: str, is_stale: bool, spec: ClusterSpec) -> tuple[CheckState, World]:
+    async def scenario(fault: str, is_stale: bool, spec: ClusterSpec) -> tuple[CheckState, World]:
         world = World(spec)
         world.advance(SETTLE_S)
-        lab, db = WorldLab(world, LoopClock(spec.epoch)), Database.open_in_memory(tmp_path)
+        lab = WorldLab(world, LoopClock(spec.epoch))
+        db = Database.open_in_memory(tmp_path)
         ticking = asyncio.create_task(keep_advancing(lab))
         config = build_config(lab, db.path, Settings(), f"run{spec.seed}", spec.stores)
-        running = WorldRecorder(lab, db, replace(config, check_rate=MAX_CHECK_RATE / 3))
-        states = running.follow_states()
+        recorder = WorldRecorder(lab, db, replace(config, check_rate=MAX_CHECK_RATE / 3))
+        states = recorder.follow_states()
         while (await anext(states)).analysis.checked < 2 * MIN_TESTED_OPERATIONS:
             continue
-        revert = await stage_fault(lab, act, TARGETS_BY_ACT.get(act, ("tikv1",)))
-        running.send_line(b"stale" if is_stale else b"fresh")
+        revert = await stage_fault(lab, fault, TARGETS_BY_ACT.get(fault, ("tikv1",)))
+        recorder.send_line(b"stale" if is_stale else b"fresh")
         await asyncio.sleep(FAULT_S)
         await revert()
         await asyncio.sleep(2)
-        running.stop()
+        recorder.stop()
         last = [state async for state in states][-1]
         ticking.cancel()
         await db.close()
         assert (last.phase, last.error, world.raw.committed) == (CheckPhase.ENDED, "", {})
         return last, world
 
-    return lambda act, is_stale=False, **spec: run_in_virtual_time(play(act, is_stale, ClusterSpec(**spec)))
+    return lambda fault, is_stale=False, **spec: run_in_virtual_time(scenario(fault, is_stale, ClusterSpec(**spec)))
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("act", [FaultType.ISOLATE_PEERS, *sorted(SIMULATED_FAULTS - {"isolate-peers"})])
-def test_faults_cause_no_false_positives(check: Check, act: str) -> None:
-    analysis = check(act, zones=count_zones(act))[0].analysis
+@pytest.mark.parametrize("fault", [FaultType.ISOLATE_PEERS, *sorted(SIMULATED_FAULTS - {"isolate-peers"})])
+def test_faults_cause_no_false_positives(check: Check, fault: str) -> None:
+    analysis = check(fault, zones=count_zones(fault))[0].analysis
     assert (analysis.verdict, analysis.reason) == (Verdict.VALID, "")
     assert analysis.checked > MIN_TESTED_OPERATIONS
 
@@ -99,14 +100,16 @@ def test_partitioned_leader_leaves_writes_indeterminate_until_election(check: Ch
 @pytest.mark.thorough
 def test_each_of_five_stores_leads_a_range(check: Check) -> None:
     state, world = check("nothing", stores=5, regions=20)
-    ours = [r for r in world.raft.regions.values() if r.start.startswith(b"chaos") and r.end.startswith(b"chaos")]
-    assert sorted(region.leader for region in ours) == sorted(world.stores)
+    check_regions = [
+        r for r in world.raft.regions.values() if r.start.startswith(b"chaos") and r.end.startswith(b"chaos")
+    ]
+    assert sorted(region.leader for region in check_regions) == sorted(world.stores)
     assert (state.analysis.verdict, state.analysis.unknown) == (Verdict.VALID, 0)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("bug", "act", "message"),
+    ("bug", "fault", "message"),
     [
         (PlantedBug.LOST_WRITE, FaultType.ISOLATE_PEERS, "although"),
         (PlantedBug.LOST_WRITE, FaultType.KILL, "although"),
@@ -114,8 +117,8 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
         (PlantedBug.DOUBLE_SWAP, "nothing", "only this swap"),
     ],
 )
-def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, act: str, message: str) -> None:
-    analysis = check(act, bug=bug)[0].analysis
+def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, fault: str, message: str) -> None:
+    analysis = check(fault, bug=bug)[0].analysis
     assert analysis.verdict is Verdict.VIOLATED
     assert message in analysis.reason
     assert 1 <= len(analysis.evidence) <= 5
@@ -124,10 +127,11 @@ def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, act: str, message
 def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
     """A late refusal of a write does not show that the store has stopped answering reads."""
 
-    async def play() -> None:
-        async with open_virtual_session(1) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1) as session:
             lab = get_world_lab(session)
-            client, key = WorldRawClient(lab), b"key"
+            client = WorldRawClient(lab)
+            key = b"key"
             region = await client.find_region(key)
             assert region is not None
             former = region.leader
@@ -145,7 +149,7 @@ def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
             assert client.find_former_leader(key) is None
             await client.close()
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.thorough
@@ -160,8 +164,8 @@ def test_stale_reads_are_caught(check: Check) -> None:
 def test_check_traffic_opens_no_incident_but_violation_does() -> None:
     """The workload is so light that the check accounts for much of each store's traffic."""
 
-    async def play() -> None:
-        async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
+    async def scenario() -> None:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(target=200)) as session:
             await asyncio.sleep(40)
             await session.consistency.start(CheckRequest())
             with pytest.raises(RefusedError, match="already running"):
@@ -176,7 +180,7 @@ def test_check_traffic_opens_no_incident_but_violation_does() -> None:
             assert (verdict.fault, verdict.component) == (FaultType.INCONSISTENCY, "data")
             assert (verdict.severity, "Clients" in verdict.narrative) == ("critical", False)
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.parametrize(
@@ -193,10 +197,11 @@ def test_check_traffic_opens_no_incident_but_violation_does() -> None:
 def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
     """Declaring the cluster raw overrides the refusal only when the workload type is unknown."""
 
-    async def play() -> None:
+    async def scenario() -> None:
         spec = ClusterSpec(mode="txn" if obstacle == "txn" else "raw")
-        async with open_virtual_session(1, cluster=spec) as session:
-            world, actor = get_world_lab(session).world, session.resources.actor
+        async with open_virtual_session(seed=1, cluster=spec) as session:
+            world = get_world_lab(session).world
+            actor = session.resources.actor
             assert actor is not None
             if obstacle == "read-only":
                 actor.policy = replace(actor.policy, read_only="it was asked for")
@@ -209,13 +214,14 @@ def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> Non
             with pytest.raises(RefusedError, match=re.escape(reason)):
                 await session.consistency.start(CheckRequest())
             assert (len(world.raft.regions), world.raw.committed, session.consistency.state) == (spec.regions, {}, None)
-            insisted = await session.consistency.preview(CheckRequest(is_raw=True))
-            assert (insisted.refusal == "") is (obstacle == "unknown load")
+            declared_raw = await session.consistency.preview(CheckRequest(is_raw=True))
+            assert (declared_raw.refusal == "") is (obstacle == "unknown load")
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 async def wait_for_leaders(session: Session, count: int) -> None:
+    """Wait until exactly `count` stores lead the check's regions."""
     raft = get_world_lab(session).world.raft
     async with asyncio.timeout(30):
         while len({r.leader for r in raft.regions.values() if r.start[:5] == r.end[:5] == b"chaos"}) != count:  # noqa: ASYNC110
@@ -228,8 +234,8 @@ def test_fault_is_not_tested_unless_store_regains_leaders(monkeypatch: pytest.Mo
     async def decline(*_: object) -> None:
         """PD moves no leader."""
 
-    async def play() -> CheckState | None:
-        async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
+    async def scenario() -> CheckState | None:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(target=200)) as session:
             await asyncio.sleep(5)
             check = session.consistency
             await check.start(CheckRequest())
@@ -248,7 +254,7 @@ def test_fault_is_not_tested_unless_store_regains_leaders(monkeypatch: pytest.Mo
             await session.operations.revert_all("enough", disarm=False)
             return await check.stop()
 
-    analysis = run_in_virtual_time(play()).analysis
+    analysis = run_in_virtual_time(scenario()).analysis
     assert analysis.verdict is (Verdict.VALID if may_lead else Verdict.NOT_TESTED)
     assert ("pause on tikv0 affected no operations" in analysis.reason) is not may_lead
 
@@ -257,9 +263,9 @@ def test_failed_scan_is_not_an_empty_set(monkeypatch: pytest.MonkeyPatch) -> Non
     async def fail(*_: object) -> Any:
         return raw_client._RAW_MESSAGES["RawScanAnswer"].FromString(b"\x12\x05\x0a\x03\x1a\x01x")  # kvs.error.abort
 
-    async def play() -> OperationOutcome:
-        async with open_virtual_session(1) as session:
+    async def scenario() -> OperationOutcome:
+        async with open_virtual_session(seed=1) as session:
             return (await WorldRawClient(get_world_lab(session)).scan(b"key", 10)).outcome
 
     monkeypatch.setattr(WorldRawClient, "_exchange", fail)
-    assert run_in_virtual_time(play()) is OperationOutcome.NOT_DONE
+    assert run_in_virtual_time(scenario()) is OperationOutcome.NOT_DONE

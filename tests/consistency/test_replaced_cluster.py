@@ -30,20 +30,20 @@ from .staged_faults import keep_advancing
 pytestmark = pytest.mark.thorough
 
 
-def run_in_world(play: Callable[[WorldLab], Awaitable[Any]]) -> Any:
+def run_in_world(scenario: Callable[[WorldLab], Awaitable[Any]]) -> Any:
     async def advance_meanwhile() -> Any:
         lab = build_lab()
         ticking = asyncio.create_task(keep_advancing(lab))
         try:
-            return await play(lab)
+            return await scenario(lab)
         finally:
             ticking.cancel()
 
     return run_in_virtual_time(advance_meanwhile())
 
 
-def order_check(lab: WorldLab, db: Database) -> CheckConfig:
-    return replace(build_config(lab, db.path, Settings(), "run", 3), cluster_id=str(lab.world.pd.id))
+def build_check_config(lab: WorldLab, db: Database) -> CheckConfig:
+    return replace(build_config(lab, db.path, Settings(), "run", range_count=3), cluster_id=str(lab.world.pd.id))
 
 
 def replace_cluster(lab: WorldLab) -> None:
@@ -55,14 +55,16 @@ def replace_cluster(lab: WorldLab) -> None:
 @pytest.mark.parametrize("writer", ["check", "load"])
 def test_writer_stops_with_error_and_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, writer: str) -> None:
 
-    async def play(lab: WorldLab) -> Any:
+    async def scenario(lab: WorldLab) -> Any:
         db = Database.open_in_memory(tmp_path)
         if writer == "check":
-            states = WorldRecorder(lab, db, order_check(lab, db)).follow_states()
+            states = WorldRecorder(lab, db, build_check_config(lab, db)).follow_states()
             while (await anext(states)).analysis.checked < 30:
                 continue
         else:
-            states = WorldLoad(lab, db, LoadConfig(**asdict(order_check(lab, db)), rate=20, records=9)).follow_states()
+            states = WorldLoad(
+                lab, db, LoadConfig(**asdict(build_check_config(lab, db)), rate=20, records=9)
+            ).follow_states()
             while (await anext(states)).phase is not LoadPhase.RUNNING:
                 continue
         replace_cluster(lab)
@@ -71,16 +73,16 @@ def test_writer_stops_with_error_and_no_verdict(tmp_path: Path, monkeypatch: pyt
         await db.close()
         return last
 
-    last = run_in_world(play)
+    last = run_in_world(scenario)
     assert last.error.startswith("the cluster was replaced")
     assert last.error.count("replaced") == 1
     assert writer == "load" or last.analysis.verdict is Verdict.NOT_TESTED
 
 
 def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Path) -> None:
-    async def play(lab: WorldLab) -> None:
+    async def scenario(lab: WorldLab) -> None:
         db = Database.open_in_memory(tmp_path)
-        config = replace(order_check(lab, db), is_cleanup_only=True)
+        config = replace(build_check_config(lab, db), is_cleanup_only=True)
         await add_keys(db, config.lab, config.run, config.parts, config.cluster_id)
         replace_cluster(lab)
         lab.world.raw.committed[b"chaos-console-check.00.run.r1."] = b"1"
@@ -89,24 +91,24 @@ def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Pat
         assert not await db.fetch_rows("SELECT 1 FROM check_keys")
         await db.close()
 
-    run_in_world(play)
+    run_in_world(scenario)
 
 
 def test_another_cluster_is_not_split() -> None:
-    async def play(lab: WorldLab) -> None:
+    async def scenario(lab: WorldLab) -> None:
         regions = len(lab.world.raw.raft.regions)
         with pytest.raises(ClusterReplacedError):
-            await split_ranges(lab.pd, ClusterIdentity(lab.pd, "7"), 3)
+            await split_ranges(lab.pd, ClusterIdentity(lab.pd, cluster_id="7"), parts=3)
         assert len(lab.world.raw.raft.regions) == regions
 
-    run_in_world(play)
+    run_in_world(scenario)
 
 
 def test_store_id_mismatch_detects_replacement_when_pd_is_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
     async def list_no_members() -> dict[str, str]:
         return {}
 
-    async def play(lab: WorldLab) -> None:
+    async def scenario(lab: WorldLab) -> None:
         cluster = ClusterIdentity(lab.pd, str(lab.world.pd.id))
         client = WorldRawClient(lab)
         client.bind(cluster)
@@ -117,4 +119,4 @@ def test_store_id_mismatch_detects_replacement_when_pd_is_unavailable(monkeypatc
         with pytest.raises(ClusterReplacedError, match="rejects cluster ID"):
             cluster.raise_if_replaced()
 
-    run_in_world(play)
+    run_in_world(scenario)

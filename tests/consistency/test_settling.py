@@ -19,10 +19,12 @@ from console.util.structs import replace
 from .sql_lab import build_lab
 
 
-def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, through_sql: bool = False) -> OracleResult:
+def run_oracle(
+    *, tiflash_learners: int = 0, tikv_learners: int = 0, timestamp_advances: bool = True, through_sql: bool = False
+) -> OracleResult:
     """Return the result after the given number of learners have appeared."""
 
-    async def play() -> OracleResult:
+    async def scenario() -> OracleResult:
         lab = build_lab()
         began = lab.read_wall()
         learners = {"tikv": 0, "tiflash": 0}
@@ -39,27 +41,29 @@ def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, thro
                 }
                 for number, (engine, count) in enumerate(learners.items(), 1)
             ]
-            resolved = int(1000 * (lab.read_wall() if advances else began)) << LOGICAL_BITS
+            resolved = int(1000 * (lab.read_wall() if timestamp_advances else began)) << LOGICAL_BITS
             count = sum(learners.values()) if path.endswith("learner-peer") else 0
             return PdResponse("pd0", 200, {"count": count, "stores": stores, "min_resolved_ts": resolved})
 
         lab.pd.request_any = lambda method, path, *_, **__: answer(method, path)
-        order = replace(build_config(lab, Path(), Settings(), "run", 3), settle_s=3, through_sql=through_sql)
-        oracle = SettlingChecker(order, lab, None)
+        config = replace(
+            build_config(lab, Path(), Settings(), "run", range_count=3), settle_s=3, through_sql=through_sql
+        )
+        oracle = SettlingChecker(config, lab, None)
         await oracle.prepare()
-        learners.update(tikv=on_tikv, tiflash=on_tiflash)
+        learners.update(tikv=tikv_learners, tiflash=tiflash_learners)
         return await oracle.conclude()
 
-    return run_in_virtual_time(play())
+    return run_in_virtual_time(scenario())
 
 
 @pytest.mark.thorough
 def test_only_learners_on_tikv_count() -> None:
-    assert (settle(on_tiflash=1).violations, settle(on_tikv=1).violations) == (0, 1)
+    assert (run_oracle(tiflash_learners=1).violations, run_oracle(tikv_learners=1).violations) == (0, 1)
 
 
 @pytest.mark.thorough
 def test_stalled_timestamp_is_not_measured_with_tidb() -> None:
-    assert settle(advances=False).violations == 1
-    result = settle(advances=False, through_sql=True)
+    assert run_oracle(timestamp_advances=False).violations == 1
+    result = run_oracle(timestamp_advances=False, through_sql=True)
     assert (result.violations, "not measured" in result.message) == (0, True)

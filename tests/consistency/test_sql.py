@@ -36,7 +36,7 @@ TIDB = InstanceFacts(
     ],
 )
 def test_check_always_uses_sql_when_tidb_is_present(tidb: InstanceFacts, is_registered: bool, refusal: str) -> None:
-    async def play() -> None:
+    async def scenario() -> None:
         lab = build_lab()
         lab.world.pd.registered |= {b"/topology/tidb/tidb0:4000/info": b"{}"} if is_registered else {}
         ticking = asyncio.create_task(keep_advancing(lab))
@@ -44,7 +44,7 @@ def test_check_always_uses_sql_when_tidb_is_present(tidb: InstanceFacts, is_regi
         ticking.cancel()
         assert (preview.through_sql, preview.refusal) == (True, refusal)
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_check_always_uses_sql_when_tidb_is_present(tidb: InstanceFacts, is_regi
     [(True, ""), (False, "this cluster has no TiDB, so the SQL endpoint lb:4000 belongs to another")],
 )
 def test_endpoint_reaches_tidb_servers_that_the_platform_does_not_list(is_registered: bool, refusal: str) -> None:
-    async def play() -> None:
+    async def scenario() -> None:
         lab = build_lab()
         lab.world.pd.registered |= {b"/topology/tidb/tidb0:4000/info": b"{}"} if is_registered else {}
         ticking = asyncio.create_task(keep_advancing(lab))
@@ -61,7 +61,7 @@ def test_endpoint_reaches_tidb_servers_that_the_platform_does_not_list(is_regist
         assert (preview.through_sql, preview.refusal) == (True, refusal)
         assert dict(preview.rows)["clients"].endswith("via lb:4000")
 
-    run_in_virtual_time(play())
+    run_in_virtual_time(scenario())
 
 
 def write_reads(path: Path, *balances: Any) -> Path:
@@ -73,15 +73,15 @@ def write_reads(path: Path, *balances: Any) -> Path:
 
 
 @pytest.mark.parametrize(
-    ("second", "reason"),
+    ("second_read", "reason"),
     [
         ({"0": 10, "1": 0}, ""),
         ({"0": 11, "1": -1}, "read -1 in account 1 in line 3, although overdrafts are not allowed"),
         ({"0": 10}, "read a total of 10 in 1 account in line 3, although client 0 read a total of 10 in 2 accounts"),
     ],
 )
-def test_bank_model_rejects_missing_accounts_and_overdrafts(tmp_path: Path, second: Any, reason: str) -> None:
-    analysis = History(write_reads(tmp_path / "h", {"0": 5, "1": 5}, second), Model.BANK).evaluate()
+def test_bank_model_rejects_missing_accounts_and_overdrafts(tmp_path: Path, second_read: Any, reason: str) -> None:
+    analysis = History(write_reads(tmp_path / "h", {"0": 5, "1": 5}, second_read), Model.BANK).evaluate()
     assert analysis.verdict is (Verdict.VIOLATED if reason else Verdict.VALID)
     assert reason in analysis.reason
 

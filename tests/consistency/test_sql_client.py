@@ -43,9 +43,12 @@ from tests.support.ports import reserve_port
 
 pytestmark = pytest.mark.thorough
 SERVER_ID = "2bc87d9c-9500-43b4-95f0-43dbea2ad3d5"
-RUN = "a"
-DATABASE = format_database(RUN)
-PATIENT = SqlProfile(connections=1, timeout_s=60.0)
+NO_SUCH_TABLE = "1146"
+CANNOT_CONNECT = "2003"
+CONNECTION_LOST = "2013"
+RUN_ID = "a"
+DATABASE = format_database(RUN_ID)
+LONG_TIMEOUT_PROFILE = SqlProfile(connections=1, timeout_s=60.0)
 
 
 @pytest.fixture(scope="module")
@@ -136,9 +139,12 @@ def build_tidb(name: str, port: int) -> InstanceFacts:
 
 @contextlib.asynccontextmanager
 async def open_client(
-    lab: WorldLab, settings: SqlSettings, profile: SqlProfile = PATIENT, cluster: ClusterIdentity | None = None
+    lab: WorldLab,
+    settings: SqlSettings,
+    profile: SqlProfile = LONG_TIMEOUT_PROFILE,
+    cluster: ClusterIdentity | None = None,
 ) -> AsyncIterator[SqlClient]:
-    client = SqlClient(lab, RUN, settings, cluster or ClusterIdentity(lab.pd, str(lab.world.pd.id)), profile)
+    client = SqlClient(lab, RUN_ID, settings, cluster or ClusterIdentity(lab.pd, str(lab.world.pd.id)), profile)
     try:
         yield client
     finally:
@@ -151,7 +157,7 @@ def list_databases(server: MariaDb) -> list[str]:
 
 async def run_check(lab: WorldLab, settings: SqlSettings, folder: Path) -> CheckState:
     db = Database.open_in_memory(folder)
-    config = replace(build_config(lab, db.path, Settings(sql=settings), RUN, 3), through_sql=True)
+    config = replace(build_config(lab, db.path, Settings(sql=settings), RUN_ID, range_count=3), through_sql=True)
     running = WorldRecorder(lab, db, config)
     async for state in running.follow_states():
         if state.analysis.checked >= 300:
@@ -178,6 +184,7 @@ async def test_correct_database_passes_and_is_dropped(server: MariaDb, lab: SqlL
         (b"SET balance = ", b"SET balance=1+", "read a total of 500 in 5 accounts"),
         (b"\x07\0\0\0\x03COMMIT", b"\x09\0\0\0\x03ROLLBACK", "acknowledged"),
     ],
+    ids=["inflated balance", "commit packet becomes rollback"],
 )
 async def test_planted_bug_is_found(
     server: MariaDb, lab: SqlLab, tmp_path: Path, statement: bytes, planted: bytes, reason: str
@@ -198,7 +205,7 @@ async def test_endpoint_of_another_cluster_gets_no_write(server: MariaDb, lab: S
         with pytest.raises(PlatformError, match="another cluster"):
             await client.create_tables([b"a"])
         with pytest.raises(RemovalError, match="another cluster"):
-            await client.drop_database(1.0)
+            await client.drop_database(timeout_s=1.0)
     assert server.run("SHOW GLOBAL STATUS LIKE 'Com\\_%\\_db'") == before
 
 
@@ -209,10 +216,10 @@ async def test_plain_mysql_server_is_refused(mariadb: MariaDb, lab: SqlLab) -> N
 
 
 async def test_replaced_cluster_is_noticed_and_not_modified(server: MariaDb, lab: SqlLab) -> None:
-    cluster = ClusterIdentity(lab.pd, "7")
+    cluster = ClusterIdentity(lab.pd, cluster_id="7")
     async with open_client(lab, SqlSettings(address=server.address), cluster=cluster) as client:
         result = await client.put(b"k", b"v")
-        assert (result.outcome, result.code, cluster.is_gone) == (OperationOutcome.NOT_DONE, "1146", True)
+        assert (result.outcome, result.code, cluster.is_gone) == (OperationOutcome.NOT_DONE, NO_SUCH_TABLE, True)
         with pytest.raises(PlatformError, match="the cluster was replaced"):
             await client.create_tables([b"a"])
     assert list_databases(server) == []
@@ -228,13 +235,14 @@ async def test_lost_connection_is_replaced(
         await client.create_tables([b"a"])
         proxy.cut_at = cut_at
         result = await client.put(b"k", b"1")
-        assert (result.outcome, result.code) == (outcome, "2013")
+        assert (result.outcome, result.code) == (outcome, CONNECTION_LOST)
         assert (await client.get(b"other")).found == (None,)
 
 
 @pytest.mark.parametrize(
     ("code", "outcome"),
     [("9007", OperationOutcome.NOT_DONE), ("1213", OperationOutcome.NOT_DONE), ("9005", OperationOutcome.UNKNOWN)],
+    ids=["write conflict", "deadlock", "region unavailable"],
 )
 async def test_only_a_conflict_code_proves_that_a_commit_failed(
     server: MariaDb, lab: SqlLab, code: str, outcome: OperationOutcome
@@ -253,17 +261,17 @@ async def test_connections_are_reused_until_they_expire(
     async def count_connections(lifetime_s: float) -> int:
         monkeypatch.setattr(sql_pool, "MIN_LIFETIME_S", lifetime_s)
         monkeypatch.setattr(sql_pool, "MAX_LIFETIME_S", lifetime_s)
-        profile = replace(PATIENT, connections=3)
+        profile = replace(LONG_TIMEOUT_PROFILE, connections=3)
         async with open_proxy(server) as proxy, open_client(lab, proxy.settings, profile) as client:
             await client.create_tables([b"a"])
             proxy.connections = 0
             for _ in range(9):
                 await client.get(b"k")
             connections = proxy.connections
-            await client.drop_database(60.0)
+            await client.drop_database(timeout_s=60.0)
         return connections
 
-    assert [await count_connections(3600.0), await count_connections(0.0)] == [3, 9]
+    assert [await count_connections(lifetime_s=3600.0), await count_connections(lifetime_s=0.0)] == [3, 9]
 
 
 async def test_pool_ignores_what_the_platform_knows(server: MariaDb, lab: SqlLab) -> None:
@@ -280,7 +288,7 @@ async def test_pool_ignores_what_the_platform_knows(server: MariaDb, lab: SqlLab
 async def test_refused_connection_moves_on_to_the_next_server(server: MariaDb, lab: SqlLab) -> None:
     with reserve_port() as closed_port:
         lab.sql_servers = (build_tidb("tidb0", closed_port), build_tidb("tidb1", server.port))
-        async with open_client(lab, SqlSettings(), replace(PATIENT, connections=12)) as client:
+        async with open_client(lab, SqlSettings(), replace(LONG_TIMEOUT_PROFILE, connections=12)) as client:
             await client.create_tables([b"a"])
             client.sent.clear()
             for _ in range(12):
@@ -288,11 +296,11 @@ async def test_refused_connection_moves_on_to_the_next_server(server: MariaDb, l
             assert client.sent == {"tidb1": 12}
         # An endpoint is never bypassed.
         async with open_client(lab, SqlSettings(address=f"127.0.0.1:{closed_port}")) as client:
-            assert (await client.get(b"k")).code == "2003"
+            assert (await client.get(b"k")).code == CANNOT_CONNECT
 
 
 async def test_workload_counts_errors_by_code_and_recovers(server: MariaDb, lab: SqlLab, tmp_path: Path) -> None:
-    common = replace(build_config(lab, tmp_path, Settings(), RUN, 3), through_sql=True)
+    common = replace(build_config(lab, tmp_path, Settings(), RUN_ID, range_count=3), through_sql=True)
     config = LoadConfig(**asdict(common), rate=40, threads=4, records=10)
     profile = SqlProfile(connections=4, timeout_s=60.0, autocommit=True)
     async with open_proxy(server) as proxy, open_client(lab, proxy.settings, profile) as client:
@@ -304,7 +312,7 @@ async def test_workload_counts_errors_by_code_and_recovers(server: MariaDb, lab:
         running = asyncio.create_task(traffic.run())
         while not (tick := traffic.take_tick()).errors:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
-        assert tick.error_codes == {"2013": tick.errors}
+        assert tick.error_codes == {CONNECTION_LOST: tick.errors}
         proxy.cut_at = b""
         while not (tick := traffic.take_tick()).count or tick.errors:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
@@ -352,7 +360,7 @@ async def test_login_and_privilege_errors_name_their_fix(
         await client.check_reach()
         with pytest.raises(PlatformError, match=r"1044 .*requires all privileges on chaos_console_check_%"):
             await client.create_tables([b"a"])
-        await client.drop_database(0.0)  # Nothing was created, so the missing privilege does not matter.
+        await client.drop_database(timeout_s=0.0)  # Nothing was created, so the missing privilege does not matter.
 
 
 @pytest.mark.parametrize(
@@ -379,5 +387,5 @@ async def test_login_remedy_depends_on_the_code_alone(
 def test_errors_without_a_mysql_code() -> None:
     encoding_error = UnicodeEncodeError("latin-1", "密码-2026", 0, 2, "out of range")
     errors = (TimeoutError(), ConnectionResetError(), IndexError(9007), aiomysql.InterfaceError(0, ""), encoding_error)
-    assert [classify_error(error) for error in errors] == ["timeout", "2013", "other", "other", "other"]
+    assert [classify_error(error) for error in errors] == ["timeout", CONNECTION_LOST, "other", "other", "other"]
     assert "2026" not in describe_error(encoding_error)

@@ -41,7 +41,7 @@ async def capture_login(settings: SqlSettings, *, offers_tls: bool) -> tuple[byt
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         settings.address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        pool = SqlPool(Mock(connect_simulated_sql=None), settings, 1, Random(0))
+        pool = SqlPool(Mock(connect_simulated_sql=None), settings, size=1, random=Random(0))
         with pytest.raises(aiomysql.Error) as raised, pool.borrow() as session:
             await pool.connect(session)
         return await received, classify_error(raised.value)

@@ -21,6 +21,7 @@ from console.faults.write_consent import Writer, request_consent
 from console.model.builtin_load import LoadRequest
 from console.model.component import Role
 from console.model.consistency import CheckRequest
+from console.model.exit_codes import ExitCode
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
 from console.session.simulation.world_clients import WorldRawClient
@@ -33,6 +34,7 @@ from console.tikv.region_split import build_split_request
 from console.util.structs import replace
 from tests.experiments.served import build_short_experiment
 
+# These are go-ycsb command lines.
 RAW = ("run", "tikv", "-p", "tikv.type=raw")
 TXN = ("run", "tikv", "-p", "tikv.type=txn")
 FROM_FILE = ("run", "tikv", "-P", "transactions.properties")
@@ -40,12 +42,12 @@ MYSQL = ("run", "mysql")
 OLD_BOUNDARY = b"chaos-console-check.00"
 
 
-def run_in_session(play: Callable[[Session, WorldLab], Awaitable[Any]], **options: Any) -> Any:
-    async def open_and_play() -> Any:
+def run_in_session(scenario: Callable[[Session, WorldLab], Awaitable[Any]], **options: Any) -> Any:
+    async def open_and_run() -> Any:
         async with open_virtual_session(1, **options) as session:
-            return await play(session, session.consistency._resources.actor.lab)
+            return await scenario(session, session.consistency._resources.actor.lab)
 
-    return run_in_virtual_time(open_and_play())
+    return run_in_virtual_time(open_and_run())
 
 
 def select_api_v2(world: World) -> None:
@@ -64,8 +66,9 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("client", "cluster", "check_refusal", "canary_refusal"),
+    ("client", "traits", "check_refusal", "canary_refusal"),
     [
+        # An empty refusal means consent. "declared" is --raw, and "registered" means that PD lists a TiDB server.
         (RAW, "", "", ""),
         (TXN, "", "uses transactions", ""),
         (TXN, "declared", "uses transactions", ""),
@@ -82,23 +85,23 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
     ],
 )
 def test_write_consent_depends_on_client_and_cluster(
-    client: tuple[str, ...], cluster: str, check_refusal: str, canary_refusal: str
+    client: tuple[str, ...], traits: str, check_refusal: str, canary_refusal: str
 ) -> None:
-    async def play(_: Session, lab: WorldLab) -> list[str]:
+    async def scenario(_: Session, lab: WorldLab) -> list[str]:
         instances = [replace(c, command=client) if c.role is Role.LOAD else c for c in await lab.list_instances()]
-        if "tidb" in cluster:
+        if "tidb" in traits:
             instances.append(replace(instances[0], service="tidb0", role=Role.TIDB))
-        if "unlabeled" in cluster:
+        if "unlabeled" in traits:
             instances = [replace(each, labels={}) for each in instances]
-        if "registered" in cluster:
+        if "registered" in traits:
             register_tidb(lab.world)
-        if "v2" in cluster:
+        if "v2" in traits:
             select_api_v2(lab.world)
-        with mock.patch.object(lab, "find_scratch", return_value=object() if "scratch" in cluster else None):
+        with mock.patch.object(lab, "find_scratch", return_value=object() if "scratch" in traits else None):
             writers = (Writer.CHECK, Writer.CANARY)
-            return [(await request_consent(lab, instances, w, is_raw="declared" in cluster)).refusal for w in writers]
+            return [(await request_consent(lab, instances, w, is_raw="declared" in traits)).refusal for w in writers]
 
-    for refusal, expected in zip(run_in_session(play), (check_refusal, canary_refusal), strict=True):
+    for refusal, expected in zip(run_in_session(scenario), (check_refusal, canary_refusal), strict=True):
         assert expected in refusal
         assert bool(refusal) == bool(expected)
 
@@ -119,7 +122,7 @@ def test_an_unencoded_boundary_is_never_requested(boundary: bytes) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("writer", ["check", "load"])
 def test_keys_span_all_stores_in_decodable_regions(writer: str) -> None:
-    async def play(session: Session, lab: WorldLab) -> None:
+    async def scenario(session: Session, lab: WorldLab) -> None:
         world = lab.world
         old_starts = {region.start for region in world.raft.regions.values()}
         await (
@@ -133,18 +136,18 @@ def test_keys_span_all_stores_in_decodable_regions(writer: str) -> None:
         assert {find_encoded_prefix(key) for key in world.raw.committed} == set(sorted(new_starts)[:3])
         assert len({world.raft.find_region(key).leader for key in world.raw.committed}) == 3
 
-    run_in_session(play)
+    run_in_session(scenario)
 
 
 @pytest.mark.thorough
 def test_unencoded_leftovers_of_an_earlier_version_are_removed() -> None:
-    async def play(_: Session, lab: WorldLab) -> None:
+    async def scenario(_: Session, lab: WorldLab) -> None:
         stored = lab.world.raw.committed
         stored |= {OLD_BOUNDARY + b".run.r1.": b"1", keys.format_prefix(1, "run") + b"r2.": b"2", b"user": b"3"}
-        await keys.remove_keys(WorldRawClient(lab), "run", 3, 60, is_leftover=True)
+        await keys.remove_keys(WorldRawClient(lab), "run", parts=3, timeout_s=60, is_leftover=True)
         assert list(stored) == [b"user"]
 
-    run_in_session(play)
+    run_in_session(scenario)
 
 
 @pytest.mark.thorough
@@ -180,13 +183,13 @@ def test_api_v2_is_refused_with_the_reason() -> None:
         ]
         assert not server.call(lambda world: len(world.raw.committed))
     assert ["uses API V2" in result.stderr for result in results] == [True] * 4
-    assert [result.returncode for result in results] == [6, 6, 3, 3]
+    assert [result.returncode for result in results] == [ExitCode.NOT_RUN] * 2 + [ExitCode.REFUSED] * 2
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("boundary", "is_refused"), [(OLD_BOUNDARY, True), (encode_key(OLD_BOUNDARY), False)])
 def test_an_app_is_refused_in_a_lab_with_old_boundaries(boundary: bytes, is_refused: bool) -> None:
-    async def play(session: Session, lab: WorldLab) -> str:
+    async def scenario(session: Session, lab: WorldLab) -> str:
         await session.application.wait_until_ready()
         lab.world.pd.split_regions([boundary])
         await asyncio.sleep(2)
@@ -198,6 +201,6 @@ def test_an_app_is_refused_in_a_lab_with_old_boundaries(boundary: bytes, is_refu
                 return error.reason
         return ""
 
-    reason = run_in_session(play, application=ApplicationSettings(url="sim:healthy"))
+    reason = run_in_session(scenario, application=ApplicationSettings(url="sim:healthy"))
     assert ("`chaos-console-check.00`" in reason and "`chaos-console down`" in reason) == is_refused
     assert bool(reason) == is_refused

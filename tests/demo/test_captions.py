@@ -10,23 +10,23 @@ from console.model.consistency import Analysis, CheckState, Verdict
 from console.model.fault_record import FaultRecord
 from console.util.structs import replace
 
-LANE_TIMES = {"docker": 10.1, "probe": 10.4, "pd": 25.7, "workload": None}
+DETECTION_TIMES = {"docker": 10.1, "probe": 10.4, "pd": 25.7, "workload": None}
 
 
-def build_timer(reverted: float | None = None, **lanes: float | None) -> FaultRecord:
-    return FaultRecord("kill tikv1", 10.0, lanes=tuple({**LANE_TIMES, **lanes}.items()), reverted=reverted)
+def build_record(reverted: float | None = None, **lanes: float | None) -> FaultRecord:
+    return FaultRecord("kill tikv1", began=10.0, lanes=tuple({**DETECTION_TIMES, **lanes}.items()), reverted=reverted)
 
 
 def test_detection_caption_says_whether_pd_has_noticed() -> None:
-    assert describe_detection(build_timer(pd=None)) == (
+    assert describe_detection(build_record(pd=None)) == (
         "The console detected the fault in 0.1s; PD, the control plane, has not noticed yet."
     )
-    assert describe_detection(build_timer()).endswith("has not noticed yet."), "a symptom is not a detection"
-    assert describe_detection(replace(build_timer(), pd_noticed=29.0)).endswith("control plane, took 19.0s.")
+    assert describe_detection(build_record()).endswith("has not noticed yet."), "a symptom is not a detection"
+    assert describe_detection(replace(build_record(), pd_noticed=29.0)).endswith("control plane, took 19.0s.")
 
 
 def test_detection_caption_says_when_fault_is_invisible_to_pd() -> None:
-    assert describe_detection(replace(build_timer(pd=None), pd_sees=False)).endswith("cannot see it.")
+    assert describe_detection(replace(build_record(pd=None), pd_sees=False)).endswith("cannot see it.")
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,13 @@ def test_detection_caption_says_when_fault_is_invisible_to_pd() -> None:
 )
 def test_final_caption_summarizes_client_impact_and_consistency(check: CheckState | None, words: str) -> None:
     outcome = FaultOutcome(
-        "kill tikv1", 0.1, 19.0, "clients stalled 12s", is_injected=True, is_in_force=False, began_before_session=False
+        "kill tikv1",
+        detected_s=0.1,
+        pd_noticed_s=19.0,
+        clients="clients stalled 12s",
+        is_injected=True,
+        is_in_force=False,
+        began_before_session=False,
     )
     assert summarize_demo(outcome, check) == f"Fault detected in 0.1s; clients stalled 12s; {words}."
 

@@ -24,8 +24,10 @@ from console.storage.leases import read_boot_clock, read_boot_id
 
 async def add_foreign_fault(demo: GuidedDemo) -> int:
     """Replace the demo's chapters with a fault injected from a shell."""
-    resources, now = demo._session.resources, time.time()
-    lab, target = resources.actor.lab.id, Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z")
+    resources = demo._session.resources
+    now = time.time()
+    lab = resources.actor.lab.id
+    target = Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z")
     fault = Injection(
         "x1", lab, "pause", (target,), undo={"container": "c" * 64}, owner=DETACHED_OWNER, began_wall=now,
         expires_wall=now + 300, boot=read_boot_id(), expires_boot=read_boot_clock() + 300,
@@ -38,14 +40,14 @@ async def add_foreign_fault(demo: GuidedDemo) -> int:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "play", [lambda: asyncio.run(ChaosDemo().run()), lambda: run(["demo", "--auto"])], ids=["program", "command"]
+    "run_demo", [lambda: asyncio.run(ChaosDemo().run()), lambda: run(["demo", "--auto"])], ids=["program", "command"]
 )
-def test_the_fault_of_another_process_outlasts_the_demo(play, monkeypatch):
+def test_the_fault_of_another_process_outlasts_the_demo(run_demo, monkeypatch):
     monkeypatch.setattr(GuidedDemo, "_play_chapters", add_foreign_fault)
     with closing(SimServer(seed=2)) as server:
         monkeypatch.setenv("DOCKER_HOST", server.start().docker_host)
         with suppress(DemoFailedError):
-            play()
+            run_demo()
         assert [(i.id, i.state) for i in asyncio.run(list_injections(everything=True))] == [
             ("x1", InjectionState.VERIFIED)
         ]
@@ -63,6 +65,7 @@ def test_demo_report_names_chosen_target(tmp_path, monkeypatch):
 @pytest.mark.thorough
 def test_the_report_exists_on_the_result_screen_and_is_stored_once(tmp_path):
     async def present() -> tuple[list[str], list[str], Run | None]:
+        """Return the stored run IDs on the result screen and after the demo, and the final run."""
         async with open_virtual_session(1) as session:
             session.resources.db = Database.open_in_memory(tmp_path)
             options = PlayOptions(lambda chapter, line: None)

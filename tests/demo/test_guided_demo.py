@@ -18,6 +18,7 @@ from console.demo.stage import MAX_DEMO_S, PlayOptions
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.cluster import Cluster, Probe, Store, Workload
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level
@@ -27,7 +28,7 @@ from console.model.view import Chapter, Mode, View
 from console.session.live import Session
 from tests.support.builders import build_pd_store, build_traffic
 
-Told = tuple[int, list[tuple[int, str]], GuidedDemo]
+DemoResult = tuple[int, list[tuple[int, str]], GuidedDemo]
 CHAPTERS = load_scripts()["store-kill"].chapter
 KILL_DIAGNOSIS = Diagnosis("kill", "tikv1", 0.9, "tikv1 was killed.", (), "start it again")
 
@@ -56,9 +57,9 @@ class DemoSession:
     reasons: list[str] = field(default_factory=list)
     waited: int = 0
     region_watchers: int = 0
-    on_wait: Callable[[int], Any] = lambda _: None
+    on_wait: Callable[[int], Any] = lambda _: None  # called with the number of each wait, starting at 1
     demo: Any = None
-    covered: bool = False
+    diagnosis_hidden: bool = False
     disarmed: str = ""
     switch: asyncio.Event = field(default_factory=asyncio.Event)
     captions: list[str] = field(default_factory=list)
@@ -130,7 +131,7 @@ class DemoSession:
         pass
 
     def hide_opinion(self, hidden: bool) -> None:
-        self.covered = hidden
+        self.diagnosis_hidden = hidden
 
     @property
     def tracker(self) -> Any:
@@ -139,19 +140,19 @@ class DemoSession:
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         if self.refusal is not None:
             return self.refusal
-        where = Target("tikv1", "c", "n", "s")
-        made = Injection(
-            "x1", "lab", request.kind, (where,), state=InjectionState.VERIFIED, began_wall=0.0, expires_wall=300.0
+        target = Target("tikv1", "c", "n", "s")
+        injection = Injection(
+            "x1", "lab", request.kind, (target,), state=InjectionState.VERIFIED, began_wall=0.0, expires_wall=300.0
         )
         self.injected.append((request.kind, request.selector))
-        self.live.append(made)
-        return (made,)
+        self.live.append(injection)
+        return (injection,)
 
     async def revert_all(self, reason: str, *, disarm: bool) -> tuple[Revert, ...]:
         assert not disarm, "an intentional exit does not disarm"
         self.reasons.append(reason)
-        put_back, self.live = self.live, []
-        return tuple(Revert(i.id, i.kind, i.component, self.outcome, "so", ("it runs",), 2.0) for i in put_back)
+        reverted, self.live = self.live, []
+        return tuple(Revert(i.id, i.kind, i.component, self.outcome, "so", ("it runs",), 2.0) for i in reverted)
 
     async def set_load(self, on: bool) -> str:
         self.load_on = on
@@ -168,27 +169,28 @@ class DemoSession:
             asyncio.get_running_loop().call_soon(self.demo.next_chapter)
 
 
-async def play_demo(stage: DemoSession, *, auto: bool = True, script: str = "store-kill") -> Told:
+async def play_demo(session: DemoSession, *, auto: bool = True, script: str = "store-kill") -> DemoResult:
     """Run a demo and return its exit code, its lines with their chapters, and the demo."""
     lines: list[tuple[int, str]] = []
 
     def record_line(chapter: Chapter, line: str) -> None:
         lines.append((chapter.number, line))
 
-    demo = GuidedDemo(cast(Session, stage), load_scripts()[script], PlayOptions(record_line, auto=auto))
+    demo = GuidedDemo(cast(Session, session), load_scripts()[script], PlayOptions(record_line, auto=auto))
     return await demo.run(), lines, demo
 
 
 @pytest.mark.parametrize("auto", [True, False])
 async def test_demo_runs_to_its_end(auto: bool) -> None:
-    stage = DemoSession()
-    code, lines, demo = await play_demo(stage, auto=auto)
-    assert code == 0
+    session = DemoSession()
+    code, lines, demo = await play_demo(session, auto=auto)
+    assert code == ExitCode.OK
     assert demo.deviations == []
+    # An empty line marks the start of a chapter.
     assert [number for number, line in lines if line == ""] == list(range(1, len(CHAPTERS) + 1))
-    assert stage.injected == [("kill", "store-with-most-leaders")]
-    assert stage.reasons == ["demo revert step", "the demo has ended"]
-    said = [line for _, line in lines]
+    assert session.injected == [("kill", "store-with-most-leaders")]
+    assert session.reasons == ["demo revert step", "the demo has ended"]
+    messages = [line for _, line in lines]
     for line in (
         "1 of 1 stores are Up, PD leader: pd0",
         "throughput is 100 ops/s",
@@ -201,74 +203,74 @@ async def test_demo_runs_to_its_end(auto: bool) -> None:
         "    reverted  20.0s",
         "recording: /records/x.jsonl",
     ):
-        assert line in said
+        assert line in messages
 
 
 async def test_demo_injects_nothing_into_an_unhealthy_cluster() -> None:
-    stage = DemoSession(level=Level.YELLOW)
-    code, _, demo = await play_demo(stage)
-    assert code == 6
-    assert stage.injected == []
+    session = DemoSession(level=Level.YELLOW)
+    code, _, demo = await play_demo(session)
+    assert code == ExitCode.NOT_RUN
+    assert session.injected == []
     assert demo.deviations == ["the cluster is YELLOW, so no fault is injected (degraded)"]
 
 
 async def test_refusal_ends_the_demo() -> None:
-    stage = DemoSession(refusal=Refusal("QUORUM", "that would take the majority"))
-    code, _, demo = await play_demo(stage)
-    assert code == 3
+    session = DemoSession(refusal=Refusal("QUORUM", "that would take the majority"))
+    code, _, demo = await play_demo(session)
+    assert code == ExitCode.REFUSED
     assert demo.deviations == ["refused (QUORUM): that would take the majority"]
 
 
 async def test_partial_revert_sets_the_exit_code() -> None:
-    stage = DemoSession(outcome=Outcome.PARTIAL)
-    code, lines, _ = await play_demo(stage)
-    assert code == 4
+    session = DemoSession(outcome=Outcome.PARTIAL)
+    code, lines, _ = await play_demo(session)
+    assert code == ExitCode.ROLLBACK
     assert (8, "kill on tikv1: PARTIAL in 2.0s") in lines
 
 
-def stop_at(stage: DemoSession, last: int) -> Callable[[int], Any]:
+def stop_at(session: DemoSession, stop_wait: int) -> Callable[[int], Any]:
     """Return a callback that stops the demo at that wait."""
     stopped: list[asyncio.Task[None]] = []  # keep the task: Python may collect one that has no reference
 
     def stop_demo(number: int) -> None:
-        if number == last:
-            stopped.append(asyncio.create_task(stage.demo.abort()))
+        if number == stop_wait:
+            stopped.append(asyncio.create_task(session.demo.abort()))
 
     return stop_demo
 
 
 async def test_presenter_can_stop_the_demo_in_any_chapter() -> None:
     """The injected faults are reverted."""
-    for last in range(1, len(CHAPTERS)):
-        stage = DemoSession()
-        stage.on_wait = stop_at(stage, last)
-        code, lines, _ = await play_demo(stage, auto=False)
-        assert code == 130
-        assert stage.reasons[-1] == "the demo has ended"
-        assert (stage.live, stage.region_watchers) == ([], 0)
-        assert stage.waited == last, "the narration has ended"
+    for stop_wait in range(1, len(CHAPTERS)):
+        session = DemoSession()
+        session.on_wait = stop_at(session, stop_wait)
+        code, lines, _ = await play_demo(session, auto=False)
+        assert code == ExitCode.INTERRUPTED
+        assert session.reasons[-1] == "the demo has ended"
+        assert (session.live, session.region_watchers) == ([], 0)
+        assert session.waited == stop_wait, "the narration has ended"
         assert lines
 
 
 async def test_stopping_in_last_chapter_is_not_an_interruption() -> None:
-    stage = DemoSession()
-    stage.on_wait = stop_at(stage, len(CHAPTERS))
-    code, _, demo = await play_demo(stage, auto=False)
-    assert (code, demo.deviations) == (0, [])
+    session = DemoSession()
+    session.on_wait = stop_at(session, len(CHAPTERS))
+    code, _, demo = await play_demo(session, auto=False)
+    assert (code, demo.deviations) == (ExitCode.OK, [])
 
 
 async def test_abandoned_wait_is_reported_and_is_no_failure() -> None:
-    stage = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", None), ("workload", 11.0)))
-    code, lines, demo = await play_demo(stage)
-    assert (code, demo.deviations) == (0, [])
+    session = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", None), ("workload", 11.0)))
+    code, lines, demo = await play_demo(session)
+    assert (code, demo.deviations) == (ExitCode.OK, [])
     assert demo.skipped == ["the demo continued after 0s, before PD metrics detected the fault"]
     assert f"deviation: {demo.skipped[0]}" in [line for _, line in lines]
 
 
 async def test_missing_client_impact_skips_only_one_wait() -> None:
-    stage = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", 21.0), ("workload", None)))
-    code, _, demo = await play_demo(stage)
-    assert (code, len(demo.skipped)) == (0, 1)
+    session = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", 21.0), ("workload", None)))
+    code, _, demo = await play_demo(session)
+    assert (code, len(demo.skipped)) == (ExitCode.OK, 1)
 
 
 async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
@@ -276,86 +278,88 @@ async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
         if number == 5:
             raise RuntimeError("the screen is gone")
 
-    stage = DemoSession(on_wait=raise_error)
+    session = DemoSession(on_wait=raise_error)
     with pytest.raises(RuntimeError):
-        await play_demo(stage)
-    assert stage.injected
-    assert stage.live == []
+        await play_demo(session)
+    assert session.injected
+    assert session.live == []
 
 
 async def test_timeout_is_reported_and_the_demo_continues() -> None:
-    stage = DemoSession(lanes=(("docker", None), ("probe", None), ("pd", None), ("workload", None)), diagnosis=None)
-    stage.load_on = False
-    code, lines, demo = await play_demo(stage)
-    assert code == 0
+    session = DemoSession(lanes=(("docker", None), ("probe", None), ("pd", None), ("workload", None)), diagnosis=None)
+    session.load_on = False
+    code, lines, demo = await play_demo(session)
+    assert code == ExitCode.OK
     assert demo.deviations == ["nothing was detected within 30s", "the diagnosis failed: no answer"]
-    said = [line for _, line in lines]
-    assert "load is on" in said
-    assert "       pd  not detected yet" in said
-    assert "deviation: nothing was detected within 30s" in said
+    messages = [line for _, line in lines]
+    assert "load is on" in messages
+    assert "       pd  not detected yet" in messages
+    assert "deviation: nothing was detected within 30s" in messages
 
 
 async def test_going_back_to_the_fault_reverts_it_first() -> None:
     """Going back from the regions to detection reverts nothing; going back to the fault reverts everything."""
-    stage = DemoSession()
+    session = DemoSession()
     turns = {5: "detect", 6: "inject"}  # the presenter is waited for at health, load, inject, detect, regions, ...
 
     def go_back(number: int) -> None:
         if number in turns:
-            stage.demo.previous_chapter()
+            session.demo.previous_chapter()
 
-    stage.on_wait = go_back
-    code, lines, _ = await play_demo(stage, auto=False)
-    assert code == 0
+    session.on_wait = go_back
+    code, lines, _ = await play_demo(session, auto=False)
+    assert code == ExitCode.OK
     assert [number for number, line in lines if line == ""] == [1, 2, 3, 4, 5, 4, 3, 4, 5, 6, 7, 8, 9]
-    assert stage.reasons == ["returning to the previous chapter", "demo revert step", "the demo has ended"]
-    assert len(stage.injected) == 2
+    assert session.reasons == ["returning to the previous chapter", "demo revert step", "the demo has ended"]
+    assert len(session.injected) == 2
 
 
 async def test_expected_refusal_does_not_end_the_demo() -> None:
     """This demo shows the guard's refusal."""
-    stage = DemoSession()
-    no = Refusal("QUORUM", "that is the majority")
-    stage.on_wait = lambda _: setattr(stage, "refusal", no if stage.live else None)
-    code, lines, demo = await play_demo(stage, script="refused")
-    assert code == 0
+    session = DemoSession()
+    quorum_refusal = Refusal("QUORUM", "that is the majority")
+    session.on_wait = lambda _: setattr(session, "refusal", quorum_refusal if session.live else None)
+    code, lines, demo = await play_demo(session, script="refused")
+    assert code == ExitCode.OK
     assert demo.deviations == []
     assert (5, "refused, as expected (QUORUM): that is the majority") in lines
-    assert "Refused by the guard: that is the majority." in stage.captions
+    assert "Refused by the guard: that is the majority." in session.captions
 
 
 async def test_caption_announces_no_event_early() -> None:
-    stage = DemoSession()
+    session = DemoSession()
     before = [f"Next: {CHAPTERS[2].shown_caption}"]
-    stage.on_wait = lambda _: before.append(stage.captions[-1]) if not stage.injected else None
-    await play_demo(stage, auto=False)
+    session.on_wait = lambda _: before.append(session.captions[-1]) if not session.injected else None
+    await play_demo(session, auto=False)
     assert before[-1] == before[0]
-    assert CHAPTERS[2].shown_caption not in stage.captions
-    assert stage.captions[-1] == ""
+    assert CHAPTERS[2].shown_caption not in session.captions
+    assert session.captions[-1] == ""
 
 
 async def test_kill_switch_ends_the_demo() -> None:
-    stage = DemoSession()
-    stage.on_wait = lambda number: stage.kill() if number == 4 else None
-    code, _, demo = await play_demo(stage)
-    assert code == 130
+    session = DemoSession()
+    session.on_wait = lambda number: session.kill() if number == 4 else None
+    code, _, demo = await play_demo(session)
+    assert code == ExitCode.INTERRUPTED
     assert demo.deviations == ["the kill switch ended the demo; press A to re-arm"]
-    assert stage.live == []
+    assert session.live == []
 
 
 async def test_fault_stays_hidden_until_the_audience_has_guessed() -> None:
-    stage, covered, said = DemoSession(), list[bool](), list[str]()
+    session = DemoSession()
+    diagnosis_hidden = list[bool]()
+    messages = list[str]()
 
     def answer_as_audience(number: int) -> None:
-        covered.append(stage.covered)
+        diagnosis_hidden.append(session.diagnosis_hidden)
         if number == 4:
-            said.extend(stage.demo.answer(text) for text in ("kil tikv1", "kill tikv", "kill", "kill  tikv1"))
+            messages.extend(session.demo.answer(text) for text in ("kil tikv1", "kill tikv", "kill", "kill  tikv1"))
 
-    stage.on_wait = answer_as_audience
-    code, lines, _ = await play_demo(stage, auto=False, script="game-master")
-    assert code == 0
-    assert covered == [False, False, False, True, False, False, False]
-    assert said == [
+    session.on_wait = answer_as_audience
+    code, lines, _ = await play_demo(session, auto=False, script="game-master")
+    assert code == ExitCode.OK
+    assert diagnosis_hidden == [False, False, False, True, False, False, False]
+    assert messages == [
         "unknown fault type kil; kill?",
         "unknown component tikv; tikv1?",
         ANSWER_FORM,
@@ -365,43 +369,47 @@ async def test_fault_stays_hidden_until_the_audience_has_guessed() -> None:
 
 
 async def test_caption_names_the_chosen_target() -> None:
-    stage = DemoSession()
+    session = DemoSession()
     demo = GuidedDemo(
-        cast(Session, stage), load_scripts()["store-kill"], PlayOptions(lambda *_: None, auto=True, target="pd0")
+        cast(Session, session), load_scripts()["store-kill"], PlayOptions(lambda *_: None, auto=True, target="pd0")
     )
     await demo.run()
-    assert "Next: kill on pd0." in stage.captions
+    assert "Next: kill on pd0." in session.captions
 
 
-@pytest.mark.parametrize(("last", "code"), [(len(CHAPTERS) - 2, 130), (len(CHAPTERS) - 1, 0), (len(CHAPTERS), 0)])
-async def test_quitting_after_recovery_counts_as_completed(last: int, code: int) -> None:
+@pytest.mark.parametrize(
+    ("stop_wait", "code"),
+    [(len(CHAPTERS) - 2, ExitCode.INTERRUPTED), (len(CHAPTERS) - 1, ExitCode.OK), (len(CHAPTERS), ExitCode.OK)],
+)
+async def test_quitting_after_recovery_counts_as_completed(stop_wait: int, code: int) -> None:
     def quit_console(number: int) -> None:
-        if number == last:
+        if number == stop_wait:
             raise asyncio.CancelledError
 
     session = cast(Session, DemoSession(on_wait=quit_console))
     demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda *_: None, auto=False))
     with pytest.raises(asyncio.CancelledError):
         await demo.run()
-    assert demo.summarize_end(130).code == code
+    assert demo.summarize_end(ExitCode.INTERRUPTED).code == code
 
 
 async def test_the_caption_says_that_space_starts_a_stopped_store(monkeypatch: pytest.MonkeyPatch) -> None:
     """At 80 columns the key hint only says `continues`."""
-    stopped, start = [SimpleNamespace(service="tikv1")], AsyncMock()
+    stopped = [SimpleNamespace(service="tikv1")]
+    start = AsyncMock()
     monkeypatch.setattr("console.demo.guided_demo.list_stopped_instances", AsyncMock(return_value=stopped))
     monkeypatch.setattr("console.demo.guided_demo.start_instances", start)
     monkeypatch.setattr(GuidedDemo, "_is_healthy", lambda _: start.called)
-    stage = DemoSession()
-    await play_demo(stage, auto=False)
-    assert "tikv1 is not running. Press Space to start it." in stage.captions
+    session = DemoSession()
+    await play_demo(session, auto=False)
+    assert "tikv1 is not running. Press Space to start it." in session.captions
 
 
 async def test_an_automatic_demo_names_the_command_for_a_stopped_store(monkeypatch: pytest.MonkeyPatch) -> None:
     stopped = [SimpleNamespace(service="tikv1", name="lab-tikv1-1")]
     monkeypatch.setattr("console.demo.guided_demo.list_stopped_instances", AsyncMock(return_value=stopped))
     code, lines, _ = await play_demo(DemoSession(level=Level.YELLOW))
-    assert code == 6
+    assert code == ExitCode.NOT_RUN
     assert any("`docker start lab-tikv1-1`" in line for _, line in lines)
 
 
@@ -420,6 +428,6 @@ def test_caption_and_result_follow_a_recovery_whose_wait_was_skipped() -> None:
             await asyncio.sleep(30)
             assert session.view().chapter.caption.endswith("the cluster is healthy.")
             await demo.abort()
-            assert demo.summarize_end(await running).code == 0
+            assert demo.summarize_end(await running).code == ExitCode.OK
 
     run_in_virtual_time(present())

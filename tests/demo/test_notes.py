@@ -11,7 +11,8 @@ from console.model.view import Chapter
 
 
 def test_the_notes_follow_the_demo_to_its_end(tmp_path: Path) -> None:
-    notes, said = NotesFile(tmp_path), list[str]()
+    notes = NotesFile(tmp_path)
+    printed = list[str]()
     steps = iter(
         [
             lambda: notes.write_chapter(
@@ -23,23 +24,26 @@ def test_the_notes_follow_the_demo_to_its_end(tmp_path: Path) -> None:
             notes.write_end,
         ]
     )
-    follow_demo(tmp_path, said.append, sleep=lambda _: next(steps)())
-    text = "\n".join(said)
+    # Each time the follower sleeps, the demo takes its next step.
+    follow_demo(tmp_path, printed.append, sleep=lambda _: next(steps)())
+    text = "\n".join(printed)
     assert "3/7  Fault" in text
     assert "notes  Ask who sees it." in text
     assert "next   Detection" in text
     assert "next   the end" in text
-    assert said[-1].endswith("the demo has ended")
+    assert printed[-1].endswith("the demo has ended")
     assert (tmp_path / "demo-notes.json").stat().st_mode & 0o777 == 0o600
 
 
 def test_notes_clock_updates_in_place(tmp_path: Path) -> None:
-    notes, said, shown = NotesFile(tmp_path), list[str](), list[str]()
+    notes = NotesFile(tmp_path)
+    printed = list[str]()
+    clock_lines = list[str]()
     steps = iter(
         [lambda: notes.write_chapter(Chapter(3, 7, "Fault", "A store is killed.")), lambda: None, notes.write_end]
     )
-    follow_demo(tmp_path, said.append, print_clock=shown.append, sleep=lambda _: next(steps)())
-    assert shown == ["00:00  Fault"]
+    follow_demo(tmp_path, printed.append, print_clock=clock_lines.append, sleep=lambda _: next(steps)())
+    assert clock_lines == ["00:00  Fault"]
 
 
 def test_unwritable_folder_disables_only_the_notes(tmp_path: Path) -> None:
@@ -53,11 +57,12 @@ def test_unwritable_folder_disables_only_the_notes(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "other", [b"{", b"[]", b'{"number": 1}', b"\xff", b"[" * 90_000, b'{"over": ' + b" " * 200_000 + b"1}"]
+    "content", [b"{", b"[]", b'{"number": 1}', b"\xff", b"[" * 90_000, b'{"over": ' + b" " * 200_000 + b"1}"]
 )
-def test_malformed_notes_file_is_ignored(tmp_path: Path, other: bytes) -> None:
-    (tmp_path / "demo-notes.json").write_bytes(other)
-    notes, said = NotesFile(tmp_path), list[str]()
+def test_malformed_notes_file_is_ignored(tmp_path: Path, content: bytes) -> None:
+    (tmp_path / "demo-notes.json").write_bytes(content)
+    notes = NotesFile(tmp_path)
+    printed = list[str]()
     steps = iter([lambda: notes.write_chapter(Chapter(7, 7, "Report", "The results.")), notes.write_end])
-    follow_demo(tmp_path, said.append, sleep=lambda _: next(steps)())
-    assert said[-1].endswith("the demo has ended")
+    follow_demo(tmp_path, printed.append, sleep=lambda _: next(steps)())
+    assert printed[-1].endswith("the demo has ended")

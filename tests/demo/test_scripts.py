@@ -94,12 +94,12 @@ def test_self_ending_fault_has_ended_in_every_view() -> None:
 
 
 def test_scripts_use_only_existing_fault_types() -> None:
-    asked = {p.kind for s in load_scripts().values() for p in s.chapter if p.does is ChapterAct.INJECT}
-    assert asked <= {*KINDS, GAME_MASTER}
+    injected_types = {p.kind for s in load_scripts().values() for p in s.chapter if p.does is ChapterAct.INJECT}
+    assert injected_types <= {*KINDS, GAME_MASTER}
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "message"),
     [
         ("title = 1", "title"),
         ('title = "x"\nchapter = []', "no chapter"),
@@ -108,18 +108,18 @@ def test_scripts_use_only_existing_fault_types() -> None:
         ("title =", "Invalid value"),
     ],
 )
-def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, why: str) -> None:
+def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, message: str) -> None:
     path = tmp_path / "mine.toml"
     path.write_text(text)
     with pytest.raises(ScriptError) as raised:
         read_script(path)
     assert str(path) in str(raised.value)
-    assert why in str(raised.value)
+    assert message in str(raised.value)
     assert "\n" not in str(raised.value)
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "message"),
     [
         ('does = "dance"', "unknown choice 'dance'"),
         ('does = "injekt"', "did you mean 'inject'"),
@@ -136,13 +136,13 @@ def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, why: str)
         ('does = "inject"\nkind = "latency"\ntarget = "tikv1"\nparams = { delay = -1 }', "outside"),
     ],
 )
-def test_a_mistake_in_a_chapter_is_named_with_its_number(tmp_path: Path, text: str, why: str) -> None:
+def test_a_mistake_in_a_chapter_is_named_with_its_number(tmp_path: Path, text: str, message: str) -> None:
     path = tmp_path / "mine.toml"
     path.write_text(f'title = "x"\n[[chapter]]\ndoes = "health"\n[[chapter]]\n{text}\n')
     with pytest.raises(ScriptError) as raised:
         read_script(path)
     assert str(raised.value).startswith(f"{path}: chapter 2: ")
-    assert why in str(raised.value)
+    assert message in str(raised.value)
     assert "\n" not in str(raised.value)
 
 

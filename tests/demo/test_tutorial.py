@@ -28,7 +28,7 @@ async def _inject(session: Session, kind: str) -> None:
 
 
 async def _finish_lesson() -> list[str]:
-    async with open_virtual_session(3) as session:
+    async with open_virtual_session(seed=3) as session:
         tutorial = Tutorial(session)
         lesson = asyncio.create_task(tutorial.run())
         await _wait_for_step(session, 1)
@@ -60,7 +60,7 @@ def test_tutorial_step_completes_on_its_event() -> None:
 
 
 async def _skip_steps() -> list[str]:
-    async with open_virtual_session(3) as session:
+    async with open_virtual_session(seed=3) as session:
         tutorial = Tutorial(session)
         lesson = asyncio.create_task(tutorial.run())
         await _wait_for_step(session, 1)

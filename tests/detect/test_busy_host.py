@@ -15,6 +15,7 @@ from console.model.vocabulary import Symptom
 
 from .builders import BASELINE_OPS, MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, Stream, build_event
 
+OTHERS = ""  # the key for all servers without their own entry
 CLOSED_ANSWER = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": 0.4}
 
 
@@ -25,7 +26,7 @@ def feed_all(detection: Detection, observations: Iterable[Observation]) -> tuple
 
 
 @pytest.fixture
-def well() -> tuple[Detection, Stream]:
+def warmed_up() -> tuple[Detection, Stream]:
     """Detection and stream after forty quiet seconds."""
     detection, stream = Detection(), Stream()
     assert feed_all(detection, stream.run(0, 40)) == ()
@@ -41,8 +42,8 @@ def freeze_store(stream: Stream, name: str, start: float, end: float) -> Iterato
 
 
 @pytest.mark.thorough
-def test_short_freeze_after_earlier_exit_opens_no_incident(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_short_freeze_after_earlier_exit_opens_no_incident(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(
         detection, [build_event(40.0, "die", "tikv1", exitCode="137"), Observation(40.0, "tikv1", "tcp", CLOSED_ANSWER)]
@@ -59,17 +60,17 @@ def test_short_freeze_after_earlier_exit_opens_no_incident(well: tuple[Detection
 @pytest.mark.thorough
 @pytest.mark.parametrize(("closed_at", "is_reported"), [(41.5, True), (60.0, False)])
 def test_connection_close_during_timeouts_opens_no_second_incident(
-    well: tuple[Detection, Stream], closed_at: float, is_reported: bool
+    warmed_up: tuple[Detection, Stream], closed_at: float, is_reported: bool
 ) -> None:
-    detection, stream = well
+    detection, stream = warmed_up
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     feed_all(detection, [*stream.run(40, closed_at), Observation(closed_at, "tikv1", "tcp", CLOSED_ANSWER)])
     (incident,) = feed_all(detection, stream.run(closed_at, 70))
     assert any(finding.symptom is Symptom.CLOSED for finding in incident.findings) is is_reported
 
 
-def test_brief_unconfirmed_timeout_is_transient(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_brief_unconfirmed_timeout_is_transient(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     feed_all(detection, stream.run(40, 41.75))
     del stream.broken["tikv1", "status"]
@@ -79,9 +80,9 @@ def test_brief_unconfirmed_timeout_is_transient(well: tuple[Detection, Stream]) 
 
 
 @pytest.mark.thorough
-def test_lost_engine_is_not_a_lost_cluster(well: tuple[Detection, Stream]) -> None:
+def test_lost_engine_is_not_a_lost_cluster(warmed_up: tuple[Detection, Stream]) -> None:
     """The engine's port proxies stop with it: every published port refuses, and every process answers directly."""
-    detection, stream = well
+    detection, stream = warmed_up
 
     def add_direct_answers(start: float, end: float) -> Iterator[Observation]:
         for obs in stream.run(start, end):
@@ -100,26 +101,28 @@ def test_lost_engine_is_not_a_lost_cluster(well: tuple[Detection, Stream]) -> No
 
 
 @pytest.mark.parametrize("empty", ["0B", "0 B", "0"])
-def test_new_pd_leader_without_disk_metrics_reports_no_full_disk(well: tuple[Detection, Stream], empty: str) -> None:
-    detection, stream = well
+def test_new_pd_leader_without_disk_metrics_reports_no_full_disk(
+    warmed_up: tuple[Detection, Stream], empty: str
+) -> None:
+    detection, stream = warmed_up
     stream.leader, stream.capacity = "pd1", empty
     found = feed_all(detection, stream.run(40, 52))
     assert Symptom.NO_SPACE not in {f.symptom for i in found for f in i.findings}
 
 
 def test_fivefold_latency_is_detected_at_normal_throughput(
-    well: tuple[Detection, Stream],
+    warmed_up: tuple[Detection, Stream],
 ) -> None:
-    detection, stream = well
+    detection, stream = warmed_up
     stream.mean_us = 4500
     found = feed_all(detection, stream.run(40, 52))
     assert Symptom.CLIENT_SLOW in {f.symptom for i in found for f in i.findings}
 
 
 @pytest.mark.thorough
-def test_stalled_clients_remain_an_incident(well: tuple[Detection, Stream]) -> None:
+def test_stalled_clients_remain_an_incident(warmed_up: tuple[Detection, Stream]) -> None:
     """All components are healthy again, so after a while the stall has a cause of its own."""
-    detection, stream = well
+    detection, stream = warmed_up
     stream.ops = 0
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(detection, stream.run(40, 50))
@@ -130,8 +133,8 @@ def test_stalled_clients_remain_an_incident(well: tuple[Detection, Stream]) -> N
 
 
 @pytest.mark.thorough
-def test_no_component_is_blamed_when_all_are_late(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_no_component_is_blamed_when_all_are_late(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     late = {**OK_ANSWER, "rtt_ms": 80.0}
     for second in range(40, 100):
         slow = second % 3 != 0
@@ -143,49 +146,49 @@ def test_no_component_is_blamed_when_all_are_late(well: tuple[Detection, Stream]
 
 
 def delay_store(
-    stream: Stream, chance: Random, start: float, end: float, delay_ms: float, noise_ms: float = 15.0
+    stream: Stream, random: Random, start: float, end: float, delay_ms: float, noise_ms: float = 15.0
 ) -> Iterator[Observation]:
-    """Let each answer of a busy host take its own time, `noise_ms` in the mean, and those of tikv1 `delay_ms` more."""
+    """Yield the stream with random delays averaging `noise_ms` on all servers, plus `delay_ms` on tikv1."""
     for quarter in range(int(start * 4), int(end * 4)):
         for kind, names in (("status", STORES), ("ping", MEMBERS)):
             for name in names:
-                rtt_ms = 1 + chance.expovariate(1 / noise_ms) + delay_ms * (name == "tikv1")
+                rtt_ms = 1 + random.expovariate(1 / noise_ms) + delay_ms * (name == "tikv1")
                 stream.broken[name, kind] = {**OK_ANSWER, "rtt_ms": rtt_ms}
         yield from stream.observe_at(quarter / 4)
 
 
-def answer_in_turns(stream: Stream, start: int, end: int, turns: dict[str, tuple[float, ...]]) -> Iterator[Observation]:
-    """Let each process answer in its times in turn; those under "" are for the processes that are not named."""
+def cycle_rtts(stream: Stream, start: int, end: int, rtts_ms: dict[str, tuple[float, ...]]) -> Iterator[Observation]:
+    """Yield the stream while each server cycles through its response times."""
     for quarter in range(start * 4, end * 4):
         for kind, names in (("status", STORES), ("ping", MEMBERS)):
             for name in names:
-                times_ms = turns.get(name, turns[""])
+                times_ms = rtts_ms.get(name, rtts_ms[OTHERS])
                 stream.broken[name, kind] = {**OK_ANSWER, "rtt_ms": times_ms[quarter % len(times_ms)]}
         yield from stream.observe_at(quarter / 4)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("before", "then", "accused"),
+    ("rtts_before", "rtts_after", "blamed"),
     [
-        ({"": (5, 25, 40), "pd1": (5, 14, 25)}, {"": (5, 25, 40), "pd1": (5, 14, 37)}, []),
-        ({"": (2, 4, 6)}, {"": (2, 4, 15), "pd1": (2, 4, 20)}, []),
-        ({"": (5, 25, 40), "pd1": (5, 14, 25)}, {"": (5, 25, 40), "pd1": (5, 14, 110)}, ["pd1"]),
-        ({"": (2, 4, 6)}, {"": (2, 4, 6), "pd1": (2, 4, 37)}, ["pd1"]),
-        ({"": (80, 81, 82), "pd1": (2, 4, 6)}, {"": (80, 81, 82), "pd1": (2, 4, 37)}, ["pd1"]),
+        ({OTHERS: (5, 25, 40), "pd1": (5, 14, 25)}, {OTHERS: (5, 25, 40), "pd1": (5, 14, 37)}, []),
+        ({OTHERS: (2, 4, 6)}, {OTHERS: (2, 4, 15), "pd1": (2, 4, 20)}, []),
+        ({OTHERS: (5, 25, 40), "pd1": (5, 14, 25)}, {OTHERS: (5, 25, 40), "pd1": (5, 14, 110)}, ["pd1"]),
+        ({OTHERS: (2, 4, 6)}, {OTHERS: (2, 4, 6), "pd1": (2, 4, 37)}, ["pd1"]),
+        ({OTHERS: (80, 81, 82), "pd1": (2, 4, 6)}, {OTHERS: (80, 81, 82), "pd1": (2, 4, 37)}, ["pd1"]),
     ],
     ids=["its past was luckier", "all rise a little", "far slower", "a quiet host", "the others are far away"],
 )
 def test_late_responses_blame_only_a_process_slower_than_the_others(
-    before: dict[str, tuple[float, ...]], then: dict[str, tuple[float, ...]], accused: list[str]
+    rtts_before: dict[str, tuple[float, ...]], rtts_after: dict[str, tuple[float, ...]], blamed: list[str]
 ) -> None:
     detection, stream = Detection(), Stream()
-    feed_all(detection, answer_in_turns(stream, 0, 30, before))
-    assert [i.component for i in feed_all(detection, answer_in_turns(stream, 30, 50, then))] == accused
+    feed_all(detection, cycle_rtts(stream, 0, 30, rtts_before))
+    assert [i.component for i in feed_all(detection, cycle_rtts(stream, 30, 50, rtts_after))] == blamed
 
 
 def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]:
-    """Let the console itself get no CPU time, so that late answers say nothing."""
+    """Add 900ms of console lag to every tick, which makes response times unreliable."""
     for obs in observations:
         yield obs
         if obs.kind == "tick":
@@ -195,11 +198,11 @@ def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_constant_delay_is_detected_as_latency_on_busy_host(seed: int) -> None:
-    detection, stream, chance = Detection(), Stream(), Random(seed)
-    feed_all(detection, delay_store(stream, chance, start=0, end=60, delay_ms=0))
-    feed_all(detection, starve_console(delay_store(stream, chance, start=60, end=75, delay_ms=0)))
+    detection, stream, random = Detection(), Stream(), Random(seed)
+    feed_all(detection, delay_store(stream, random, start=0, end=60, delay_ms=0))
+    feed_all(detection, starve_console(delay_store(stream, random, start=60, end=75, delay_ms=0)))
     assert detection.incidents == ()
-    (found,) = feed_all(detection, delay_store(stream, chance, start=75, end=90, delay_ms=100))
+    (found,) = feed_all(detection, delay_store(stream, random, start=75, end=90, delay_ms=100))
     assert found.components == ("tikv1",)
     assert found.is_confirmed
     assert Symptom.DELAYED in {f.symptom for f in found.findings}
@@ -208,10 +211,10 @@ def test_constant_delay_is_detected_as_latency_on_busy_host(seed: int) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_during_console_lag_starts_at_last_fast_response(seed: int) -> None:
-    detection, stream, chance = Detection(), Stream(), Random(seed)
-    feed_all(detection, delay_store(stream, chance, start=0, end=60, delay_ms=0))
-    feed_all(detection, starve_console(delay_store(stream, chance, start=60, end=75, delay_ms=100)))
-    (found,) = feed_all(detection, delay_store(stream, chance, start=75, end=90, delay_ms=100))
+    detection, stream, random = Detection(), Stream(), Random(seed)
+    feed_all(detection, delay_store(stream, random, start=0, end=60, delay_ms=0))
+    feed_all(detection, starve_console(delay_store(stream, random, start=60, end=75, delay_ms=100)))
+    (found,) = feed_all(detection, delay_store(stream, random, start=75, end=90, delay_ms=100))
     assert found.opened > 75
     assert found.began == pytest.approx(60, abs=1)
 
@@ -219,14 +222,14 @@ def test_latency_during_console_lag_starts_at_last_fast_response(seed: int) -> N
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_slow_responses_with_low_rtt_stay_unconfirmed_on_busy_host(seed: int) -> None:
-    detection, stream, chance = Detection(), Stream(), Random(seed)
-    feed_all(detection, delay_store(stream, chance, start=0, end=60, delay_ms=0))
+    detection, stream, random = Detection(), Stream(), Random(seed)
+    feed_all(detection, delay_store(stream, random, start=0, end=60, delay_ms=0))
     for second in range(60, 90):
         detection.feed(Observation(second, "console", "host", {"pressure": 90.0}))
         detection.feed(Observation(second, "tikv1", "direct", {**OK_ANSWER, "path_ms": 0.02}))
         feed_all(
             detection,
-            delay_store(stream, chance, start=second, end=second + 1, delay_ms=chance.choice((0, 60, 150, 300))),
+            delay_store(stream, random, start=second, end=second + 1, delay_ms=random.choice((0, 60, 150, 300))),
         )
     assert not any(i.is_confirmed for i in detection.incidents)
 
@@ -234,11 +237,11 @@ def test_slow_responses_with_low_rtt_stay_unconfirmed_on_busy_host(seed: int) ->
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_incident_ends_even_if_host_gets_busier(seed: int) -> None:
-    detection, stream, chance = Detection(), Stream(), Random(seed)
-    feed_all(detection, delay_store(stream, chance, start=0, end=60, delay_ms=0, noise_ms=2))
-    (found,) = feed_all(detection, delay_store(stream, chance, start=60, end=80, delay_ms=100, noise_ms=2))
+    detection, stream, random = Detection(), Stream(), Random(seed)
+    feed_all(detection, delay_store(stream, random, start=0, end=60, delay_ms=0, noise_ms=2))
+    (found,) = feed_all(detection, delay_store(stream, random, start=60, end=80, delay_ms=100, noise_ms=2))
     assert found.ended is None
-    after = feed_all(detection, delay_store(stream, chance, start=80, end=110, delay_ms=0, noise_ms=15))
+    after = feed_all(detection, delay_store(stream, random, start=80, end=110, delay_ms=0, noise_ms=15))
     assert after[0].ended is not None
     assert after[0].ended < 95
 
@@ -248,9 +251,9 @@ def test_latency_incident_ends_even_if_host_gets_busier(seed: int) -> None:
     ("pressure", "mean_us", "is_confirmed"), [(5, 4000, True), (90, 4000, False), (90, 200_000, True)]
 )
 def test_busy_host_raises_client_latency_threshold(
-    well: tuple[Detection, Stream], pressure: float, mean_us: int, is_confirmed: bool
+    warmed_up: tuple[Detection, Stream], pressure: float, mean_us: int, is_confirmed: bool
 ) -> None:
-    detection, stream = well
+    detection, stream = warmed_up
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
     stream.mean_us = mean_us
     assert [i.is_confirmed for i in feed_all(detection, stream.run(40, 70))] == [True] * is_confirmed
@@ -258,15 +261,15 @@ def test_busy_host_raises_client_latency_threshold(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("pressure", "shares", "is_confirmed"),
+    ("pressure", "baseline_fractions", "is_confirmed"),
     [(5, (0.45,), True), (90, (0.45,), False), (90, (0.1,), True), (90, (0.45, 0.1), True)],
 )
 def test_halved_throughput_is_tolerated_on_busy_host(
-    well: tuple[Detection, Stream], pressure: float, shares: tuple[float, ...], is_confirmed: bool
+    warmed_up: tuple[Detection, Stream], pressure: float, baseline_fractions: tuple[float, ...], is_confirmed: bool
 ) -> None:
-    detection, stream = well
+    detection, stream = warmed_up
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
-    for step, share in enumerate((*shares, 1.0)):
+    for step, share in enumerate((*baseline_fractions, 1.0)):
         stream.ops = int(share * BASELINE_OPS)
         feed_all(detection, stream.run(40 + 20 * step, 60 + 20 * step))
     assert [i.is_confirmed for i in detection.incidents] == [True] * is_confirmed

@@ -25,7 +25,7 @@ def feed_all(detection: Detection, observations: Iterable[Observation]) -> tuple
 
 
 @pytest.fixture
-def well() -> tuple[Detection, Stream]:
+def warmed_up() -> tuple[Detection, Stream]:
     """Detection and stream after thirty quiet seconds."""
     detection, stream = Detection(), Stream()
     assert feed_all(detection, stream.run(0, 30)) == ()
@@ -38,30 +38,30 @@ def get_only(incidents: tuple[Incident, ...]) -> Incident:
 
 
 @pytest.mark.thorough
-def test_steady_state_raises_nothing(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_steady_state_raises_nothing(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     assert feed_all(detection, stream.run(30, 200)) == ()
 
 
-def test_probe_detects_refused_status_port_immediately(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_probe_detects_refused_status_port_immediately(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     incident = get_only(feed_all(detection, stream.run(30, 31)))
     assert incident.components == ("tikv1",)
     assert incident.find_detection_times() == {"probe": 30.0}
 
 
-def test_incident_requires_more_than_one_timeout(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_incident_requires_more_than_one_timeout(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     assert feed_all(detection, stream.observe_at(30)) == ()
     incident = get_only(feed_all(detection, stream.run(30.25, 33)))
     assert incident.find_detection_times()["probe"] <= 31.5
-    assert incident.began == pytest.approx(29.5)
+    assert incident.began == pytest.approx(29.5)  # when the first 500ms probe was sent
 
 
-def test_timeouts_on_all_components_open_no_incident(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_timeouts_on_all_components_open_no_incident(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     for name in STORES:
         stream.broken[name, "status"] = SILENT_ANSWER
     for name in MEMBERS:
@@ -69,8 +69,8 @@ def test_timeouts_on_all_components_open_no_incident(well: tuple[Detection, Stre
     assert feed_all(detection, stream.run(30, 36)) == ()
 
 
-def test_late_observer_blames_no_component_for_silence(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_late_observer_blames_no_component_for_silence(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     for obs in stream.run(30, 34):
         late = Observation(obs.t, "console", "tick", {"lag_ms": 900.0}) if obs.kind == "tick" else obs
@@ -78,8 +78,8 @@ def test_late_observer_blames_no_component_for_silence(well: tuple[Detection, St
     assert detection.incidents == ()
 
 
-def test_docker_event_reports_exit_with_code(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_docker_event_reports_exit_with_code(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.states["tikv2"] = "exited"
     incident = get_only(
         feed_all(detection, [build_event(30.1, "die", "tikv2", exitCode="137"), *stream.run(30.25, 32)])
@@ -89,18 +89,18 @@ def test_docker_event_reports_exit_with_code(well: tuple[Detection, Stream]) -> 
     assert "137" in incident.findings[0].text
 
 
-def test_pd_sees_a_late_heartbeat_before_it_says_disconnected(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_pd_sees_a_late_heartbeat_before_it_says_disconnected(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.stopped_beats["tikv0"] = 30.0
     incident = get_only(feed_all(detection, stream.run(30, 60)))
     first = {f.symptom: f.seen for f in incident.findings}
     assert first[Symptom.HEARTBEAT_LATE] < first[Symptom.DISCONNECTED]
     assert 42 <= first[Symptom.HEARTBEAT_LATE] <= 44
-    assert 50 <= first[Symptom.DISCONNECTED] <= 52
+    assert 50 <= first[Symptom.DISCONNECTED] <= 52  # PD reports Disconnected after 20s.
 
 
-def test_stores_are_not_blamed_for_a_new_pd_leader(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_stores_are_not_blamed_for_a_new_pd_leader(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     for name in STORES:
         stream.stopped_beats[name] = 5.0
     stream.leader = "pd2"
@@ -109,8 +109,8 @@ def test_stores_are_not_blamed_for_a_new_pd_leader(well: tuple[Detection, Stream
 
 
 @pytest.mark.thorough
-def test_pd_leader_loss_is_one_incident_and_blames_no_store(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_pd_leader_loss_is_one_incident_and_blames_no_store(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.states["pd0"] = "exited"
     for kind in ("stores", "members", "health", "ping"):
         stream.broken["pd0", kind] = REFUSED_ANSWER
@@ -132,16 +132,16 @@ def test_pd_leader_loss_is_one_incident_and_blames_no_store(well: tuple[Detectio
     assert {"docker", "pd", "probe"} <= set(incident.find_detection_times())
 
 
-def test_zero_throughput_is_an_incident_without_a_component(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_zero_throughput_is_an_incident_without_a_component(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.ops = 0
     incident = get_only(feed_all(detection, stream.run(30, 34)))
     assert incident.components == ()
     assert set(incident.find_detection_times()) == {"workload"}
 
 
-def test_component_found_later_joins_the_same_incident(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_component_found_later_joins_the_same_incident(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.ops = 0
     feed_all(detection, stream.run(30, 34))
     stream.broken["tikv1", "status"] = SILENT_ANSWER
@@ -150,31 +150,31 @@ def test_component_found_later_joins_the_same_incident(well: tuple[Detection, St
     assert set(incident.find_detection_times()) == {"workload", "probe"}
 
 
-def test_missing_client_output_is_blamed_on_the_client(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_missing_client_output_is_blamed_on_the_client(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.broken["ycsb", "line"] = None
     incident = get_only(feed_all(detection, stream.run(30, 38)))
     assert incident.components == ("ycsb",)
     assert [f.symptom for f in incident.findings] == ["no-lines"]
 
 
-def test_graceful_workload_stop_opens_no_incident(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_graceful_workload_stop_opens_no_incident(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.broken["ycsb", "line"] = None
     stream.states["ycsb"] = "exited"
     assert feed_all(detection, [build_event(30.1, "die", "ycsb", exitCode="143"), *stream.run(30.25, 45)]) == ()
 
 
-def test_simultaneous_store_failures_are_one_incident(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
-    deaths = [build_event(30.0, "die", "tikv0", exitCode="137"), build_event(30.3, "die", "tikv2", exitCode="137")]
+def test_simultaneous_store_failures_are_one_incident(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
+    exits = [build_event(30.0, "die", "tikv0", exitCode="137"), build_event(30.3, "die", "tikv2", exitCode="137")]
     stream.states["tikv0"] = stream.states["tikv2"] = "exited"
-    incident = get_only(feed_all(detection, [*deaths, *stream.run(30.5, 33)]))
+    incident = get_only(feed_all(detection, [*exits, *stream.run(30.5, 33)]))
     assert incident.components == ("tikv0", "tikv2")
 
 
-def test_separate_store_failures_are_two_incidents(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_separate_store_failures_are_two_incidents(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     feed_all(detection, [build_event(30.0, "die", "tikv0", exitCode="137")])
     stream.states["tikv0"] = "exited"
     feed_all(detection, stream.run(30.25, 50))
@@ -184,8 +184,8 @@ def test_separate_store_failures_are_two_incidents(well: tuple[Detection, Stream
 
 
 @pytest.mark.thorough
-def test_incident_ends_when_its_component_is_healthy_again(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_incident_ends_when_its_component_is_healthy_again(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(detection, stream.run(30, 40))
     del stream.broken["tikv1", "status"]
@@ -194,8 +194,8 @@ def test_incident_ends_when_its_component_is_healthy_again(well: tuple[Detection
     assert feed_all(detection, stream.run(50, 80)) == detection.incidents
 
 
-def test_a_lost_source_is_not_a_dead_cluster(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_a_lost_source_is_not_a_dead_cluster(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     for key in ("containers", "event"):
         stream.broken["docker", key] = None
     stream.broken["ycsb", "line"] = None
@@ -204,8 +204,8 @@ def test_a_lost_source_is_not_a_dead_cluster(well: tuple[Detection, Stream]) -> 
     assert feed_all(detection, [*extra, *stream.run(30, 60)]) == ()
 
 
-def test_injector_observations_do_not_affect_detection(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_injector_observations_do_not_affect_detection(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     other = Detection()
     feed_all(other, Stream().run(0, 30))
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
@@ -230,9 +230,9 @@ def test_data_plane_mode_hides_engine_commands_and_flags() -> None:
 
 
 @pytest.mark.thorough
-def test_falling_slow_score_does_not_keep_incident_open(well: tuple[Detection, Stream]) -> None:
+def test_falling_slow_score_does_not_keep_incident_open(warmed_up: tuple[Detection, Stream]) -> None:
     """The slow score doubles every 3 s of a slow disk and takes minutes to fall (docs/facts/tikv.md 2.5)."""
-    detection, stream = well
+    detection, stream = warmed_up
     for t, score in ((30, 8), (33, 16), (36, 32)):
         stream.scores["tikv1"] = score
         incidents = feed_all(detection, stream.run(t, t + 3))
@@ -281,13 +281,13 @@ def test_gap_of_years_is_processed_quickly() -> None:
 
 @pytest.mark.thorough
 def test_gradual_leader_loss_is_counted_from_initial_count(
-    well: tuple[Detection, Stream],
+    warmed_up: tuple[Detection, Stream],
 ) -> None:
     """Three members report the same count each second; the other stores have taken over the missing leaders."""
-    detection, stream = well
+    detection, stream = warmed_up
     stream.broken[("tikv0", "status")] = REFUSED_ANSWER
-    for n, left in enumerate((3, 1, 0)):
-        stream.leaders = {"tikv0": left, "tikv1": 8 - left, "tikv2": 4}
+    for n, remaining in enumerate((3, 1, 0)):
+        stream.leaders = {"tikv0": remaining, "tikv1": 8 - remaining, "tikv2": 4}
         incidents = feed_all(detection, stream.run(30 + 4 * n, 34 + 4 * n))
     texts = [f.text for f in get_only(incidents).findings]
     assert [f.value for f in incidents[0].findings if f.symptom is Symptom.LEADERS_LEFT] == [4]
@@ -312,8 +312,8 @@ def test_slow_polling_in_recording_causes_no_late_heartbeats() -> None:
 
 
 @pytest.mark.thorough
-def test_leaders_that_pd_moved_before_a_failure_are_not_counted(well: tuple[Detection, Stream]) -> None:
-    detection, stream = well
+def test_leaders_that_pd_moved_before_a_failure_are_not_counted(warmed_up: tuple[Detection, Stream]) -> None:
+    detection, stream = warmed_up
     stream.leaders = {"tikv0": 3, "tikv1": 5, "tikv2": 4}
     feed_all(detection, stream.run(30, 34))
     stream.broken[("tikv0", "status")] = REFUSED_ANSWER

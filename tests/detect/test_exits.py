@@ -18,19 +18,21 @@ from tests.ui import fakes
 from .builders import ENDED, end_server
 
 
-def count_crashes(pipeline: DiagnosisPipeline, ordered: Sequence[OrderedEnd] = ()) -> int:
-    return len(list_crashes(pipeline.cluster, pipeline.detection.incidents, 0.0, ordered, allows_kills=True))
+def count_crashes(pipeline: DiagnosisPipeline, injected_exits: Sequence[OrderedEnd] = ()) -> int:
+    return len(list_crashes(pipeline.cluster, pipeline.detection.incidents, 0.0, injected_exits, allows_kills=True))
 
 
-def format_card(pipeline: DiagnosisPipeline, *timers: FaultRecord) -> str:
+def format_summary(pipeline: DiagnosisPipeline, *records: FaultRecord) -> str:
     incidents = tuple(pipeline.detection.incidents)
-    view = replace(fakes.build_view(), cluster=pipeline.cluster, incidents=incidents, fault_records=timers)
+    view = replace(fakes.build_view(), cluster=pipeline.cluster, incidents=incidents, fault_records=records)
     return ClosingCard(view).format_text()
 
 
 @pytest.mark.parametrize(
-    ("name", "code", "how", "fault"),
+    ("name", "code", "circumstances", "fault"),
     [
+        # Exit code 128 + N means signal N: 2 INT, 3 QUIT, 6 ABRT, 7 BUS, 9 KILL, 11 SEGV.
+        # "signal" is what the engine sent before the exit, such as 10 (USR1) or 15 (TERM).
         ("tikv1", 134, {"signal": "6"}, "crash"),
         ("tikv1", 139, {"signal": "15"}, "crash"),
         ("tikv1", 135, {"logs_shutdown": True}, "crash"),
@@ -46,15 +48,15 @@ def format_card(pipeline: DiagnosisPipeline, *timers: FaultRecord) -> str:
         ("tikv1", 128, {"logs_shutdown": True}, "kill"),
     ],
 )
-def test_exit_is_classified_by_its_status_and_log(name: str, code: int | None, how: dict, fault: str) -> None:
-    pipeline = end_server(name, code, **how)
+def test_exit_is_classified_by_its_status_and_log(name: str, code: int | None, circumstances: dict, fault: str) -> None:
+    pipeline = end_server(name, code, **circumstances)
     assert [diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed] == [fault]
     assert count_crashes(pipeline) == (fault == "crash")
-    assert ("none detected" in format_card(pipeline)) == (fault != "crash")
+    assert ("none detected" in format_summary(pipeline)) == (fault != "crash")
 
 
 def test_segfault_during_injected_stop_counts_as_crash() -> None:
-    assert count_crashes(end_server("tikv1", 139, signal="15"), [OrderedEnd("tikv1", 0.0, math.inf)]) == 1
+    assert count_crashes(end_server("tikv1", 139, signal="15"), [OrderedEnd("tikv1", since=0.0, until=math.inf)]) == 1
 
 
 def test_exit_without_status_may_be_kill_or_crash() -> None:
@@ -62,8 +64,8 @@ def test_exit_without_status_may_be_kill_or_crash() -> None:
     (diagnosed,) = pipeline.diagnosed
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]
     assert diagnosed.diagnosis.narrative.startswith("tikv1 exited abruptly")
-    assert "possible: tikv1" in format_card(pipeline)
+    assert "possible: tikv1" in format_summary(pipeline)
     injected = FaultRecord(
         "kill tikv1", ENDED, (fakes.build_injection(),), (RecordedIncident(diagnosed.incident, diagnosed.diagnosis),)
     )
-    assert "no unexpected crashes" in format_card(pipeline, injected)
+    assert "no unexpected crashes" in format_summary(pipeline, injected)

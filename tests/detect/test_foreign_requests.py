@@ -16,11 +16,12 @@ from tests.support.builders import build_traffic
 from .builders import run_detector
 
 Scrape = tuple[int, tuple[int, ...]]  # operations a second of the client, and requests a second of each store
+EVEN_LOAD = ""  # foreign load without a hot store
 BASELINE: Scrape = 150, (145, 75, 0)
 
 
-def find_load(*scrapes: Scrape, baseline: Scrape = BASELINE, outage: range = range(0)) -> str | None:
-    """Return the hot store after a quiet minute and these scrapes: "" for a general load, None for none.
+def find_foreign_load(*scrapes: Scrape, baseline: Scrape = BASELINE, outage: range = range(0)) -> str | None:
+    """Return the hot store after 12 baseline scrapes and these: EVEN_LOAD if none is hot, None if no load.
 
     `outage`: the numbers of the scrapes during which tikv1 is paused.
     """
@@ -37,15 +38,17 @@ def find_load(*scrapes: Scrape, baseline: Scrape = BASELINE, outage: range = ran
         load = Workload(intervals=tuple(intervals))
         run_detector(detector, ledger, Cluster(t=t, stores={s.name: s for s in stores}, workload=load))
     hot = ledger.find(Symptom.ONE_BUSY, None)
-    return None if not ledger.find(Symptom.FOREIGN_LOAD, None) else hot.other if hot else ""
+    return None if not ledger.find(Symptom.FOREIGN_LOAD, None) else hot.other if hot else EVEN_LOAD
 
 
 @pytest.mark.parametrize(
     ("scrapes", "expected"),
     [
         pytest.param([(150, (759, 83, 0))] * 2, "tikv0", id="hot keys"),
-        pytest.param([(100, (698, 449, 0))] * 2, "", id="overload"),
-        pytest.param([(150, (738, 80, 0)), (100, (698, 449, 0))], "", id="overload that one store reports first"),
+        pytest.param([(100, (698, 449, 0))] * 2, EVEN_LOAD, id="overload"),
+        pytest.param(
+            [(150, (738, 80, 0)), (100, (698, 449, 0))], EVEN_LOAD, id="overload that one store reports first"
+        ),
         pytest.param([(150, (590, 75, 0))], None, id="one burst of a counter"),
         pytest.param([(150, (290, 75, 0))] * 3, "tikv0", id="a small excess that lasts"),
         pytest.param([(600, (604, 311, 0))] * 3, None, id="the client catches up"),
@@ -55,12 +58,12 @@ def find_load(*scrapes: Scrape, baseline: Scrape = BASELINE, outage: range = ran
     ],
 )
 def test_only_requests_above_client_rate_count_as_foreign_load(scrapes: list[Scrape], expected: str | None) -> None:
-    assert find_load(*scrapes) == expected
+    assert find_foreign_load(*scrapes) == expected
 
 
-@pytest.mark.parametrize(("requests", "expected"), [((812, 50, 0), "tikv0"), ((676, 142, 0), "")])
+@pytest.mark.parametrize(("requests", "expected"), [((812, 50, 0), "tikv0"), ((676, 142, 0), EVEN_LOAD)])
 def test_busiest_store_is_hot_only_if_other_stores_stay_near_baseline(requests: tuple[int, ...], expected: str) -> None:
-    assert find_load(*[(120, requests)] * 2, baseline=(120, (150, 35, 0))) == expected
+    assert find_foreign_load(*[(120, requests)] * 2, baseline=(120, (150, 35, 0))) == expected
 
 
 @pytest.mark.parametrize(("check_ops", "is_foreign"), [(50, False), (20, True)])
@@ -82,12 +85,12 @@ def test_a_sql_check_that_speeds_up_is_not_another_client(check_ops: int, is_for
 
 
 def test_a_store_that_always_serves_everything_is_not_hot() -> None:
-    assert find_load(*[(150, (900, 0, 0))] * 2, baseline=(150, (220, 0, 0))) == ""
+    assert find_foreign_load(*[(150, (900, 0, 0))] * 2, baseline=(150, (220, 0, 0))) == EVEN_LOAD
 
 
 def test_a_store_that_got_all_leaders_in_an_outage_is_not_hot() -> None:
     alone = [(150, (220, 0, 0))] * 5
-    assert find_load(*alone, *[(150, (900, 0, 0))] * 2, outage=range(13, 17)) == ""
+    assert find_foreign_load(*alone, *[(150, (900, 0, 0))] * 2, outage=range(13, 17)) == EVEN_LOAD
 
 
 @pytest.mark.parametrize(("onset", "beginnings"), [(38, [30]), (125, [30, 125])])

@@ -26,6 +26,7 @@ FAULT_BY_FACT = {
 
 
 def build(symptom: Symptom, component: str | None, began: float, ended: float, **more: object) -> Finding:
+    """Build a finding that lasts from second `began` to `ended`. Cluster-wide symptoms have no component."""
     vantage, fault = SYMPTOMS[symptom].signal.vantage, FAULT_BY_FACT.get(symptom)
     return replace(
         Finding(vantage, symptom, component, began, began, symptom.value, cleared=ended, fault=fault), **more
@@ -37,6 +38,7 @@ def build_restart(component: str, began: float) -> Finding:
 
 
 def fuse(*findings: Finding, domains: tuple[Domain, ...] = ()) -> tuple[Incident, ...]:
+    """Raise and clear the findings at their times, and return the incidents in start order."""
     fusion = Fusion()
     fusion.domains = domains
     for t in range(400):
@@ -46,6 +48,7 @@ def fuse(*findings: Finding, domains: tuple[Domain, ...] = ()) -> tuple[Incident
 
 
 def list_times(*findings: Finding) -> list[tuple[str, float, float | None, float | None]]:
+    """Return (component, began, cause ended, recovered) for each incident."""
     return [(i.component, i.began, i.cause_ended, i.ended) for i in fuse(*findings)]
 
 
@@ -67,7 +70,8 @@ def test_direct_evidence_opens_new_incident_after_any_earlier_fault(first: Sympt
 
 
 def test_concurrent_causes_on_one_store_are_separate_incidents() -> None:
-    quota, pause = build(Symptom.CPU_LIMITED, "tikv0", 10, 70), build(Symptom.PAUSED, "tikv0", 22, 37)
+    quota = build(Symptom.CPU_LIMITED, "tikv0", 10, 70)
+    pause = build(Symptom.PAUSED, "tikv0", 22, 37)
     assert list_times(quota, pause, build(Symptom.SILENT, "tikv0", 23, 37)) == [
         ("tikv0", 10, 70, 70),
         ("tikv0", 22, 37, 37),
@@ -75,7 +79,8 @@ def test_concurrent_causes_on_one_store_are_separate_incidents() -> None:
 
 
 def test_latency_during_partition_recovery_is_new_incident() -> None:
-    partition, slow = build(Symptom.NO_NETWORK, "tikv0", 10, 29), build(Symptom.CLIENT_SLOW, None, 12, 56)
+    partition = build(Symptom.NO_NETWORK, "tikv0", 10, 29)
+    slow = build(Symptom.CLIENT_SLOW, None, 12, 56)
     times = list_times(partition, slow, build(Symptom.FAR, "tikv0", 34, 54))
     assert [t[:3] for t in times] == [("tikv0", 10, 29), ("tikv0", 34, 54)]
 
@@ -99,20 +104,30 @@ def test_slow_commits_during_catch_up_join_same_incident() -> None:
 
 
 @pytest.mark.parametrize(
-    ("symptom", "onset", "count"), [(Symptom.SILENT, 12, 1), (Symptom.SILENT, 14, 2), (Symptom.REFUSED, 10, 2)]
+    ("symptom", "onset", "incident_count"), [(Symptom.SILENT, 12, 1), (Symptom.SILENT, 14, 2), (Symptom.REFUSED, 10, 2)]
 )
-def test_simultaneous_equal_symptoms_have_one_cause(symptom: Symptom, onset: float, count: int) -> None:
-    assert len(fuse(build(Symptom.SILENT, "tikv0", 10, 40), build(symptom, "tikv1", onset, 40))) == count
+def test_simultaneous_equal_symptoms_have_one_cause(symptom: Symptom, onset: float, incident_count: int) -> None:
+    assert len(fuse(build(Symptom.SILENT, "tikv0", 10, 40), build(symptom, "tikv1", onset, 40))) == incident_count
 
 
-@pytest.mark.parametrize(("down_s", "code", "count"), [(2, 137, 1), (20, 101, 1), (20, 137, 3)])
-def test_repeated_exits_are_one_incident_except_kills_with_slow_restart(down_s: int, code: int, count: int) -> None:
-    assert len(fuse(*(build(Symptom.EXITED, "tikv0", t, t + down_s, value=code) for t in (10, 40, 70)))) == count
+@pytest.mark.parametrize(
+    ("down_s", "code", "incident_count"),
+    [(2, 137, 1), (20, 101, 1), (20, 137, 3)],
+    ids=["kills with fast restart", "panics", "kills with slow restart"],
+)
+def test_repeated_exits_are_one_incident_except_kills_with_slow_restart(
+    down_s: int, code: int, incident_count: int
+) -> None:
+    assert (
+        len(fuse(*(build(Symptom.EXITED, "tikv0", t, t + down_s, value=code) for t in (10, 40, 70)))) == incident_count
+    )
 
 
 def test_incident_is_dropped_if_its_finding_had_ended_before() -> None:
-    fusion, throttled = Fusion(), build(Symptom.THROTTLED, "tikv0", 10, 29)
-    quota, eviction = build(Symptom.CPU_LIMITED, "tikv0", 10, 29), build(Symptom.EVICTED, "tikv0", 31, 90)
+    fusion = Fusion()
+    throttled = build(Symptom.THROTTLED, "tikv0", 10, 29)
+    quota = build(Symptom.CPU_LIMITED, "tikv0", 10, 29)
+    eviction = build(Symptom.EVICTED, "tikv0", 31, 90)
     changes = {
         10: [replace(f, cleared=None) for f in (quota, throttled)],
         29: [quota],
@@ -142,10 +157,8 @@ def test_client_findings_join_the_incident_that_began_with_them() -> None:
 
 
 def test_later_incident_does_not_inherit_earlier_symptoms() -> None:
-    partition, complaint = (
-        build(Symptom.NO_NETWORK, "tikv2", 42, 67),
-        build(Symptom.CLIENT_NO_SUCH_HOST, "tikv2", 58, 67),
-    )
+    partition = build(Symptom.NO_NETWORK, "tikv2", 42, 67)
+    complaint = build(Symptom.CLIENT_NO_SUCH_HOST, "tikv2", 58, 67)
     incidents = fuse(partition, complaint, build(Symptom.HEARTBEAT_LATE, "tikv2", 72, 100))
     assert [i.began for i in incidents] == [42, 72]
 
@@ -178,7 +191,8 @@ def test_repeated_cpu_waits_under_same_load_are_one_incident() -> None:
 
 
 def test_stale_connection_error_opens_no_new_incident() -> None:
-    pause, cut = build(Symptom.PAUSED, "tikv2", 10, 30), build(Symptom.PEERS_LOST, "tikv0", 150, 200)
+    pause = build(Symptom.PAUSED, "tikv2", 10, 30)
+    cut = build(Symptom.PEERS_LOST, "tikv0", 150, 200)
     complaint = build(Symptom.CLIENT_NO_CONNECTION, "tikv2", 170, 190, is_strong=False)
     assert [i.components for i in fuse(pause, cut, complaint)] == [("tikv2",), ("tikv0",)]
 
@@ -199,8 +213,8 @@ def test_single_signal_is_confirmed_after_per_symptom_delay(symptom: Symptom, se
 
 @pytest.mark.parametrize(("is_strong", "is_confirmed"), [(True, True), (False, False)])
 def test_second_signal_confirms_unless_it_is_noise(is_strong: bool, is_confirmed: bool) -> None:
-    felt = build(Symptom.CLIENT_SLOW, None, 10, 13, is_strong=is_strong)
-    assert [i.is_confirmed for i in fuse(build(Symptom.SLOW, "tikv1", 10, 15), felt)] == [is_confirmed]
+    slowdown = build(Symptom.CLIENT_SLOW, None, 10, 13, is_strong=is_strong)
+    assert [i.is_confirmed for i in fuse(build(Symptom.SLOW, "tikv1", 10, 15), slowdown)] == [is_confirmed]
 
 
 def test_rolling_restart_incidents_list_earlier_restarts() -> None:
@@ -209,7 +223,7 @@ def test_rolling_restart_incidents_list_earlier_restarts() -> None:
 
 
 @pytest.mark.parametrize(
-    "then",
+    "later_findings",
     [
         [build(Symptom.PAUSED, "tikv1", 20, 35), build_restart("tikv2", 40)],
         [build(Symptom.EXITED, "tikv1", 20, 23)],
@@ -219,9 +233,9 @@ def test_rolling_restart_incidents_list_earlier_restarts() -> None:
     ],
     ids=["a fault between", "a kill", "another role", "the same again", "much later"],
 )
-def test_other_sequences_are_not_rolling_restarts(then: list[Finding]) -> None:
-    incidents = fuse(build_restart("tikv0", 10), *then)
-    assert [i.restarted_before for i in incidents] == [()] * (1 + len(then))
+def test_other_sequences_are_not_rolling_restarts(later_findings: list[Finding]) -> None:
+    incidents = fuse(build_restart("tikv0", 10), *later_findings)
+    assert [i.restarted_before for i in incidents] == [()] * (1 + len(later_findings))
 
 
 @pytest.mark.parametrize(

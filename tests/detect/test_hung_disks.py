@@ -12,7 +12,7 @@ from .builders import run_detector
 
 @pytest.mark.parametrize(("answers_since", "is_hung"), [(0.0, True), (58.0, False)], ids=["answered", "was paused"])
 def test_no_writes_between_scrapes_is_hung_disk_if_store_responded(answers_since: float, is_hung: bool) -> None:
-    metrics = StoreMetrics(60.0, {"slow_score": 32.0}, {"append_n": 0.0, "probe_n": 0.0}, 15.0)
+    metrics = StoreMetrics(60.0, values={"slow_score": 32.0}, rates={"append_n": 0.0, "probe_n": 0.0}, seconds=15.0)
     probes = {"tikv1": {"status": Probe(Reach.OK, since=answers_since, at=60.0)}}
     ledger = Ledger()
     cluster = Cluster(t=60.0, stores={"tikv1": Store("tikv1", metrics=metrics)}, probes=probes)

@@ -26,6 +26,7 @@ def scrape_appends(t: float, slow: Mapping[str, float], *, count: float = 70.0, 
 
 
 def list_findings(*clusters: Cluster) -> set[tuple[Symptom, str | None]]:
+    """Return the strong findings after six baseline scrapes (0s to 25s) and these ones."""
     detector, ledger = MetricsDetector(), Ledger()
     for cluster in (*(scrape_appends(5.0 * n, {}) for n in range(6)), *clusters):
         run_detector(detector, ledger, cluster)
@@ -39,15 +40,15 @@ def test_slow_appends_on_one_store_indicate_slow_disk() -> None:
 
 
 def test_slow_appends_on_all_stores_indicate_busy_host() -> None:
-    waits = {"tikv0": 40.0, "tikv1": 50.0, "tikv2": 45.0}
-    clusters = [scrape_appends(30.0 + 5 * n, waits) for n in range(4)]
+    append_ms = {"tikv0": 40.0, "tikv1": 50.0, "tikv2": 45.0}
+    clusters = [scrape_appends(30.0 + 5 * n, append_ms) for n in range(4)]
     assert list_findings(*clusters) == {(Symptom.HOST_WAITS, None)}
     assert not list_findings(*clusters, scrape_appends(50, {}))
 
 
 def test_store_far_slower_than_its_busy_host_is_named() -> None:
-    waits = {"tikv0": 40.0, "tikv1": 1100.0, "tikv2": 45.0}
-    assert (Symptom.DISK_WAITS, "tikv1") in list_findings(scrape_appends(30, waits))
+    append_ms = {"tikv0": 40.0, "tikv1": 1100.0, "tikv2": 45.0}
+    assert (Symptom.DISK_WAITS, "tikv1") in list_findings(scrape_appends(30, append_ms))
 
 
 def test_busy_host_raises_the_slow_disk_threshold() -> None:
@@ -73,6 +74,6 @@ def test_slow_commit_finding_ends_when_store_stops_committing() -> None:
         metrics = StoreMetrics(t, {}, {"commit_n": count, "commit_s": count * ms / 1000})
         return Cluster(t=t, stores={"tikv1": Store("tikv1", metrics=metrics)})
 
-    slowed = [*(scrape_commits(30.0 + 5 * n, 50, 30) for n in range(4)), scrape_commits(50, 50, 2500)]
+    slowed = [*(scrape_commits(30.0 + 5 * n, count=50, ms=30) for n in range(4)), scrape_commits(50, count=50, ms=2500)]
     assert list_findings(*slowed) == {(Symptom.COMMIT_WAITS, "tikv1")}
-    assert not list_findings(*slowed, scrape_commits(55, 0, 0))
+    assert not list_findings(*slowed, scrape_commits(55, count=0, ms=0))

@@ -12,10 +12,10 @@ JUMP_AT = 42.0
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("ahead", [37.0, 600.0, -37.0, -600.0])
-def test_pd_clock_jump_opens_no_incident(ahead: float) -> None:
+@pytest.mark.parametrize("offset_s", [37.0, 600.0, -37.0, -600.0])
+def test_pd_clock_jump_opens_no_incident(offset_s: float) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
-    stream.clock_jump = (JUMP_AT, ahead)
+    stream.clock_jump = (JUMP_AT, offset_s)
     for observation in stream.run(0, JUMP_AT + 60):
         pipeline.feed(observation)
     assert not pipeline.diagnosed

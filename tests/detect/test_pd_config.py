@@ -12,6 +12,8 @@ from tests.support.builders import build_pd_store
 
 from .builders import run_detector
 
+TIKV1_ID = 7
+
 
 def list_limit_findings(*rates: float | None) -> list[str]:
     """Return the findings about tikv1 after its limit had these values; None stands for a PD that gives no limits."""
@@ -32,7 +34,7 @@ def test_lowered_store_limit_is_reported_with_its_old_value() -> None:
 @pytest.mark.parametrize(
     "rates",
     [(15, 15), (15, 200, 15), (200, 15), (15, 10), (15, 0.1, 15), (0.1, 0.1), (None, None)],
-    ids=["as ever", "raised and set back", "set back", "tuned", "over", "always so", "not told"],
+    ids=["unchanged", "raised and reset", "reset", "tuned", "restored", "always low", "not reported"],
 )
 def test_tuned_store_limit_is_not_reported(rates: tuple[float | None, ...]) -> None:
     assert list_limit_findings(*rates) == []
@@ -49,30 +51,32 @@ def test_temporary_zero_limits_are_reported_as_scheduling_stopped() -> None:
     assert not ledger.active
 
 
-def follow_hold(named: list[int] | None, *states: tuple[int, int], ledger: Ledger | None = None) -> list[str]:
-    """Return the findings after tikv1 had these slow scores and leaders. `named`: by PD, None for an old one."""
+def list_evictions(slow_ids: list[int] | None, *states: tuple[int, int], ledger: Ledger | None = None) -> list[str]:
+    """Return the findings after tikv1's (slow score, leaders) states. Old PD versions report no `slow_ids`."""
     detector, ledger = SlowHoldDetector(), ledger or Ledger()
     for t, (score, leaders) in enumerate(states):
-        stores = {"tikv1": Store("tikv1", pd=build_pd_store(7, "tikv1:20160", leaders=leaders, slow_score=score))}
-        run_detector(detector, ledger, Cluster(t=float(t), stores=stores, config={"slow": {"stores": named}}))
+        stores = {
+            "tikv1": Store("tikv1", pd=build_pd_store(TIKV1_ID, "tikv1:20160", leaders=leaders, slow_score=score))
+        }
+        run_detector(detector, ledger, Cluster(t=float(t), stores=stores, config={"slow": {"stores": slow_ids}}))
     return [f.text for f in ledger.active.values() if f.symptom is Symptom.HELD_AS_SLOW]
 
 
 def test_slow_store_eviction_is_reported() -> None:
-    assert follow_hold([7], (1, 0)) == ["PD evicted tikv1 because it was slow"]
-    assert follow_hold([], (100, 0)) == []
+    assert list_evictions([TIKV1_ID], (1, 0)) == ["PD evicted tikv1 because it was slow"]
+    assert list_evictions([], (100, 0)) == []
 
 
 def test_old_pd_evicts_a_slow_store_until_leaders_return() -> None:
-    assert follow_hold(None, (100, 4), (100, 0), (1, 0)) == ["PD has probably evicted tikv1 because it was slow"]
-    assert follow_hold(None, (100, 0), (1, 0), (1, 2)) == []
-    assert follow_hold(None, (1, 4), (1, 0)) == []
+    assert list_evictions(None, (100, 4), (100, 0), (1, 0)) == ["PD has probably evicted tikv1 because it was slow"]
+    assert list_evictions(None, (100, 0), (1, 0), (1, 2)) == []
+    assert list_evictions(None, (1, 4), (1, 0)) == []
 
 
 def test_eviction_is_not_reported_while_its_cause_is_active() -> None:
     ledger = Ledger()
     ledger.report(Symptom.PAUSED, "tikv1", 0.0)
-    assert follow_hold([7], (100, 0), ledger=ledger) == []
+    assert list_evictions([TIKV1_ID], (100, 0), ledger=ledger) == []
 
 
 def test_each_testing_scheduler_gets_separate_finding() -> None:

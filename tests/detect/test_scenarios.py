@@ -17,9 +17,16 @@ SLOW_ANSWER = {"status": 200, "body": "", "rtt_ms": 55.0}
 
 def build_metrics(n: int, **more: float) -> dict[str, float]:
     """Return the counters of a healthy store at its n-th scrape; `more` is added to each scrape's growth."""
-    grown = {"append_s": 1.0, "append_n": 1000.0, "commit_s": 1.2, "commit_n": 1000.0, "wait_s": 0.1, "wait_n": 1000.0}
-    counters = {k: (v + more.get(k, 0.0)) * n for k, v in grown.items()}
-    rest = {k: v for k, v in more.items() if k not in grown}
+    increments = {
+        "append_s": 1.0,
+        "append_n": 1000.0,
+        "commit_s": 1.2,
+        "commit_n": 1000.0,
+        "wait_s": 0.1,
+        "wait_n": 1000.0,
+    }
+    counters = {k: (v + more.get(k, 0.0)) * n for k, v in increments.items()}
+    rest = {k: v for k, v in more.items() if k not in increments}
     return {"process_start_time_seconds": 1.0, "pd_failures": 0.0, "cores": 4.0, "available": 1e9, **counters, **rest}
 
 
@@ -45,72 +52,72 @@ class ScrapedStream(Stream):
 
 
 def run_pipeline(stream: Stream, *spans: tuple[float, float], blind: bool = True) -> DiagnosisPipeline:
-    watch = DiagnosisPipeline(blind=blind)
+    pipeline = DiagnosisPipeline(blind=blind)
     for start, end in spans:
-        feed_all(watch, stream.run(start, end))
-    return watch
+        feed_all(pipeline, stream.run(start, end))
+    return pipeline
 
 
-def feed_all(watch: DiagnosisPipeline, observations: Iterable[Observation]) -> None:
+def feed_all(pipeline: DiagnosisPipeline, observations: Iterable[Observation]) -> None:
     for obs in observations:
-        watch.feed(obs)
+        pipeline.feed(obs)
 
 
-def get_only(watch: DiagnosisPipeline) -> DiagnosedIncident:
-    assert len(watch.diagnosed) == 1, [(j.diagnosis.fault, j.incident.components) for j in watch.diagnosed]
-    return watch.diagnosed[0]
+def get_only(pipeline: DiagnosisPipeline) -> DiagnosedIncident:
+    assert len(pipeline.diagnosed) == 1, [(j.diagnosis.fault, j.incident.components) for j in pipeline.diagnosed]
+    return pipeline.diagnosed[0]
 
 
-def get_diagnosis(watch: DiagnosisPipeline) -> tuple[str, str]:
-    d = get_only(watch).diagnosis
+def get_diagnosis(pipeline: DiagnosisPipeline) -> tuple[str, str]:
+    d = get_only(pipeline).diagnosis
     return d.fault, d.component
 
 
 @pytest.mark.thorough
 def test_constant_response_delay_is_diagnosed_as_latency() -> None:
     stream = ScrapedStream()
-    watch = run_pipeline(stream, (0, 60))
+    pipeline = run_pipeline(stream, (0, 60))
     stream.broken["tikv1", "status"] = SLOW_ANSWER
     stream.ops = 200
-    feed_all(watch, stream.run(60, 80))
-    assert get_diagnosis(watch) == ("latency", "tikv1")
-    assert get_only(watch).incident.began == pytest.approx(60, abs=1.0)
+    feed_all(pipeline, stream.run(60, 80))
+    assert get_diagnosis(pipeline) == ("latency", "tikv1")
+    assert get_only(pipeline).incident.began == pytest.approx(60, abs=1.0)
 
 
 @pytest.mark.thorough
 def test_slow_appends_and_commits_are_diagnosed_as_slow_disk() -> None:
     stream = ScrapedStream()
-    watch = run_pipeline(stream, (0, 60))
+    pipeline = run_pipeline(stream, (0, 60))
     stream.extra["tikv2"] = {"append_s": 150.0, "commit_s": 150.0}
     stream.ops = 300
-    feed_all(watch, stream.run(60, 80))
-    assert get_diagnosis(watch) == ("disk-slow", "tikv2")
+    feed_all(pipeline, stream.run(60, 80))
+    assert get_diagnosis(pipeline) == ("disk-slow", "tikv2")
 
 
 @pytest.mark.thorough
 def test_full_disk_is_diagnosed() -> None:
     stream = ScrapedStream()
-    watch = run_pipeline(stream, (0, 60))
+    pipeline = run_pipeline(stream, (0, 60))
     stream.ops = 0
-    feed_all(watch, stream.run(60, 90))
+    feed_all(pipeline, stream.run(60, 90))
     stream.extra["tikv0"] = {"available": 0.0}
-    feed_all(watch, stream.run(90, 120))
-    assert get_diagnosis(watch) == ("disk-full", "tikv0")
-    assert get_only(watch).incident.began == pytest.approx(59.5, abs=1.5)
+    feed_all(pipeline, stream.run(90, 120))
+    assert get_diagnosis(pipeline) == ("disk-full", "tikv0")
+    assert get_only(pipeline).incident.began == pytest.approx(59.5, abs=1.5)
 
 
 @pytest.mark.thorough
 def test_one_store_that_cannot_reach_pd_is_partitioned_from_pd() -> None:
     stream = ScrapedStream()
-    watch = run_pipeline(stream, (0, 40))
+    pipeline = run_pipeline(stream, (0, 40))
     stream.extra["tikv1"] = {"pd_failures": 1.0}
     stream.stopped_beats["tikv1"] = 40.0
-    feed_all(watch, stream.run(40, 75))
-    assert get_diagnosis(watch) == ("isolate-pd", "tikv1")
+    feed_all(pipeline, stream.run(40, 75))
+    assert get_diagnosis(pipeline) == ("isolate-pd", "tikv1")
 
 
 def restart_store(stream: Stream, name: str, t: float, code: str = "0") -> list[Observation]:
-    """Stop a store in order and start it again; its port refuses in between."""
+    """Return 25s of observations in which a store exits at `t` and starts again 3s later."""
     out = [build_event(t, "die", name, exitCode=code)]
     stream.states[name] = "exited"
     stream.broken[name, "status"] = REFUSED_ANSWER
@@ -123,24 +130,24 @@ def restart_store(stream: Stream, name: str, t: float, code: str = "0") -> list[
 @pytest.mark.thorough
 def test_sequential_graceful_restarts_are_a_rolling_restart() -> None:
     stream = Stream()
-    watch = run_pipeline(stream, (0, 30))
+    pipeline = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
-        feed_all(watch, restart_store(stream, name, 30.0 + 25 * n))
-    reported = [(j.diagnosis.fault, j.diagnosis.component, j.diagnosis.severity) for j in watch.diagnosed]
+        feed_all(pipeline, restart_store(stream, name, 30.0 + 25 * n))
+    reported = [(j.diagnosis.fault, j.diagnosis.component, j.diagnosis.severity) for j in pipeline.diagnosed]
     assert reported == [("restart", name, "info") for name in STORES]
-    assert watch.diagnosed[-1].incident.restarted_before == ("tikv0", "tikv1")
+    assert pipeline.diagnosed[-1].incident.restarted_before == ("tikv0", "tikv1")
 
 
 @pytest.mark.thorough
 def test_port_closed_before_the_exit_event_belongs_to_the_operation() -> None:
     stream = Stream()
-    watch = run_pipeline(stream, (0, 30))
-    feed_all(watch, restart_store(stream, "tikv0", 30.0))
+    pipeline = run_pipeline(stream, (0, 30))
+    feed_all(pipeline, restart_store(stream, "tikv0", 30.0))
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    feed_all(watch, stream.observe_at(54.75))
+    feed_all(pipeline, stream.observe_at(54.75))
     del stream.broken["tikv1", "status"]
-    feed_all(watch, restart_store(stream, "tikv1", 55.0))
-    assert [(j.diagnosis.fault, j.incident.restarted_before) for j in watch.diagnosed] == [
+    feed_all(pipeline, restart_store(stream, "tikv1", 55.0))
+    assert [(j.diagnosis.fault, j.incident.restarted_before) for j in pipeline.diagnosed] == [
         ("restart", ()),
         ("restart", ("tikv0",)),
     ]
@@ -149,51 +156,51 @@ def test_port_closed_before_the_exit_event_belongs_to_the_operation() -> None:
 @pytest.mark.thorough
 def test_sequential_kills_are_not_a_rolling_restart() -> None:
     stream = Stream()
-    watch = run_pipeline(stream, (0, 30))
+    pipeline = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
-        feed_all(watch, restart_store(stream, name, 30.0 + 25 * n, code="137"))
-    assert len(watch.diagnosed) == 3
-    assert all(j.diagnosis.fault == "kill" and not j.incident.restarted_before for j in watch.diagnosed)
+        feed_all(pipeline, restart_store(stream, name, 30.0 + 25 * n, code="137"))
+    assert len(pipeline.diagnosed) == 3
+    assert all(j.diagnosis.fault == "kill" and not j.incident.restarted_before for j in pipeline.diagnosed)
 
 
 def test_stalled_console_blames_no_component() -> None:
     stream = Stream()
-    watch = run_pipeline(stream, (0, 30))
+    pipeline = run_pipeline(stream, (0, 30))
     late: dict[str, Any] = {"error": "ReadTimeout", "msg": "", "rtt_ms": 6000.0}
     feed_all(
-        watch, [Observation(36.0, n, k, late) for n in ("pd0", "pd1", "pd2") for k in ("ping", "stores", "members")]
+        pipeline, [Observation(36.0, n, k, late) for n in ("pd0", "pd1", "pd2") for k in ("ping", "stores", "members")]
     )
-    feed_all(watch, [Observation(36.0, n, "status", late) for n in STORES])
-    feed_all(watch, stream.run(36.25, 60))
-    assert watch.diagnosed == ()
+    feed_all(pipeline, [Observation(36.0, n, "status", late) for n in STORES])
+    feed_all(pipeline, stream.run(36.25, 60))
+    assert pipeline.diagnosed == ()
 
 
 def test_zero_limits_are_diagnosed_as_scheduling_stopped_until_restored() -> None:
     stream = Stream()
-    watch = run_pipeline(stream, (0, 20))
+    pipeline = run_pipeline(stream, (0, 20))
     limits = {"leader-schedule-limit": 4, "region-schedule-limit": 2048, "replica-schedule-limit": 64}
 
     def observe_config(t: float, values: dict[str, int]) -> Observation:
         return Observation(t, "pd0", "config/schedule", {"status": 200, "body": values})
 
-    feed_all(watch, [observe_config(20.0, limits)])
-    feed_all(watch, stream.run(20.25, 25))
-    feed_all(watch, [observe_config(25.0, dict.fromkeys(limits, 0))])
-    feed_all(watch, stream.run(25.25, 30))
-    assert get_diagnosis(watch) == ("scheduling-stopped", "pd")
-    feed_all(watch, [observe_config(30.0, limits)])
-    feed_all(watch, stream.run(30.25, 40))
-    assert get_only(watch).incident.ended == pytest.approx(30.0, abs=0.5)
+    feed_all(pipeline, [observe_config(20.0, limits)])
+    feed_all(pipeline, stream.run(20.25, 25))
+    feed_all(pipeline, [observe_config(25.0, dict.fromkeys(limits, 0))])
+    feed_all(pipeline, stream.run(25.25, 30))
+    assert get_diagnosis(pipeline) == ("scheduling-stopped", "pd")
+    feed_all(pipeline, [observe_config(30.0, limits)])
+    feed_all(pipeline, stream.run(30.25, 40))
+    assert get_only(pipeline).incident.ended == pytest.approx(30.0, abs=0.5)
 
 
 @pytest.mark.thorough
 def test_intermittent_port_is_diagnosed_as_flapping() -> None:
     stream = Stream()
-    watch = run_pipeline(stream, (0, 30))
+    pipeline = run_pipeline(stream, (0, 30))
     silent = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}
     for turn in range(4):
         stream.broken["tikv1", "status"] = silent
-        feed_all(watch, stream.run(30 + turn * 9, 34 + turn * 9))
+        feed_all(pipeline, stream.run(30 + turn * 9, 34 + turn * 9))
         stream.broken["tikv1", "status"] = OK_ANSWER
-        feed_all(watch, stream.run(34 + turn * 9, 39 + turn * 9))
-    assert get_diagnosis(watch) == ("flapping", "tikv1")
+        feed_all(pipeline, stream.run(34 + turn * 9, 39 + turn * 9))
+    assert get_diagnosis(pipeline) == ("flapping", "tikv1")

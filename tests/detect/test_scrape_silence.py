@@ -16,30 +16,33 @@ from console.model.vocabulary import Symptom
 
 from .builders import OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, Stream
 
-LOST_ATTEMPT = {"error": "ConnectTimeout", "msg": "", "rtt_ms": 500.0}
+CONNECT_TIMEOUT = {"error": "ConnectTimeout", "msg": "", "rtt_ms": 500.0}
 
 
 def observe_minute(
     is_silent: Callable[[int], bool],
     *,
     pressure: float = 95.0,
-    is_cut: bool = False,
+    is_partitioned: bool = False,
     baseline_ms: float = 1.0,
-    is_heard: bool = False,
+    has_heartbeats: bool = False,
     cpu_share: float | None = None,
 ) -> Detection:
-    """Observe a minute in which tikv1 is sometimes unresponsive. With `is_heard`, PD still gets its heartbeats.
-    `cpu_share`: of a core, which the engine sees it use meanwhile."""
-    detection, stream, cpu_ns = Detection(), Stream(), 0
+    """Observe a minute on a busy host. From 20s on, tikv1's probes time out whenever `is_silent(t)`.
+
+    During the timeouts, PD gets its heartbeats only if `has_heartbeats`, and it uses `cpu_share` of a core.
+    """
+    detection, stream = Detection(), Stream()
+    cpu_ns = 0
     for t in range(60):
         missed = t >= 20 and is_silent(t)
         answer = stream.broken["tikv1", "status"] = SILENT_ANSWER if missed else {**OK_ANSWER, "rtt_ms": baseline_ms}
         detection.feed(Observation(t, "console", "host", {"pressure": pressure}))
-        detection.feed(Observation(t, "tikv1", "direct", LOST_ATTEMPT if missed and is_cut else answer))
+        detection.feed(Observation(t, "tikv1", "direct", CONNECT_TIMEOUT if missed and is_partitioned else answer))
         if not missed:
             detection.feed(Observation(t, "tikv1", "metrics", {"append_n": 70.0 * t}))
             stream.stopped_beats.clear()
-        elif not is_heard:
+        elif not has_heartbeats:
             stream.stopped_beats.setdefault("tikv1", t)
         if cpu_share is not None and t % 2:
             cpu_ns += int(2e9 * (cpu_share if missed else 0.3))
@@ -70,14 +73,14 @@ def test_sustained_timeouts_are_reported_on_busy_host() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("is_heard", "cpu_share", "is_lost"),
+    ("has_heartbeats", "cpu_share", "is_lost"),
     [(True, None, False), (False, 0.3, False), (False, 0.0, True), (False, None, True)],
-    ids=["PD hears it", "it computes", "frozen", "no sign of life"],
+    ids=["sends heartbeats", "uses CPU", "frozen", "no activity data"],
 )
 def test_long_scrape_is_tolerated_if_store_shows_activity(
-    is_heard: bool, cpu_share: float | None, is_lost: bool
+    has_heartbeats: bool, cpu_share: float | None, is_lost: bool
 ) -> None:
-    detection = observe_minute(lambda t: t > 45, is_heard=is_heard, cpu_share=cpu_share)
+    detection = observe_minute(lambda t: t > 45, has_heartbeats=has_heartbeats, cpu_share=cpu_share)
     assert (Symptom.SILENT in list_symptoms(detection)) is is_lost
     assert evaluate_store(detection.cluster, "tikv1").failing is is_lost
 
@@ -85,7 +88,9 @@ def test_long_scrape_is_tolerated_if_store_shows_activity(
 @pytest.mark.thorough
 @pytest.mark.parametrize("baseline_ms", [1.0, 300.0])
 def test_flapping_link_is_detected_at_any_baseline_latency(baseline_ms: float) -> None:
-    assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 10 < 5, is_cut=True, baseline_ms=baseline_ms))
+    assert Symptom.SILENT in list_symptoms(
+        observe_minute(lambda t: t % 10 < 5, is_partitioned=True, baseline_ms=baseline_ms)
+    )
 
 
 @pytest.mark.thorough
@@ -127,7 +132,7 @@ def test_previously_responsive_store_has_grace_period_for_first_scrape(silent: r
 
 
 def test_exit_during_scrape_is_not_backdated_to_scrape_start() -> None:
-    detection, stream = observe_minute(lambda t: t > 52, is_heard=True), Stream()
+    detection, stream = observe_minute(lambda t: t > 52, has_heartbeats=True), Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     for obs in stream.observe_at(60.25):
         detection.feed(obs)
@@ -145,6 +150,8 @@ def test_host_counts_as_busy_for_a_minute_after_pressure_drops(calm_s: int, is_b
 
 def test_store_counts_as_responsive_during_scrape() -> None:
     detection = observe_minute(lambda t: t >= 57)
-    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 20, 35, "PD has had no heartbeat of tikv1")
-    incident = Incident("i1", 20, 35, (late,), ("tikv1",))
+    late = Finding(
+        Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=20, seen=35, text="PD has had no heartbeat of tikv1"
+    )
+    incident = Incident("i1", began=20, opened=35, findings=(late,), components=("tikv1",))
     assert Clue.ANSWERING in gather_evidence(incident, detection.cluster, "tikv1", blind=False).clues

@@ -21,7 +21,7 @@ from tests.support.builders import build_pd_store
 
 from .builders import run_detector
 
-KEY = (Vantage.PD, Symptom.SLOW_SCORE, "tikv1")
+TIKV1_FINDING_KEY = (Vantage.PD, Symptom.SLOW_SCORE, "tikv1")
 
 
 def report_scores(
@@ -46,7 +46,7 @@ def evaluate_scores(*clusters: Cluster) -> Finding | None:
     detector, ledger = SlowScoreDetector(), Ledger()
     for cluster in clusters:
         run_detector(detector, ledger, cluster)
-    return ledger.active.get(KEY)
+    return ledger.active.get(TIKV1_FINDING_KEY)
 
 
 def test_rising_score_opens_a_slow_disk_finding_and_falling_ends_it() -> None:
@@ -136,7 +136,8 @@ def test_high_link_scores_identify_affected_store() -> None:
 @pytest.mark.parametrize(("append_ms", "is_found"), [(80.0, True), (2.5, False)])
 def test_disk_slow_from_the_start_is_found_by_comparing_stores(append_ms: float, is_found: bool) -> None:
     def report(t: float, score: int) -> Cluster:
-        cluster, stores = report_scores(t=t, tikv1=score), {}
+        cluster = report_scores(t=t, tikv1=score)
+        stores = {}
         for name, store in cluster.stores.items():
             rates = {"append_n": 100.0, "append_s": (append_ms if name == "tikv1" else 2.0) / 10}
             stores[name] = replace(store, metrics=StoreMetrics(t, {"append_n": 1.0}, rates))

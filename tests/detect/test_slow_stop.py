@@ -11,29 +11,31 @@ from .builders import REFUSED_ANSWER, Stream, build_event
 
 pytestmark = pytest.mark.thorough
 
-ASKED, EXITED = 40.0, 65.0
+SIGNALED_AT, EXITED_AT = 40.0, 65.0
+SIGUSR1, SIGTERM = "10", "15"
 
 
 def evaluate_exit(signal: str, exit_code: str, *, blind: bool = False) -> tuple[str, float]:
     """Return the diagnosis and the beginning for a store that gets a signal, and exits 25 s later."""
     pipeline, stream = DiagnosisPipeline(blind=blind), Stream()
-    seen: list[Observation] = [*stream.run(0, ASKED), build_event(ASKED, "kill", "tikv1", signal=signal)]
-    seen += [*stream.run(ASKED, EXITED), build_event(EXITED, "die", "tikv1", exitCode=exit_code)]
-    stream.states["tikv1"], stream.broken["tikv1", "status"] = "exited", REFUSED_ANSWER
-    for obs in (*seen, *stream.run(EXITED, EXITED + 10)):
+    seen: list[Observation] = [*stream.run(0, SIGNALED_AT), build_event(SIGNALED_AT, "kill", "tikv1", signal=signal)]
+    seen += [*stream.run(SIGNALED_AT, EXITED_AT), build_event(EXITED_AT, "die", "tikv1", exitCode=exit_code)]
+    stream.states["tikv1"] = "exited"
+    stream.broken["tikv1", "status"] = REFUSED_ANSWER
+    for obs in (*seen, *stream.run(EXITED_AT, EXITED_AT + 10)):
         pipeline.feed(obs)
     (diagnosed,) = pipeline.diagnosed
     return diagnosed.diagnosis.fault, diagnosed.incident.began
 
 
-@pytest.mark.parametrize("exit_code", ["0", "137"], ids=["in order", "killed after its grace"])
+@pytest.mark.parametrize("exit_code", ["0", "137"], ids=["graceful", "killed after its grace"])
 def test_stop_incident_starts_at_sigterm(exit_code: str) -> None:
-    assert evaluate_exit("15", exit_code) == ("stop", ASKED)
+    assert evaluate_exit(SIGTERM, exit_code=exit_code) == ("stop", SIGNALED_AT)
 
 
 def test_unrelated_signal_does_not_set_start_time() -> None:
-    assert evaluate_exit("10", "137") == ("kill", EXITED)
+    assert evaluate_exit(SIGUSR1, exit_code="137") == ("kill", EXITED_AT)
 
 
 def test_stop_incident_starts_at_exit_in_data_plane_mode() -> None:
-    assert evaluate_exit("15", "0", blind=True) == ("stop", EXITED)
+    assert evaluate_exit(SIGTERM, exit_code="0", blind=True) == ("stop", EXITED_AT)

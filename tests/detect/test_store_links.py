@@ -16,41 +16,43 @@ STORE_NAMES = ("tikv0", "tikv1", "tikv2")
 REFUSED_PROBE = Probe(reach=Reach.REFUSED, misses=5, at=1.0)
 
 
-def scrape_stores(t: float, cut: str, gone: bool = False) -> Cluster:
-    """Return a scrape of every store that answers, in which all links of `cut` carry nothing."""
+def scrape_stores(t: float, isolated: str, has_exited: bool = False) -> Cluster:
+    """Return a scrape in which the links of the `isolated` store carry no traffic."""
     stores, probes = {}, {}
     for n, name in enumerate(STORE_NAMES):
-        links = {f"net_n/{m}": 0.0 if cut in (name, STORE_NAMES[m]) else 20.0 for m in range(3) if m != n}
-        down = gone and name == cut
+        links = {f"net_n/{m}": 0.0 if isolated in (name, STORE_NAMES[m]) else 20.0 for m in range(3) if m != n}
+        down = has_exited and name == isolated
         metrics = None if down else StoreMetrics(t, {}, links)
         probes[name] = {"status": REFUSED_PROBE if down else Probe(reach=Reach.OK, at=t)}
         stores[name] = Store(name, build_pd_store(n, name, slow_score=None), metrics)
     return Cluster(t=t, stores=stores, probes=probes)
 
 
-def list_cut_off(*clusters: Cluster, symptom: Symptom = Symptom.PEERS_LOST) -> list[bool]:
+def list_reported(*clusters: Cluster, symptom: Symptom = Symptom.PEERS_LOST) -> list[bool]:
     """Return, after each cluster, whether the links of tikv1 are reported as lost, or with this symptom."""
-    detector, ledger, said = StoreLinksDetector(), Ledger(), []
+    detector = StoreLinksDetector()
+    ledger = Ledger()
+    reported = []
     for cluster in clusters:
         run_detector(detector, ledger, cluster)
-        said.append(bool(ledger.find(symptom, "tikv1")))
-    return said
+        reported.append(bool(ledger.find(symptom, "tikv1")))
+    return reported
 
 
-HEALTHY_CLUSTERS = [scrape_stores(5.0 * n, cut="nobody") for n in range(6)]
+HEALTHY_CLUSTERS = [scrape_stores(5.0 * n, isolated="nobody") for n in range(6)]
 
 
 def test_silent_links_locate_the_isolated_store() -> None:
-    assert list_cut_off(*HEALTHY_CLUSTERS, scrape_stores(30, "tikv1"), scrape_stores(35, "tikv1"))[-1]
+    assert list_reported(*HEALTHY_CLUSTERS, scrape_stores(30, "tikv1"), scrape_stores(35, "tikv1"))[-1]
 
 
 def test_store_that_restarts_isolated_is_reported() -> None:
-    down = [scrape_stores(30.0 + 5 * n, "tikv1", gone=True) for n in range(4)]
-    assert list_cut_off(*HEALTHY_CLUSTERS, *down, *(scrape_stores(50.0 + 5 * n, "tikv1") for n in range(4)))[-1]
+    down = [scrape_stores(30.0 + 5 * n, "tikv1", has_exited=True) for n in range(4)]
+    assert list_reported(*HEALTHY_CLUSTERS, *down, *(scrape_stores(50.0 + 5 * n, "tikv1") for n in range(4)))[-1]
 
 
-def scrape_late_tests(t: float, rate: float, latency_ms: float) -> Cluster:
-    """Return a scrape of stores that count only late tests of their links, as TiKV 8.5.8 does; those to tikv1 are."""
+def scrape_slow_probes(t: float, rate: float, latency_ms: float) -> Cluster:
+    """Return a scrape with `rate` slow probes per second on tikv1's links. TiKV 8.5.8 counts only slow ones."""
     stores = {}
     for n, name in enumerate(STORE_NAMES):
         rates = {}
@@ -61,27 +63,31 @@ def scrape_late_tests(t: float, rate: float, latency_ms: float) -> Cluster:
     return Cluster(t=t, stores=stores, probes={name: {"status": Probe(reach=Reach.OK, at=t)} for name in stores})
 
 
-QUIET_LINKS = [scrape_late_tests(5.0 * n, 0.0, 0.0) for n in range(6)]
+QUIET_LINKS = [scrape_slow_probes(5.0 * n, rate=0.0, latency_ms=0.0) for n in range(6)]
 
 
 def test_slow_link_probes_distinguish_partition_from_slow_link() -> None:
     """Measured on TiKV 8.5.8: 9.7 probes/s taking 3.2s in a partition, and 5.9/s taking 1.2s at 30% loss."""
-    cut, slow = scrape_late_tests(30, 9.7, 3200), scrape_late_tests(30, 5.9, 1200)
-    assert list_cut_off(*QUIET_LINKS, cut)[-1]
-    assert not list_cut_off(*QUIET_LINKS, slow)[-1]
-    assert list_cut_off(*QUIET_LINKS, slow, symptom=Symptom.PEERS_SLOW)[-1]
+    isolated = scrape_slow_probes(30, rate=9.7, latency_ms=3200)
+    slow = scrape_slow_probes(30, rate=5.9, latency_ms=1200)
+    assert list_reported(*QUIET_LINKS, isolated)[-1]
+    assert not list_reported(*QUIET_LINKS, slow)[-1]
+    assert list_reported(*QUIET_LINKS, slow, symptom=Symptom.PEERS_SLOW)[-1]
 
 
 def test_occasional_slow_link_probes_are_ignored() -> None:
-    assert not list_cut_off(*QUIET_LINKS, scrape_late_tests(30, 0.4, 160), symptom=Symptom.PEERS_SLOW)[-1]
+    assert not list_reported(
+        *QUIET_LINKS, scrape_slow_probes(30, rate=0.4, latency_ms=160), symptom=Symptom.PEERS_SLOW
+    )[-1]
 
 
 def test_fewer_slow_link_probes_after_overload_is_not_a_partition() -> None:
-    starved = [scrape_late_tests(5.0 * n, 1.6, 250) for n in range(6)]
-    assert not any(list_cut_off(*starved, scrape_late_tests(30, 0.2, 160)))
+    starved = [scrape_slow_probes(5.0 * n, rate=1.6, latency_ms=250) for n in range(6)]
+    assert not any(list_reported(*starved, scrape_slow_probes(30, rate=0.2, latency_ms=160)))
 
 
 def test_stale_peer_report_does_not_prolong_partition() -> None:
-    cut, healed = scrape_late_tests(30, 9.7, 3200), scrape_late_tests(35, 0.0, 0.0)
-    healed = replace(healed, stores={**healed.stores, "tikv2": cut.stores["tikv2"]})
-    assert list_cut_off(*QUIET_LINKS, cut, healed)[-2:] == [True, False]
+    isolated = scrape_slow_probes(30, rate=9.7, latency_ms=3200)
+    healed = scrape_slow_probes(35, rate=0.0, latency_ms=0.0)
+    healed = replace(healed, stores={**healed.stores, "tikv2": isolated.stores["tikv2"]})
+    assert list_reported(*QUIET_LINKS, isolated, healed)[-2:] == [True, False]

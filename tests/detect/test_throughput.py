@@ -10,7 +10,7 @@ from console.model.vocabulary import Symptom
 from .builders import BASELINE_OPS, Stream
 
 
-def open_beside_hanging_client(seconds: float) -> tuple[Detection, Stream]:
+def observe_hung_client(seconds: float) -> tuple[Detection, Stream]:
     """Observe a client that did 50,000 operations before and does nothing."""
     detection, stream = Detection(), Stream()
     stream.count, stream.ops = 50_000, 0
@@ -20,7 +20,7 @@ def open_beside_hanging_client(seconds: float) -> tuple[Detection, Stream]:
 
 
 def test_client_hung_at_session_start_is_detected_within_10s() -> None:
-    detection, stream = open_beside_hanging_client(10)
+    detection, stream = observe_hung_client(seconds=10)
     assert [i.findings[0].symptom for i in detection.incidents] == [Symptom.STALLED]
     stream.ops = 20  # a few operations are not a recovery
     for obs in stream.run(10, 13):
@@ -29,7 +29,7 @@ def test_client_hung_at_session_start_is_detected_within_10s() -> None:
 
 
 def test_stall_ends_when_throughput_recovers() -> None:
-    detection, stream = open_beside_hanging_client(10)
+    detection, stream = observe_hung_client(seconds=10)
     stream.ops = 600
     for obs in stream.run(10, 20):
         detection.feed(obs)

@@ -10,7 +10,7 @@ from console.model.fault_catalogue import DIAGNOSIS_WORDS, FAULTS
 from console.model.incident import Incident
 from console.model.observation import Reach
 
-INCIDENT = Incident("i1", 100.0, 103.0, (), ("tikv2",))
+INCIDENT = Incident("i1", began=100.0, opened=103.0, findings=(), components=("tikv2",))
 
 
 def build_cluster(t: float, probe: Probe) -> Cluster:
@@ -18,11 +18,11 @@ def build_cluster(t: float, probe: Probe) -> Cluster:
 
 
 def test_baseline_latency_predates_incident() -> None:
-    calm = BaselineHistory()
+    history = BaselineHistory()
     for t in range(90, 130):
-        calm.add_sample(build_cluster(t, Probe(Reach.OK, rtt_ms=4.0 if t < INCIDENT.began else 90.0)))
+        history.add_sample(build_cluster(t, Probe(Reach.OK, rtt_ms=4.0 if t < INCIDENT.began else 90.0)))
     now = build_cluster(130, Probe(Reach.OK, rtt_ms=90.0, baseline_rtt_ms=88.7))
-    assert "tikv2 status port: ok in 90.0 ms (usual 4.0)\n" in build_bundle(INCIDENT, now, calm=calm).text
+    assert "tikv2 status port: ok in 90.0 ms (usual 4.0)\n" in build_bundle(INCIDENT, now, calm=history).text
     assert "tikv2 status port: ok in 90.0 ms\n" in build_bundle(INCIDENT, now).text
 
 

@@ -44,6 +44,6 @@ def test_kubernetes_advice_never_mentions_docker(signature: Signature) -> None:
         texts = (
             adapted.confirm,
             adapted.action,
-            *fill_commands(adapted, KnownComponent("tikv1", "tikv1", "kubernetes", "4", "lab")),
+            *fill_commands(adapted, KnownComponent("tikv1", "tikv1", "kubernetes", store_id="4", network="lab")),
         )
         assert [text for text in texts if "docker" in text.lower()] == []

@@ -13,8 +13,8 @@ from console.observe.addresses import ComponentAddresses
 from console.session.deciding_tests import run_deciding_test
 
 
-def build_hypothesis(fault: str, component: str, p: float) -> Hypothesis:
-    return Hypothesis(fault, component, p)
+def build_hypothesis(fault: str, component: str, confidence: float) -> Hypothesis:
+    return Hypothesis(fault, component, confidence)
 
 
 def test_exclusive_hypotheses_carry_the_deciding_test() -> None:

@@ -13,6 +13,8 @@ from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
+FULL_SEVERITY = 1.0
+
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", [FaultType.LYING_DISK, FaultType.SNAPSHOTS_FULL, FaultType.DAMAGED_FILE])
@@ -23,14 +25,16 @@ def test_destructive_fault_is_diagnosed_at_its_store(kind: FaultType) -> None:
     SimObserver(world, pipeline.feed, style="session")
     world.advance(world.now + 10)
     target = world.find_container("tikv1")
-    undo = ACT_BY_NAME[kind](world, [target], 1.0)
+    undo = ACT_BY_NAME[kind](world, [target], FULL_SEVERITY)
     if kind is FaultType.SNAPSHOTS_FULL:
         world.advance(world.now + 5)
         assert not pipeline.diagnosed
-        ACT_BY_NAME[FaultType.RESTART](world, [world.find_container("tikv2")], 1.0)
+        ACT_BY_NAME[FaultType.RESTART](world, [world.find_container("tikv2")], FULL_SEVERITY)
     world.advance(world.now + 25)
-    named = [diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed if diagnosed.diagnosis.component == "tikv1"]
-    assert any(is_correct_diagnosis(word, kind) for word in named), named
+    diagnosed_faults = [
+        diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed if diagnosed.diagnosis.component == "tikv1"
+    ]
+    assert any(is_correct_diagnosis(fault, kind) for fault in diagnosed_faults), diagnosed_faults
     undo()
     world.advance(world.now + 5)
     assert target.running

@@ -18,12 +18,14 @@ from console.util.structs import replace
 
 pytestmark = pytest.mark.thorough
 
-TUNED = ClusterSpec(raft=RaftSettings(tick_s=0.2, lease_s=1.8), pd=PdSettings(0.1, 1.0, 2.0))
+TUNED = ClusterSpec(raft=RaftSettings(tick_s=0.2, lease_s=1.8), pd=PdSettings(tick_s=0.1, election_s=1.0, lease_s=2.0))
 STORE = "store-with-most-leaders"
 STEP_S = 0.05
+WARM_UP_S = 14
+PHASE_STEP_S = 0.37  # Each seed injects at a different point between two probes.
 
 
-class Played(NamedTuple):
+class FaultResult(NamedTuple):
     view: View
     leaderless_s: float  # the simulator's truth
     client_stall_s: float
@@ -33,10 +35,12 @@ class Played(NamedTuple):
         return " ".join(diagnosis.narrative for diagnosis in self.view.verdicts.values())
 
 
-def play(spec: ClusterSpec, kind: str, seconds: float, target: str = STORE, after_revert_s: float = 0.0) -> Played:
-    async def run() -> Played:
+def run_fault(
+    spec: ClusterSpec, kind: str, seconds: float, target: str = STORE, after_revert_s: float = 0.0
+) -> FaultResult:
+    async def run() -> FaultResult:
         async with open_virtual_session(spec.seed, cluster=spec) as session:
-            await asyncio.sleep(14 + spec.seed * 0.37 % 1)  # each seed hits another phase of the probes
+            await asyncio.sleep(WARM_UP_S + spec.seed * PHASE_STEP_S % 1)
             world = get_world_lab(session).world
             await session.operations.inject(InjectionRequest(kind, target, {}))
             leaderless_s = client_stall_s = 0.0
@@ -47,35 +51,35 @@ def play(spec: ClusterSpec, kind: str, seconds: float, target: str = STORE, afte
             if after_revert_s:
                 await session.operations.revert_all("test", disarm=False)
                 await asyncio.sleep(after_revert_s)
-            return Played(session.view(), leaderless_s, client_stall_s)
+            return FaultResult(session.view(), leaderless_s, client_stall_s)
 
     return run_in_virtual_time(run())
 
 
 def test_default_settings_account_for_a_killed_store() -> None:
-    played = play(ClusterSpec(), "kill", 28)
+    result = run_fault(ClusterSpec(), "kill", seconds=28)
     wait = "Followers wait 10–20s before electing a new leader (10 ticks × 1s)."
-    assert f"{wait} That accounts for this " in played.narrative
-    assert wait in build_bundle(played.view.incidents[0], played.view.cluster).text
+    assert f"{wait} That accounts for this " in result.narrative
+    assert wait in build_bundle(result.view.incidents[0], result.view.cluster).text
 
 
 def test_ongoing_stall_gets_no_comparison() -> None:
-    narrative = play(ClusterSpec(), "kill", 6).narrative
+    narrative = run_fault(ClusterSpec(), "kill", seconds=6).narrative
     assert "Followers wait" in narrative
     assert "account" not in narrative
 
 
 def test_election_timeout_does_not_explain_stall_on_paused_store() -> None:
-    assert "(10 ticks × 200ms). That does not account for this " in play(TUNED, "pause", 30).narrative
+    assert "(10 ticks × 200ms). That does not account for this " in run_fault(TUNED, "pause", seconds=30).narrative
 
 
 def test_pd_settings_account_for_a_tso_outage() -> None:
-    narrative = play(TUNED, "kill", 12, "pd-leader").narrative
+    narrative = run_fault(TUNED, "kill", seconds=12, target="pd-leader").narrative
     assert "PD takes 4–5s to elect a new leader (1s election interval, 2s lease). That accounts for" in narrative
 
 
 def test_pd_failover_has_one_duration() -> None:
-    (diagnosis,) = play(ClusterSpec(), "kill", 20, "pd-leader").view.verdicts.values()
+    (diagnosis,) = run_fault(ClusterSpec(), "kill", seconds=20, target="pd-leader").view.verdicts.values()
     assert "(former PD leader) was killed" in diagnosis.sections.headline
     assert "blocking transactions for" in diagnosis.narrative
     assert " took over." in diagnosis.narrative
@@ -92,23 +96,23 @@ def test_pd_failover_has_one_duration() -> None:
     ids=["unread settings", "no election", "reverted first"],
 )
 def test_settings_are_not_cited(spec: ClusterSpec, kind: str, seconds: float, after_revert_s: float) -> None:
-    narrative = play(spec, kind, seconds, after_revert_s=after_revert_s).narrative
+    narrative = run_fault(spec, kind, seconds=seconds, after_revert_s=after_revert_s).narrative
     assert "stalled" in narrative
     assert "Followers wait" not in narrative
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
 def test_short_outage_is_measured(seed: int) -> None:
-    played = play(ClusterSpec(seed=seed, raft=TUNED.raft), "kill", 10)
-    cluster = played.view.cluster
+    result = run_fault(ClusterSpec(seed=seed, raft=TUNED.raft), "kill", seconds=10)
+    cluster = result.view.cluster
     assert find_lease(cluster) == TUNED.raft.lease_s
-    assert list_cluster_outages(cluster)[-1].seconds == pytest.approx(played.leaderless_s, abs=1.0)
-    assert played.view.latest_record.impact.stalled_s == pytest.approx(played.client_stall_s, abs=1.0)
+    assert list_cluster_outages(cluster)[-1].seconds == pytest.approx(result.leaderless_s, abs=1.0)
+    assert result.view.latest_record.impact.stalled_s == pytest.approx(result.client_stall_s, abs=1.0)
 
 
 @pytest.mark.parametrize(("fault", "is_explained"), [("pause", True), ("partition", True), ("kill", False)])
 def test_stall_behind_an_unresponsive_tidb_server_is_explained(fault: str, is_explained: bool) -> None:
-    view = play(ClusterSpec(), "pause", 6).view
+    view = run_fault(ClusterSpec(), "pause", seconds=6).view
     tidb = replace(view.cluster.instances["tikv0"], service="tidb0", role=Role.TIDB)
     cluster = replace(view.cluster, instances={**view.cluster.instances, "tidb0": tidb})
     text = explain_outage(fault, ["tidb0"], view.incidents[0], cluster, view.latest_record.impact)

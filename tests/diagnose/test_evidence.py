@@ -36,16 +36,16 @@ def build_running_cluster() -> Cluster:
     return Cluster(t=NOW, instances={"tikv1": Instance("lab-tikv1-1", "tikv1", Role.STORE, "running")})
 
 
-def collect_after_rates(*then: float) -> Evidence:
+def collect_after_rates(*later_rates: float) -> Evidence:
     """Collect evidence of 1,000 operations a second that then change to these rates, over and over."""
-    rates = [1000.0] * 30 + [then[n % len(then)] for n in range(40)]
+    rates = [1000.0] * 30 + [later_rates[n % len(later_rates)] for n in range(40)]
     intervals = [build_traffic(t=INCIDENT_START - 30 + n, ops=r) for n, r in enumerate(rates)]
     cluster = Cluster(t=INCIDENT_START + 40, workload=Workload(intervals=tuple(intervals)))
     return collect_evidence(build_finding(Symptom.FALLEN, None), cluster=cluster)
 
 
 STEADY_INTERVALS = tuple(build_traffic(t=INCIDENT_START + n, ops=900.0) for n in range(-9, 6))
-MADE: dict[Clue, Evidence] = {
+EXAMPLES: dict[Clue, Evidence] = {
     Clue.RUNNING: collect_evidence(cluster=build_running_cluster()),
     Clue.ALIVE_BUT_REFUSED: collect_evidence(build_finding(Symptom.REFUSED), cluster=build_running_cluster()),
     Clue.CAME_BACK: collect_evidence(build_finding(Symptom.REFUSED, cleared=INCIDENT_START + 3)),
@@ -71,8 +71,8 @@ MADE: dict[Clue, Evidence] = {
 
 @pytest.mark.parametrize("clue", Clue)
 def test_every_clue_can_be_produced(clue: Clue) -> None:
-    assert clue in MADE, f"add an example of {clue} from console/diagnose/evidence.py to MADE in this file"
-    assert clue in MADE[clue].clues
+    assert clue in EXAMPLES, f"add an example of {clue} from console/diagnose/evidence.py to EXAMPLES in this file"
+    assert clue in EXAMPLES[clue].clues
 
 
 def test_throughput_patterns_are_mutually_exclusive() -> None:

@@ -18,11 +18,12 @@ from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_m
 from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure
 
 Server = tuple[ScriptedEndpoint, str]
-KEY = {"ANTHROPIC_API_KEY": API_KEY}
+KEY_ENV = {"ANTHROPIC_API_KEY": API_KEY}
 
 
 @pytest.fixture
 async def server() -> AsyncIterator[Server]:
+    """Yield the mock endpoint and its URL."""
     async with serve_model(ModelBehaviour(pace_s=0, stall_s=60, is_local=True)) as served:
         yield served
 
@@ -32,23 +33,23 @@ def create_client(url: str, **settings: Any) -> ModelClient:
 
 
 @pytest.mark.parametrize(
-    ("settings", "environ", "asked"),
+    ("settings", "environ", "provider"),
     [
         ({}, {}, "nobody"),
-        ({}, KEY, "anthropic"),
+        ({}, KEY_ENV, "anthropic"),
         ({}, {"ANTHROPIC_BASE_URL": "https://api.anthropic.com/"}, "nobody"),
         ({}, {"ANTHROPIC_BASE_URL": "http://box"}, "local"),
-        ({}, {"ANTHROPIC_BASE_URL": "http://box", **KEY}, "anthropic"),
-        ({"api": "openai"}, {"ANTHROPIC_BASE_URL": "http://box", **KEY}, "local"),
+        ({}, {"ANTHROPIC_BASE_URL": "http://box", **KEY_ENV}, "anthropic"),
+        ({"api": "openai"}, {"ANTHROPIC_BASE_URL": "http://box", **KEY_ENV}, "local"),
         ({"base_url": "http://box"}, {}, "local"),
-        ({"base_url": "http://box", "api": "openai"}, KEY, "local"),
-        ({"base_url": "https://gateway"}, KEY, "anthropic"),
-        ({"base_url": "http://gateway", "model": "alias"}, KEY, "anthropic"),
+        ({"base_url": "http://box", "api": "openai"}, KEY_ENV, "local"),
+        ({"base_url": "https://gateway"}, KEY_ENV, "anthropic"),
+        ({"base_url": "http://gateway", "model": "alias"}, KEY_ENV, "anthropic"),
     ],
 )
-def test_settings_choose_the_model_provider(settings: dict[str, Any], environ: dict[str, str], asked: str) -> None:
+def test_settings_choose_the_model_provider(settings: dict[str, Any], environ: dict[str, str], provider: str) -> None:
     model = build_model_settings(DiagnoseSettings(**settings), environ)
-    assert ("local" if model.is_local else "anthropic" if model.is_available else "nobody") == asked
+    assert ("local" if model.is_local else "anthropic" if model.is_available else "nobody") == provider
 
 
 @pytest.mark.thorough
@@ -81,8 +82,8 @@ async def test_local_model_gets_its_own_headers_and_no_key(server: Server, monke
 
 async def test_a_redirect_is_not_followed(server: Server) -> None:
     with serve_http(LocalHttp(LocalResponse(307, headers={"Location": f"{server[1]}/v1/chat/completions"}))) as url:
-        _, line = await collect_failure(create_client(url))
-    assert "307" in line
+        _, error = await collect_failure(create_client(url))
+    assert "307" in error
     assert not server[0].requests
 
 
@@ -90,8 +91,8 @@ async def test_a_redirect_is_not_followed(server: Server) -> None:
 async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server) -> None:
     server[0].behaviour.read_s = 3
     assert isinstance((await collect_chunks(create_client(server[1], silence=2)))[-1], DiagnosisAnswer)
-    _, line = await collect_failure(create_client(server[1], timeout=0.2))
-    assert "timed out after 0.2s; raise diagnose.timeout" in line
+    _, error = await collect_failure(create_client(server[1], timeout=0.2))
+    assert "timed out after 0.2s; raise diagnose.timeout" in error
 
 
 @pytest.mark.parametrize(
@@ -110,8 +111,8 @@ async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server
 )
 async def test_each_failure_has_specific_message(server: Server, scenario: str, message: str) -> None:
     server[0].queue_scenarios([scenario])
-    _, line = await collect_failure(create_client(server[1], silence=0.3 if scenario == "stall" else None))
-    assert message in line
+    _, error = await collect_failure(create_client(server[1], silence=0.3 if scenario == "stall" else None))
+    assert message in error
 
 
 @pytest.mark.thorough
@@ -119,5 +120,5 @@ async def test_local_messages_api_without_schema_suggests_openai(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
-    _, line = await collect_failure(ModelClient(replace(create_client(server[1]).settings, is_local=False)))
-    assert 'diagnose.api = "openai"' in line
+    _, error = await collect_failure(ModelClient(replace(create_client(server[1]).settings, is_local=False)))
+    assert 'diagnose.api = "openai"' in error

@@ -37,20 +37,22 @@ HOSTILE_NAMES = (
 
 def build_named_bundle(name: str) -> Bundle:
     """Return the bundle of a cluster with a component of this name, in every place where names occur."""
-    watch = observe_kill()
-    cluster: Cluster = watch.cluster
+    pipeline = observe_kill()
+    cluster: Cluster = pipeline.cluster
     stores = {**cluster.stores, name: Store(name)}
-    boxes = {**cluster.instances, name: Instance(name, name, Role.STORE, name)}
-    hostile = replace(cluster, stores=stores, instances=boxes, leader=name, schedulers=(name,), operators=(name,) * 9)
-    return build_bundle(watch.diagnosed[-1].incident, hostile, ((name, (name, name)),))
+    instances = {**cluster.instances, name: Instance(name, name, Role.STORE, name)}
+    hostile = replace(
+        cluster, stores=stores, instances=instances, leader=name, schedulers=(name,), operators=(name,) * 9
+    )
+    return build_bundle(pipeline.diagnosed[-1].incident, hostile, ((name, (name, name)),))
 
 
 @parametrize_first_quick("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])
 def test_external_text_stays_within_the_fence_and_the_budget(name: str) -> None:
-    made = build_named_bundle(name)
-    prompt = build_user_text(made)
-    before, _, rest = prompt.partition(f"<telemetry-{made.fence}>\n")
-    within, _, after = rest.partition(f"\n</telemetry-{made.fence}>")
+    bundle = build_named_bundle(name)
+    prompt = build_user_text(bundle)
+    before, _, rest = prompt.partition(f"<telemetry-{bundle.fence}>\n")
+    within, _, after = rest.partition(f"\n</telemetry-{bundle.fence}>")
     assert before == build_user_text(build_kill_bundle()).partition("<")[0], "no cluster data precedes the tag"
     assert after == ""
     assert not set(within) & set("<>\x1b\u202e")
@@ -69,9 +71,9 @@ def test_each_prompt_gets_a_new_fence() -> None:
 
 @parametrize_first_quick("name", filter(None, HOSTILE_NAMES))
 def test_component_name_is_shell_quoted_in_command(name: str) -> None:
-    made = build_named_bundle(name)
-    reported = next(t for t, known in made.components.items() if known.name == name)
-    found = parse_answer(json.dumps(build_answer(component=reported)), made).diagnosis
+    bundle = build_named_bundle(name)
+    reported = next(t for t, known in bundle.components.items() if known.name == name)
+    found = parse_answer(json.dumps(build_answer(component=reported)), bundle).diagnosis
     assert found.component == name
     assert found.commands == (f"docker start {shlex.quote(name)}",)
 
@@ -150,13 +152,13 @@ events = st.dictionaries(fields, anything | st.dictionaries(fields, anything, ma
 @pytest.mark.thorough
 @settings(max_examples=300)
 @given(st.lists(events, max_size=5), st.lists(st.sampled_from(EVENT_TYPES), min_size=5, max_size=5))
-def test_events_of_any_types_are_accepted_or_a_one_line_error(said: list[dict[str, Any]], kinds: list[str]) -> None:
+def test_events_of_any_types_are_accepted_or_a_one_line_error(payloads: list[dict[str, Any]], kinds: list[str]) -> None:
     message = Message()
     with contextlib.suppress(DiagnosisError):
-        for event, kind in zip(said, kinds, strict=False):
+        for event, kind in zip(payloads, kinds, strict=False):
             message.add_event(json.dumps({**event, "type": kind}))
     with contextlib.suppress(DiagnosisError):
-        for event in said:
+        for event in payloads:
             message.add_chat_event(json.dumps({"choices": [event], **event}))
     assert json.dumps([block.build_request_block() for block in message.blocks.values()])
 
@@ -192,7 +194,7 @@ async def send_endless_line(response: web.StreamResponse) -> None:
 
 
 @pytest.fixture
-async def serving(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable[[Handler, int], Awaitable[str]]]:
+async def start_server(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable[[Handler, int], Awaitable[str]]]:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     runners = []
 
@@ -219,9 +221,9 @@ async def serving(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable[[Ha
     [(send_endless_text, 200, False), *((send_endless_line, s, local) for s in (200, 500) for local in (False, True))],
 )
 async def test_endless_response_is_truncated(
-    serving: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int, is_local: bool
+    start_server: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int, is_local: bool
 ) -> None:
-    model = ModelClient(ModelSettings(base_url=await serving(write, status), is_local=is_local))
+    model = ModelClient(ModelSettings(base_url=await start_server(write, status), is_local=is_local))
     with pytest.raises(DiagnosisError) as failed:
         async for _ in model.stream_diagnosis(KILL_BUNDLE, FAULTS):
             pass

@@ -51,7 +51,7 @@ async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("scenario", "message", "keeps"),
+    ("scenario", "message", "keeps_text"),
     [
         ("error", "overloaded_error mid-response", True),
         ("refusal", "declined", False),
@@ -66,12 +66,12 @@ async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) 
     ],
 )
 async def test_each_failure_has_specific_message_and_keeps_partial_text(
-    endpoint: ScriptedEndpoint, scenario: str, message: str, keeps: bool
+    endpoint: ScriptedEndpoint, scenario: str, message: str, keeps_text: bool
 ) -> None:
     endpoint.queue_scenarios([scenario])
-    kept, line = await collect_failure(create_diagnostician(endpoint))
-    assert message.lower() in line.lower()
-    assert bool(kept) is keeps
+    partial_text, error = await collect_failure(create_diagnostician(endpoint))
+    assert message.lower() in error.lower()
+    assert bool(partial_text) is keeps_text
     assert len(endpoint.requests) == 1, "no automatic retry"
 
 
@@ -81,10 +81,10 @@ async def test_each_failure_has_specific_message_and_keeps_partial_text(
 async def test_silent_model_times_out(endpoint: ScriptedEndpoint, scenario: str, message: str) -> None:
     endpoint.queue_scenarios([scenario])
     gap = 30.0 if scenario == "pings" else 0.4
-    _, line = await collect_failure(
+    _, error = await collect_failure(
         create_diagnostician(endpoint, gap_s=gap, whole_s=8.0 if scenario == "stall" else 1.0)
     )
-    assert message in line
+    assert message in error
 
 
 @pytest.mark.parametrize("is_local", [False, True])
@@ -93,8 +93,8 @@ async def test_unreachable_model_is_reported_with_its_url(
     monkeypatch: pytest.MonkeyPatch, url: str, is_local: bool
 ) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
-    _, line = await collect_failure(ModelClient(ModelSettings(base_url=url, is_local=is_local)))
-    assert f"is unreachable at {url}" in line
+    _, error = await collect_failure(ModelClient(ModelSettings(base_url=url, is_local=is_local)))
+    assert f"is unreachable at {url}" in error
 
 
 @pytest.mark.thorough
@@ -150,7 +150,7 @@ def test_the_bundle_is_deterministic_and_within_its_budget() -> None:
 def test_answer_is_checked_against_the_evidence() -> None:
     from console.diagnose.llm.answer import parse_answer
 
-    given = build_kill_bundle()
+    bundle = build_kill_bundle()
     hypothesis = {"fault": "kill", "component": "tikv1", "probability": 0.9, "test": "t"}
     cited = {**hypothesis, "supporting": ["E1"], "contradicting": []}
     base = {
@@ -165,7 +165,7 @@ def test_answer_is_checked_against_the_evidence() -> None:
         "risks": [],
         "hypotheses": [cited],
     }
-    good = parse_answer(json.dumps(base), given)
+    good = parse_answer(json.dumps(base), bundle)
     assert good.note == ""
     assert (good.diagnosis.confidence, good.diagnosis.severity) == (1.0, "warning")
     assert good.diagnosis.commands == ("docker start lab-tikv1-1",), "commands come from the built-in rules"
@@ -173,7 +173,7 @@ def test_answer_is_checked_against_the_evidence() -> None:
     assert good.diagnosis.hypotheses[0].supporting[0] != "E1", "ids are shown as the line they stand for"
     bad = parse_answer(
         json.dumps({**base, "component": "tikv9", "hypotheses": [{**cited, "supporting": ["E999"]}]}),
-        given,
+        bundle,
     )
     assert "component that does not exist" in bad.note
     assert bad.diagnosis.component == "unknown"
@@ -183,8 +183,8 @@ def test_answer_is_checked_against_the_evidence() -> None:
 
 def test_the_request_is_kept_private_and_without_the_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
-    given = build_kill_bundle()
-    path = save_prompt(tmp_path / "p", "i1", ModelClient(ModelSettings()).build_request(given, FAULTS), given)
+    bundle = build_kill_bundle()
+    path = save_prompt(tmp_path / "p", "i1", ModelClient(ModelSettings()).build_request(bundle, FAULTS), bundle)
     assert API_KEY not in path.read_text()
     assert path.stat().st_mode & 0o077 == 0
 
@@ -221,7 +221,9 @@ async def test_cached_tokens_count_and_silent_thinking_is_waited_for(monkeypatch
     (used,) = [c async for c in client.stream_conversation({"model": "m"}, "") if isinstance(c, TokenUsage)]
     await client.close()
     assert used.tokens_in == 2000
+    # Cache writes count 1.25x and reads 0.1x. A million tokens cost $2 as input and $10 as output.
     assert estimate_cost("claude-sonnet-5-5", used) == pytest.approx(((900 + 125 + 100) * 2 + 10 * 10) / 1e6)
+    # An unknown model is charged the highest price.
     assert calculate_price(Advice("", "", "new-model", tokens_in=10**6, tokens_out=10**6)) == 60
 
 
@@ -258,6 +260,6 @@ async def test_socks_proxy_is_used(endpoint: ScriptedEndpoint, monkeypatch: pyte
         monkeypatch.setenv(name, "")
     async with await asyncio.start_server(refuse, "127.0.0.1", 0) as proxy:
         monkeypatch.setenv("all_proxy", f"socks5://127.0.0.1:{proxy.sockets[0].getsockname()[1]}")
-        _, line = await collect_failure(create_diagnostician(endpoint))
-    assert greetings == [b"\5\1\0"]
-    assert "is unreachable" in line
+        _, error = await collect_failure(create_diagnostician(endpoint))
+    assert greetings == [b"\5\1\0"]  # SOCKS5 without authentication
+    assert "is unreachable" in error

@@ -25,14 +25,14 @@ from console.sim.physics.world import World
 SNAPSHOT = Path(__file__).with_name("narratives.txt")
 MAX_FIRST_WORDS = 16
 QUIET_S, DURING_S, AFTER_S = 40.0, 28.0, 35.0
-ON_STORE = """kill crash stop restart pause crash-loop memory memory-tight partition isolate-pd isolate-peers
+STORE_FAULTS = """kill crash stop restart pause crash-loop memory memory-tight partition isolate-pd isolate-peers
     isolate-clients loss latency bandwidth flapping cpu disk-slow disk-full eviction store-limit"""
 CASES = (
-    *((act, "tikv1") for act in ON_STORE.split()),
-    *((act, "pd-leader") for act in ("kill", "pause", "latency", "leader-transfer", "scheduling-stopped")),
+    *((fault, "tikv1") for fault in STORE_FAULTS.split()),
+    *((fault, "pd-leader") for fault in ("kill", "pause", "latency", "leader-transfer", "scheduling-stopped")),
     ("placement-conflict", "pd-leader"),
     ("kill", "pd-follower"),
-    *((act, "ycsb") for act in ("client-paused", "overload", "hot-keys")),
+    *((fault, "ycsb") for fault in ("client-paused", "overload", "hot-keys")),
     ("quorum-loss", "tikv0,tikv1"),
     ("kill", "pd0,pd1"),
     ("rolling-restart", "tikv0,tikv1,tikv2"),
@@ -40,22 +40,26 @@ CASES = (
 
 
 @cache
-def tell_fault(act: str, target: str) -> tuple[Diagnosis, Diagnosis]:
+def diagnose_fault(fault: str, target: str) -> tuple[Diagnosis, Diagnosis]:
     """Stage a fault in the simulator, and return its diagnosis shortly before the revert and after the recovery."""
-    world, pipeline = World(ClusterSpec(seed=1, stores=3, regions=12, target=3000)), DiagnosisPipeline()
+    world = World(ClusterSpec(seed=1, stores=3, regions=12, target=3000))
+    pipeline = DiagnosisPipeline()
     world.advance(WARMUP_S)
     observer = SimObserver(world, pipeline.feed, style="session")
     world.advance(world.now + QUIET_S)
     leader = pipeline.cluster.leader
     names = {"pd-leader": leader, "pd-follower": min(pipeline.cluster.members.keys() - {leader})}.get(target, target)
     observer.note_input()
-    undo = ACT_BY_NAME[act](world, [c for c in world.engine.containers.values() if c.service in names.split(",")], 1.0)
-    world.advance(world.now + DURING_S * (3 if act in ("disk-full", "rolling-restart") else 1))
-    during, number = pipeline.diagnosed[-1].diagnosis, len(pipeline.diagnosed) - 1
+    undo = ACT_BY_NAME[fault](
+        world, [c for c in world.engine.containers.values() if c.service in names.split(",")], 1.0
+    )
+    world.advance(world.now + DURING_S * (3 if fault in ("disk-full", "rolling-restart") else 1))
+    during = pipeline.diagnosed[-1].diagnosis
+    number = len(pipeline.diagnosed) - 1
     undo()
-    world.advance(world.now + AFTER_S * (3 if act == "disk-full" else 1))
+    world.advance(world.now + AFTER_S * (3 if fault == "disk-full" else 1))
     # PD keeps a store that was slow without leaders, which is an incident of its own.
-    return during, pipeline.diagnosed[number if act == "disk-slow" else -1].diagnosis
+    return during, pipeline.diagnosed[number if fault == "disk-slow" else -1].diagnosis
 
 
 def format_text(title: str, narrative: str, *advice: str) -> str:
@@ -63,17 +67,17 @@ def format_text(title: str, narrative: str, *advice: str) -> str:
     return "\n".join((title, *lines))
 
 
-def format_case(act: str, target: str) -> str:
-    during, after = tell_fault(act, target)
+def format_case(fault: str, target: str) -> str:
+    during, after = diagnose_fault(fault, target)
     advice = (f"Action: {during.action}", *(f"$ {c}" for c in during.commands), *(f"Risk: {r}" for r in during.risks))
     advice = () if during.is_over else (*advice, f"To confirm: {during.hypotheses[0].test}")
-    first = format_text(f"{act} on {target}, during", during.narrative, *advice)
-    return f"{first}\n{format_text(f'{act} on {target}, after', after.narrative)}\n"
+    first = format_text(f"{fault} on {target}, during", during.narrative, *advice)
+    return f"{first}\n{format_text(f'{fault} on {target}, after', after.narrative)}\n"
 
 
 def format_unstaged() -> str:
     """Return the first sentences for fault types that the simulator does not run, or runs under another name."""
-    reported = {diagnosis.fault for case in CASES for diagnosis in tell_fault(*case)}
+    reported = {diagnosis.fault for case in CASES for diagnosis in diagnose_fault(*case)}
     words = {"c": "tikv1", "has": "has", "was": "was", "age": "28s", "lasted": "28s"}
     return "\n".join(
         format_text(
@@ -93,9 +97,9 @@ def test_narratives_match_snapshot(request: pytest.FixtureRequest) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("act", "target"), CASES)
-def test_narrative_is_short_during_and_after_the_fault(act: str, target: str) -> None:
-    during, after = tell_fault(act, target)
+@pytest.mark.parametrize(("fault", "target"), CASES)
+def test_narrative_is_short_during_and_after_the_fault(fault: str, target: str) -> None:
+    during, after = diagnose_fault(fault, target)
     assert (after.fault, after.is_over) == (during.fault, True)
     for diagnosis in (during, after):
         assert len(diagnosis.narrative.partition(". ")[0].split()) <= MAX_FIRST_WORDS

@@ -38,26 +38,26 @@ def recreate_container(t: float, service: str, code: str) -> list[Observation]:
 
 def test_recreated_container_replaces_the_old_one() -> None:
     listed = Observation(0.0, DOCKER, "containers", [build_row("old", "ycsb", "running")])
-    (box,) = fold_all([listed, *recreate_container(1.0, "ycsb", "137")]).instances.values()
-    assert (box.id, box.name, box.state) == ("new", "lab-ycsb-1", "running")
+    (container,) = fold_all([listed, *recreate_container(1.0, "ycsb", "137")]).instances.values()
+    assert (container.id, container.name, container.state) == ("new", "lab-ycsb-1", "running")
 
 
 @parametrize_first_quick(("service", "code"), [("tikv1", "0"), ("tikv1", "137"), ("ycsb", "137"), ("ycsb", "1")])
 def test_planned_operation_has_info_severity(service: str, code: str) -> None:
-    watch, stream = DiagnosisPipeline(), Stream()
+    pipeline, stream = DiagnosisPipeline(), Stream()
     rows = [build_row("old" if s == service else s, s, "running") for s in stream.states]
     stream.broken["docker", "containers"] = rows
     for obs in stream.run(0, 30):
-        watch.feed(obs)
+        pipeline.feed(obs)
     if service != "ycsb":
         stream.broken[service, "status"] = REFUSED_ANSWER
     stream.broken["docker", "containers"] = None
     for obs in sorted([*recreate_container(30.0, service, code), *stream.run(30.1, 31)], key=lambda o: o.t):
-        watch.feed(obs)
+        pipeline.feed(obs)
     stream.broken = {("docker", "containers"): [{**r, "id": "new"} if r["id"] == "old" else r for r in rows]}
     for obs in stream.run(31, 60):
-        watch.feed(obs)
-    (diagnosed,) = watch.diagnosed
+        pipeline.feed(obs)
+    (diagnosed,) = pipeline.diagnosed
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("planned", service)
     assert diagnosed.diagnosis.severity == "info"
     assert diagnosed.incident.ended is not None
@@ -66,6 +66,9 @@ def test_planned_operation_has_info_severity(service: str, code: str) -> None:
 def test_restarted_container_does_not_count_as_recreated() -> None:
     listed = Observation(0.0, DOCKER, "containers", [build_row("old", "tikv1", "running")])
     name = "lab-tikv1-1"
-    again = [build_event(1, "die", "old", name, "tikv1", exitCode="137"), build_event(3, "start", "old", name, "tikv1")]
-    (box,) = fold_all([listed, *again]).instances.values()
-    assert box.recreated_at is None
+    restart = [
+        build_event(1, "die", "old", name, "tikv1", exitCode="137"),
+        build_event(3, "start", "old", name, "tikv1"),
+    ]
+    (container,) = fold_all([listed, *restart]).instances.values()
+    assert container.recreated_at is None

@@ -27,54 +27,55 @@ class ExpectedDetection:
     within: dict[str, float]
 
 
-FLIGHTS = {
+RECORDINGS = {
     "kill_store_leader": ExpectedDetection(
-        "kill", "tikv2", 15.24, 76.26, {"docker": 0.5, "probe": 0.8, "workload": 0.5, "pd": 12}
+        "kill", "tikv2", began=15.24, ended=76.26, within={"docker": 0.5, "probe": 0.8, "workload": 0.5, "pd": 12}
     ),
     "pause_store_leader": ExpectedDetection(
-        "pause", "tikv1", 15.17, 60.41, {"docker": 0.5, "probe": 2.5, "workload": 1.5, "pd": 14}
+        "pause", "tikv1", began=15.17, ended=60.41, within={"docker": 0.5, "probe": 2.5, "workload": 1.5, "pd": 14}
     ),
     "partition_store_leader": ExpectedDetection(
-        "partition", "tikv0", 15.19, 66.0, {"docker": 1, "probe": 0.6, "workload": 2, "pd": 14}
+        "partition", "tikv0", began=15.19, ended=66.0, within={"docker": 1, "probe": 0.6, "workload": 2, "pd": 14}
     ),
-    "kill_pd_leader": ExpectedDetection("kill", "pd0", 15.15, 46.65, {"docker": 0.3, "pd": 0.5}),
+    "kill_pd_leader": ExpectedDetection("kill", "pd0", began=15.15, ended=46.65, within={"docker": 0.3, "pd": 0.5}),
 }
-ONSET_S = 0.8  # the engine took so long to take a network away
-END_S = 6.0
+ONSET_TOLERANCE_S = 0.8  # the engine took so long to take a network away
+END_TOLERANCE_S = 6.0
 
 
-def evaluate_flight(name: str, **how: Any) -> dict[str, Any]:
-    return build_report(read_record(RECORDS / f"{name}.jsonl.gz"), reveal=True, **how)
+def replay_recording(name: str, **options: Any) -> dict[str, Any]:
+    return build_report(read_record(RECORDS / f"{name}.jsonl.gz"), reveal=True, **options)
 
 
 @parametrize_first_quick("blind", [False, True], ids=["host-aware", "data-plane"])
-@parametrize_first_quick("name", FLIGHTS)
+@parametrize_first_quick("name", RECORDINGS)
 def test_record_gives_fault_component_and_times(name: str, blind: bool) -> None:
-    reported, answer = FLIGHTS[name], evaluate_flight(name, blind=blind)
-    (incident,) = answer["incidents"]
-    assert (incident["fault"], incident["component"]) == (reported.fault, reported.component)
-    assert incident["began_s"] == pytest.approx(reported.began, abs=ONSET_S)
-    assert incident["over_s"] == pytest.approx(reported.ended, abs=END_S)
+    expected = RECORDINGS[name]
+    report = replay_recording(name, blind=blind)
+    (incident,) = report["incidents"]
+    assert (incident["fault"], incident["component"]) == (expected.fault, expected.component)
+    assert incident["began_s"] == pytest.approx(expected.began, abs=ONSET_TOLERANCE_S)
+    assert incident["over_s"] == pytest.approx(expected.ended, abs=END_TOLERANCE_S)
     assert incident["confidence"] > 0.9
-    for vantage, seconds in reported.within.items():
-        if blind and vantage == "docker" and reported.fault in ("pause", "partition"):
+    for vantage, seconds in expected.within.items():
+        if blind and vantage == "docker" and expected.fault in ("pause", "partition"):
             assert vantage not in incident["detected_s"], "the data plane has no such flag"
         else:
-            assert reported.began <= incident["detected_s"][vantage] <= reported.began + seconds
-    assert answer["score"]["right"] is True
+            assert expected.began <= incident["detected_s"][vantage] <= expected.began + seconds
+    assert report["score"]["right"] is True
 
 
 @pytest.mark.parametrize("blind", [False, True], ids=["host-aware", "data-plane"])
 @pytest.mark.parametrize("name", ["steady", "steady_with_stats"])
 def test_steady_state_raises_nothing(name: str, blind: bool) -> None:
-    answer = evaluate_flight(name, blind=blind)
-    assert answer["incidents"] == []
-    assert answer["throughput"]["median_ops"] > 5000
+    report = replay_recording(name, blind=blind)
+    assert report["incidents"] == []
+    assert report["throughput"]["median_ops"] > 5000
 
 
 @pytest.mark.thorough
 def test_cpu_starvation_is_diagnosed_by_throttling() -> None:
-    (incident,) = evaluate_flight("cpu_quota_leader")["incidents"]
+    (incident,) = replay_recording("cpu_quota_leader")["incidents"]
     assert (incident["fault"], incident["component"]) == ("cpu", "tikv1")
 
 
@@ -88,36 +89,36 @@ def test_cpu_starvation_is_diagnosed_by_throttling() -> None:
     ],
 )
 def test_faults_seen_only_in_operators_or_traffic_are_diagnosed(name: str, fault: str, component: str) -> None:
-    answer = evaluate_flight(name)
-    (incident,) = answer["incidents"]
+    report = replay_recording(name)
+    (incident,) = report["incidents"]
     assert (incident["fault"], incident["component"]) == (fault, component)
-    assert incident["began_s"] == pytest.approx(answer["truth"]["began_s"], abs=2.5)
+    assert incident["began_s"] == pytest.approx(report["truth"]["began_s"], abs=2.5)
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("name", FLIGHTS)
+@pytest.mark.parametrize("name", RECORDINGS)
 @pytest.mark.parametrize("vantage", ALL_VANTAGES)
 def test_hidden_signal_has_no_detection_time(name: str, vantage: str) -> None:
-    answer = evaluate_flight(name, without=(vantage,))
-    assert all(vantage not in i["detected_s"] for i in answer["incidents"])
-    assert len(answer["incidents"]) <= 1
+    report = replay_recording(name, without=(vantage,))
+    assert all(vantage not in i["detected_s"] for i in report["incidents"])
+    assert len(report["incidents"]) <= 1
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["kill_store_leader", "pause_store_leader"])
 def test_each_signal_finds_the_component_independently(name: str) -> None:
-    reported = FLIGHTS[name]
-    for vantage in reported.within:
-        (incident,) = evaluate_flight(name, without=[v for v in ALL_VANTAGES if v != vantage])["incidents"]
-        assert incident["component"] == reported.component
+    expected = RECORDINGS[name]
+    for vantage in expected.within:
+        (incident,) = replay_recording(name, without=[v for v in ALL_VANTAGES if v != vantage])["incidents"]
+        assert incident["component"] == expected.component
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["pause_store_leader", "partition_store_leader"])
 def test_client_only_diagnosis_has_low_confidence(name: str) -> None:
-    (incident,) = evaluate_flight(name, blind=True, without=("docker", "probe", "pd"))["incidents"]
+    (incident,) = replay_recording(name, blind=True, without=("docker", "probe", "pd"))["incidents"]
     assert incident["confidence"] < 0.6
-    assert FLIGHTS[name].fault in [h["fault"] for h in incident["hypotheses"]]
+    assert RECORDINGS[name].fault in [h["fault"] for h in incident["hypotheses"]]
 
 
 @pytest.mark.thorough
@@ -132,13 +133,13 @@ def test_diagnosis_does_not_depend_on_injector_lines() -> None:
 def test_ground_truth_is_reported_only_on_request() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     assert "truth" not in build_report(record)
-    reported = build_report(record, reveal=True)["truth"]
-    assert (reported["fault"], reported["target"]) == ("kill", "tikv2")
+    truth = build_report(record, reveal=True)["truth"]
+    assert (truth["fault"], truth["target"]) == ("kill", "tikv2")
 
 
 @pytest.mark.thorough
 def test_narrative_lists_the_symptoms_if_no_signature_fits() -> None:
-    incident = evaluate_flight("cpu_quota_leader", blind=True)["incidents"][0]
+    incident = replay_recording("cpu_quota_leader", blind=True)["incidents"][0]
     assert incident["confidence"] < 0.5
     assert "ops/s (baseline " in incident["narrative"]
     assert incident["component"] == "cluster"

@@ -24,15 +24,15 @@ class Recorder:
     """A pipeline that is fed as a replay feeds it: without repeated answers, ticks and pings."""
 
     def __init__(self, *, blind: bool = False) -> None:
-        self.watch = DiagnosisPipeline(blind=blind, sparse=True)
+        self.pipeline = DiagnosisPipeline(blind=blind, sparse=True)
         self._last: dict[tuple[str, str], Any] = {}
 
     def feed(self, stream: Iterable[Observation]) -> None:
         for obs in stream:
             if obs.src == "console" or obs.kind == "ping" or self._is_repeated(obs):
                 continue
-            self.watch.advance(obs.t)
-            self.watch.feed(obs)
+            self.pipeline.advance(obs.t)
+            self.pipeline.feed(obs)
 
     def _is_repeated(self, obs: Observation) -> bool:
         if obs.kind in ("line", "event") or obs.kind.startswith("stats/"):
@@ -43,7 +43,7 @@ class Recorder:
 
     @property
     def only_incident(self) -> DiagnosedIncident:
-        (diagnosed,) = self.watch.diagnosed
+        (diagnosed,) = self.pipeline.diagnosed
         return diagnosed
 
     def get_diagnosis(self) -> tuple[str, str]:
@@ -51,6 +51,7 @@ class Recorder:
 
 
 def start_recorder(*, blind: bool = False) -> tuple[Recorder, Stream]:
+    """Return a recorder and its stream after 40 healthy seconds."""
     recorder, stream = Recorder(blind=blind), Stream()
     recorder.feed(add_stats(stream.run(0, 40)))
     return recorder, stream
@@ -74,7 +75,7 @@ def add_shared_stats(
                 yield Observation(obs.t, "docker", f"stats/lab-{name}-1", data)
 
 
-ONE_SERVES = {"tikv0": 0.002, "tikv1": 0.002, "tikv2": 1.0}
+ONLY_TIKV2_SERVES = {"tikv0": 0.002, "tikv1": 0.002, "tikv2": 1.0}
 
 
 def set_pd_answer(stream: Stream, member: str, answer: Any) -> None:
@@ -148,15 +149,19 @@ def test_failed_start_does_not_change_earlier_stop_diagnosis() -> None:
     recorder.feed(stream.run(40, 60))
     recorder.feed([build_event(60.0, "start", "tikv1"), build_event(60.2, "die", "tikv1", exitCode="1")])
     recorder.feed(stream.run(60.25, 64))
-    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.diagnosed] == [("stop", 40), ("crash", 60.2)]
+    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.pipeline.diagnosed] == [
+        ("stop", 40),
+        ("crash", 60.2),
+    ]
 
 
 def test_pd_operators_identify_evicted_store() -> None:
     recorder, stream = start_recorder()
-    said = (
+    operator = (
+        # Store 2 is tikv1.
         "evict-leader-scheduler {evict leader: from store 2 to one in [1 3], or to 1 (for compatibility)} (kind:leader"
     )
-    recorder.feed([Observation(40.0, "pd0", "operators", {"status": 200, "body": [said]})])
+    recorder.feed([Observation(40.0, "pd0", "operators", {"status": 200, "body": [operator]})])
     recorder.feed([Observation(41.0, "pd0", "operators", {"status": 200, "body": []})])
     recorder.feed(add_stats(stream.run(41, 50)))
     assert recorder.get_diagnosis() == ("eviction", "tikv1")
@@ -164,53 +169,59 @@ def test_pd_operators_identify_evicted_store() -> None:
 
 
 def test_flat_throughput_is_diagnosed_as_cap_on_only_serving_store() -> None:
-    recorder, stream, sent = Recorder(), Stream(), dict[str, float]()
-    recorder.feed(add_shared_stats(stream.run(0, 40), ONE_SERVES, sent))
+    recorder, stream = Recorder(), Stream()
+    sent = dict[str, float]()
+    recorder.feed(add_shared_stats(stream.run(0, 40), ONLY_TIKV2_SERVES, sent))
     stream.ops = 200  # flat: a cap
-    recorder.feed(add_shared_stats(stream.run(40, 64), ONE_SERVES, sent, load=0.2))
+    recorder.feed(add_shared_stats(stream.run(40, 64), ONLY_TIKV2_SERVES, sent, load=0.2))
     assert recorder.get_diagnosis() == ("bandwidth", "tikv2")
 
 
 def test_trickling_link_suggests_loss_and_not_partition() -> None:
-    recorder, stream, sent = Recorder(), Stream(), dict[str, float]()
+    recorder, stream = Recorder(), Stream()
+    sent = dict[str, float]()
     stream.ops = 5000
-    recorder.feed(add_shared_stats(stream.run(0, 40), ONE_SERVES, sent))
+    recorder.feed(add_shared_stats(stream.run(0, 40), ONLY_TIKV2_SERVES, sent))
     for second in range(40, 62):
         stream.ops = 40 + 17 * (second % 3)
-        recorder.feed(add_shared_stats(stream.run(second, second + 1), ONE_SERVES, sent, load=stream.ops / 5000))
+        recorder.feed(add_shared_stats(stream.run(second, second + 1), ONLY_TIKV2_SERVES, sent, load=stream.ops / 5000))
     assert recorder.get_diagnosis() == ("unknown", "cluster"), "the throughput pattern is the only evidence"
     assert "It may be packet loss on tikv2" in recorder.only_incident.diagnosis.narrative
 
 
 def test_gap_in_recording_opens_no_incident() -> None:
     recorder, stream = start_recorder()
-    recorder.watch.advance(47.0)
+    recorder.pipeline.advance(47.0)
     recorder.feed(add_stats(stream.run(47, 60)))
-    assert recorder.watch.diagnosed == ()
+    assert recorder.pipeline.diagnosed == ()
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("stores", "client", "others"), [(1.6, 0.7, True), (0.05, 0.01, False)])
+@pytest.mark.parametrize(("store_factor", "client_factor", "is_overload"), [(1.6, 0.7, True), (0.05, 0.01, False)])
 def test_store_traffic_above_client_traffic_is_diagnosed_as_overload(
-    stores: float, client: float, others: bool
+    store_factor: float, client_factor: float, is_overload: bool
 ) -> None:
     """An idle client does not imply other clients, because stores still exchange background traffic."""
-    recorder, stream, sent, own = Recorder(), Stream(), dict[str, float](), [0.0]
+    recorder, stream = Recorder(), Stream()
+    sent = dict[str, float]()
+    client_bytes = [0.0]
 
-    def add_client_stats(observed: Iterable[Observation], load: float, mine: float) -> Iterator[Observation]:
-        for obs in add_shared_stats(observed, ONE_SERVES, sent, load):
+    def add_client_stats(observed: Iterable[Observation], load: float, client_load: float) -> Iterator[Observation]:
+        for obs in add_shared_stats(observed, ONLY_TIKV2_SERVES, sent, load):
             if obs.src == "docker" and obs.kind.startswith("stats/"):
                 yield Observation(obs.t, obs.src, obs.kind, {**obs.data, "rx_bytes": obs.data["tx_bytes"]})
                 if "tikv2" in obs.kind:
-                    own[0] += 2e6 * mine
-                    yield Observation(obs.t, "docker", "stats/lab-ycsb-1", {"cpu_total_ns": 0, "tx_bytes": int(own[0])})
+                    client_bytes[0] += 2e6 * client_load
+                    yield Observation(
+                        obs.t, "docker", "stats/lab-ycsb-1", {"cpu_total_ns": 0, "tx_bytes": int(client_bytes[0])}
+                    )
             else:
                 yield obs
 
     recorder.feed(add_client_stats(stream.run(0, 60), 1.0, 1.0))
-    stream.ops = int(1000 * client)
-    recorder.feed(add_client_stats(stream.run(60, 90), stores, client))
-    assert (recorder.get_diagnosis() == ("overload", "ycsb")) is others
+    stream.ops = int(1000 * client_factor)
+    recorder.feed(add_client_stats(stream.run(60, 90), store_factor, client_factor))
+    assert (recorder.get_diagnosis() == ("overload", "ycsb")) is is_overload
 
 
 def test_each_repeated_pause_is_diagnosed_as_pause() -> None:
@@ -225,7 +236,7 @@ def test_each_repeated_pause_is_diagnosed_as_pause() -> None:
         stream.states["tikv1"] = "running"
         del stream.broken["tikv1", "status"]
         recorder.feed(add_stats(stream.run(t + 4.25, t + 8.0)))
-    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.diagnosed] == [
+    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.pipeline.diagnosed] == [
         ("pause", t) for t in (40, 48, 56, 64)
     ]
 
@@ -247,4 +258,4 @@ def test_briefly_lagging_peers_open_no_incident() -> None:
     recorder.feed(stream.run(60.5, 65))
     recorder.feed([Observation(65.0, "pd0", "check/pending-peer", {"status": 200, "body": 0})])
     recorder.feed(stream.run(65, 80))
-    assert recorder.watch.diagnosed == ()
+    assert recorder.pipeline.diagnosed == ()

@@ -24,8 +24,8 @@ SIGNATURES = list(load_signatures().values())
 CLUES = sorted({clue for s in SIGNATURES for clue in s.weights})
 
 
-def score_clues(signature: Signature, present: set[str], elapsed: float = 60.0, *, is_seen: bool = True) -> float:
-    signals = set(Signal) if is_seen else set()
+def score_clues(signature: Signature, present: set[str], elapsed: float = 60.0, *, has_signals: bool = True) -> float:
+    signals = set(Signal) if has_signals else set()
     evidence = Evidence("tikv1", Role.STORE, elapsed, {clue: clue for clue in present}, signals=signals)
     return score_signature(signature, evidence).score
 
@@ -44,7 +44,7 @@ def test_missing_signal_does_not_change_the_score(signature: Signature, present:
     score = signature.prior + sum(found.values())
     if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in found.items()):
         score = min(score, 0.0)  # a healthy signal is not evidence of a fault
-    assert score_clues(signature, present, is_seen=False) == pytest.approx(score)
+    assert score_clues(signature, present, has_signals=False) == pytest.approx(score)
 
 
 @pytest.mark.parametrize("signature", [s for s in SIGNATURES if s.missing], ids=lambda s: s.fault)
@@ -53,17 +53,17 @@ def test_clue_is_not_missing_before_it_can_appear(signature: Signature) -> None:
 
 
 def freeze_store(name: str, other: str) -> DiagnosisPipeline:
-    """Freeze the store `name` and return the pipeline; the status is the same for every store."""
-    watch, stream = DiagnosisPipeline(blind=True), Stream()
+    """Freeze the store `name`, check that `other` is not blamed, and return the pipeline."""
+    pipeline, stream = DiagnosisPipeline(blind=True), Stream()
     for obs in stream.run(0, 30):
-        watch.feed(obs)
+        pipeline.feed(obs)
     stream.broken[name, "status"] = SILENT_ANSWER
     stream.stopped_beats[name] = 30.0
     stream.ops = 0
     for obs in stream.run(30, 50):
-        watch.feed(obs)
-    assert not [j for j in watch.diagnosed if j.incident.component == other]
-    return watch
+        pipeline.feed(obs)
+    assert not [j for j in pipeline.diagnosed if j.incident.component == other]
+    return pipeline
 
 
 @pytest.mark.thorough
@@ -74,87 +74,88 @@ def test_diagnosis_does_not_depend_on_component_names() -> None:
 
 
 def start_pipeline(blind: bool = False) -> DiagnosisPipeline:
-    watch, stream = DiagnosisPipeline(blind=blind), Stream()
+    """Return a pipeline that has observed 30 healthy seconds."""
+    pipeline, stream = DiagnosisPipeline(blind=blind), Stream()
     for obs in stream.run(0, 30):
-        watch.feed(obs)
-    return watch
+        pipeline.feed(obs)
+    return pipeline
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("code", "fault"), [("137", "kill"), ("0", "stop"), ("143", "stop")])
 def test_exit_code_distinguishes_a_kill_from_a_stop(code: str, fault: str) -> None:
-    watch, stream = start_pipeline(), Stream()
+    pipeline, stream = start_pipeline(), Stream()
     stream.states["tikv1"] = "exited"
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    watch.feed(build_event(30.0, "die", "tikv1", exitCode=code))
+    pipeline.feed(build_event(30.0, "die", "tikv1", exitCode=code))
     for obs in stream.run(30.25, 40):
-        watch.feed(obs)
-    (diagnosed,) = watch.diagnosed
+        pipeline.feed(obs)
+    (diagnosed,) = pipeline.diagnosed
     assert diagnosed.diagnosis.fault == fault
 
 
 def test_exit_and_return_is_diagnosed_as_restart() -> None:
-    watch, stream = start_pipeline(), Stream()
+    pipeline, stream = start_pipeline(), Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    watch.feed(build_event(30.0, "die", "tikv1", exitCode="0"))
+    pipeline.feed(build_event(30.0, "die", "tikv1", exitCode="0"))
     stream.states["tikv1"] = "exited"
     for obs in stream.run(30.25, 31):
-        watch.feed(obs)
-    watch.feed(build_event(31.0, "start", "tikv1"))
+        pipeline.feed(obs)
+    pipeline.feed(build_event(31.0, "start", "tikv1"))
     stream.states["tikv1"] = "running"
     stream.broken.clear()
     for obs in stream.run(31.25, 45):
-        watch.feed(obs)
-    (diagnosed,) = watch.diagnosed
+        pipeline.feed(obs)
+    (diagnosed,) = pipeline.diagnosed
     assert diagnosed.diagnosis.fault == "restart"
     assert diagnosed.incident.ended is not None
 
 
 @pytest.mark.thorough
 def test_refusing_store_is_diagnosed_as_partition_in_data_plane_mode() -> None:
-    watch, stream = start_pipeline(blind=True), Stream()
+    pipeline, stream = start_pipeline(blind=True), Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     stream.stopped_beats["tikv1"] = 30.0
     for obs in stream.run(30, 50):
-        watch.feed(obs)
-    (diagnosed,) = watch.diagnosed
+        pipeline.feed(obs)
+    (diagnosed,) = pipeline.diagnosed
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("partition", "tikv1")
 
 
 def test_two_lost_stores_of_three_are_a_quorum_loss() -> None:
-    watch, stream = start_pipeline(), Stream()
+    pipeline, stream = start_pipeline(), Stream()
     for name in ("tikv0", "tikv2"):
         stream.states[name] = "exited"
         stream.broken[name, "status"] = REFUSED_ANSWER
-        watch.feed(build_event(30.0, "die", name, exitCode="137"))
+        pipeline.feed(build_event(30.0, "die", name, exitCode="137"))
     for obs in stream.run(30.25, 36):
-        watch.feed(obs)
-    (diagnosed,) = watch.diagnosed
+        pipeline.feed(obs)
+    (diagnosed,) = pipeline.diagnosed
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("quorum-loss", "tikv")
 
 
 def test_a_narrative_is_short_and_says_what_to_do() -> None:
-    watch, stream = start_pipeline(), Stream()
+    pipeline, stream = start_pipeline(), Stream()
     stream.states["tikv1"] = "exited"
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    watch.feed(build_event(30.0, "die", "tikv1", exitCode="137"))
+    pipeline.feed(build_event(30.0, "die", "tikv1", exitCode="137"))
     for obs in stream.run(30.25, 36):
-        watch.feed(obs)
-    (diagnosed,) = watch.diagnosed
+        pipeline.feed(obs)
+    (diagnosed,) = pipeline.diagnosed
     assert len(diagnosed.diagnosis.narrative.split()) <= 90
     assert diagnosed.diagnosis.narrative.startswith("tikv1 was killed")
     assert diagnosed.diagnosis.commands == ("docker start lab-tikv1-1",)
 
 
 def test_process_that_exits_is_not_described_as_killed() -> None:
-    """The process exits on a panic (2, 101), an abort (134) or an invalid flag (1)."""
-    watch, stream = start_pipeline(), Stream()
+    """Exit code 2 indicates a panic."""
+    pipeline, stream = start_pipeline(), Stream()
     stream.states["tikv1"] = "exited"
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    watch.feed(build_event(30.0, "die", "tikv1", exitCode="2"))
+    pipeline.feed(build_event(30.0, "die", "tikv1", exitCode="2"))
     for obs in stream.run(30.25, 40):
-        watch.feed(obs)
-    (diagnosed,) = watch.diagnosed
+        pipeline.feed(obs)
+    (diagnosed,) = pipeline.diagnosed
     assert diagnosed.diagnosis.fault == "crash"
     assert diagnosed.diagnosis.narrative.startswith("tikv1 crashed")
     assert diagnosed.diagnosis.commands[0].startswith("docker logs")
@@ -163,44 +164,44 @@ def test_process_that_exits_is_not_described_as_killed() -> None:
 @pytest.mark.thorough
 def test_a_later_incident_mentions_the_ongoing_stall() -> None:
     """A store is partitioned, reconnects, and exits before any operation succeeds, so clients never recover."""
-    watch, stream = DiagnosisPipeline(), Stream()
+    pipeline, stream = DiagnosisPipeline(), Stream()
     for obs in stream.run(0, 30):
-        watch.feed(obs)
+        pipeline.feed(obs)
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     stream.ops = 0
     for obs in stream.run(30, 50):
-        watch.feed(obs)
+        pipeline.feed(obs)
     stream.broken.clear()
     for obs in stream.run(50, 56):
-        watch.feed(obs)
+        pipeline.feed(obs)
     stream.states["tikv1"] = "exited"
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    watch.feed(build_event(56.0, "die", "tikv1", exitCode="137"))
+    pipeline.feed(build_event(56.0, "die", "tikv1", exitCode="137"))
     for obs in stream.run(56.25, 66):
-        watch.feed(obs)
-    first, second = watch.diagnosed
+        pipeline.feed(obs)
+    first, second = pipeline.diagnosed
     assert (first.incident.ended is not None, second.incident.ended) == (True, None)
     assert second.incident.began == pytest.approx(56, abs=1)
     assert "Clients are still stalled" in second.diagnosis.narrative
-    assert evaluate_level(watch.cluster, [j.incident for j in watch.diagnosed]) is Level.ORANGE
+    assert evaluate_level(pipeline.cluster, [j.incident for j in pipeline.diagnosed]) is Level.ORANGE
 
 
 def test_leader_transfer_and_return_are_one_incident() -> None:
-    watch, stream = start_pipeline(), Stream()
+    pipeline, stream = start_pipeline(), Stream()
     for leader, start, end in (("pd1", 30, 42), ("pd0", 42, 60)):
         stream.leader = leader
         for obs in stream.run(start, end):
-            watch.feed(obs)
-    (diagnosed,) = watch.diagnosed
+            pipeline.feed(obs)
+    (diagnosed,) = pipeline.diagnosed
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("leader-transfer", "pd0")
     assert diagnosed.diagnosis.confidence > 0.9
 
 
 def test_hypotheses_include_components_without_direct_evidence() -> None:
     """This happens when all of a lab's servers are replaced while one has an open incident."""
-    death = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv0", 1.0, 1.0, "exited", fault=FaultType.KILL)
-    refusal = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 1.0, 1.0, "refused")
-    incident = Incident("i1", 1.0, 1.0, (death, refusal), ("tikv0", "tikv1"))
+    death = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv0", onset=1.0, seen=1.0, text="exited", fault=FaultType.KILL)
+    refusal = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", onset=1.0, seen=1.0, text="refused")
+    incident = Incident("i1", began=1.0, opened=1.0, findings=(death, refusal), components=("tikv0", "tikv1"))
     hypotheses = rank_hypotheses(incident, start_pipeline().cluster)
     assert {"tikv0", "tikv1"} <= {hypothesis.component for hypothesis in hypotheses}
 
@@ -218,9 +219,9 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
     pressure: float, symptom: Symptom, value: float | None, is_capped: bool
 ) -> None:
     findings = (
-        Finding(Vantage.PROBE, symptom, "tikv1", 10.0, 11.0, "", value=value),
-        Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", is_strong=False),
-        Finding(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1", 10.0, 12.0, ""),
+        Finding(Vantage.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=value),
+        Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False),
+        Finding(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1", onset=10.0, seen=12.0, text=""),
     )
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
     best = rank_hypotheses(Incident("i1", 10.0, 11.0, findings, ("tikv1",)), cluster)[0]
@@ -243,12 +244,14 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
 def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
     pressure: float, symptom: Symptom, delay_ms: float, impact: Symptom | None, fault: str
 ) -> None:
-    findings = [Finding(Vantage.PROBE, symptom, "tikv1", 10.0, 11.0, "", value=delay_ms)]
+    findings = [Finding(Vantage.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=delay_ms)]
     if symptom is Symptom.SLOW:
-        findings.append(Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", is_strong=False))
+        findings.append(
+            Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False)
+        )
     if impact is not None:
         findings.append(Finding(Vantage.WORKLOAD, impact, component=None, onset=10.0, seen=11.0, text=""))
-    incident = Incident("i1", 10.0, 11.0, tuple(findings), ("tikv1",))
+    incident = Incident("i1", began=10.0, opened=11.0, findings=tuple(findings), components=("tikv1",))
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
     assert diagnose(incident, cluster, rank_hypotheses(incident, cluster)).fault == fault
 
@@ -256,14 +259,17 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
 def test_low_confidence_hypothesis_is_only_listed_as_a_possibility() -> None:
     cluster = start_pipeline().cluster
     incident = Incident(
-        "i1", 10.0, 11.0, (Finding(Vantage.WORKLOAD, Symptom.STALLED, component=None, onset=10.0, seen=11.0, text=""),)
+        "i1",
+        began=10.0,
+        opened=11.0,
+        findings=(Finding(Vantage.WORKLOAD, Symptom.STALLED, component=None, onset=10.0, seen=11.0, text=""),),
     )
 
-    guess = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", 0.13),))
+    guess = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", confidence=0.13),))
     assert (guess.fault, guess.component, guess.commands) == ("unknown", "cluster", ())
     assert "tikv0" not in guess.headline + guess.action
     assert guess.narrative.endswith("It may be a slow disk on tikv0.")
 
-    confident = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", 0.8),))
+    confident = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", confidence=0.8),))
     assert confident.headline.startswith("The disk on tikv0")
     assert "evict-leader" in confident.commands[0]

@@ -9,14 +9,15 @@ from console.detect.symptoms import Signal
 from console.diagnose.evidence import Evidence
 from console.diagnose.rules import rank_signatures
 from console.diagnose.signatures import CLUE_WORDS, load_signatures, load_tables, parse_signature
+from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.vocabulary import FaultType
 from console.tikv.names import guess_role
 
 LATE_S = 120.0  # by then all expected clues have had time to appear
-WELL = "running answering heartbeats-fresh"
+HEALTHY = "running answering heartbeats-fresh"
 # The component and the clues with which each fault is the answer, where no fact states it.
-WINS = {
+WINNING_EVIDENCE = {
     FaultType.KILL: ("tikv1", "refused closed client-refused"),
     FaultType.STOP: ("pd1", "refused closed closing"),
     FaultType.RESTART: ("tikv1", "refused closed came-back"),
@@ -24,28 +25,29 @@ WINS = {
     FaultType.PAUSE: ("tikv1", "running silent hangs stalled"),
     FaultType.PARTITION: ("tikv1", "running refused alive-but-refused heartbeat-late"),
     FaultType.ISOLATE_PD: ("tikv1", "running answering heartbeat-late pd-lost leaders-stayed clients-fine"),
-    FaultType.ISOLATE_PEERS: ("tikv1", f"{WELL} peers-lost peers-pending leaders-left stalled"),
-    FaultType.ISOLATE_CLIENTS: ("tikv1", f"{WELL} leaders-stayed stalled client-timed-out client-keepalive"),
-    FaultType.DNS: ("tikv1", f"{WELL} client-no-such-host"),
-    FaultType.LOSS: ("tikv1", f"{WELL} long-tail peers-slow fallen ragged"),
-    FaultType.LATENCY: ("tikv1", f"{WELL} far delayed fallen even"),
-    FaultType.BANDWIDTH: ("tikv1", f"{WELL} far queued fallen"),
+    FaultType.ISOLATE_PEERS: ("tikv1", f"{HEALTHY} peers-lost peers-pending leaders-left stalled"),
+    FaultType.ISOLATE_CLIENTS: ("tikv1", f"{HEALTHY} leaders-stayed stalled client-timed-out client-keepalive"),
+    FaultType.DNS: ("tikv1", f"{HEALTHY} client-no-such-host"),
+    FaultType.LOSS: ("tikv1", f"{HEALTHY} long-tail peers-slow fallen ragged"),
+    FaultType.LATENCY: ("tikv1", f"{HEALTHY} far delayed fallen even"),
+    FaultType.BANDWIDTH: ("tikv1", f"{HEALTHY} far queued fallen"),
     FaultType.FLAPPING: ("tikv1", "running silent flaps"),
-    FaultType.CPU: ("tikv1", f"{WELL} throttled fewer-cores slow fallen part"),
-    FaultType.DISK_SLOW: ("tikv1", f"{WELL} disk-waits slow-score fallen"),
-    FaultType.DISK_HANG: ("tikv1", f"{WELL} disk-hangs slow-score leaders-left stalled"),
-    FaultType.DISK_FULL: ("tikv1", f"{WELL} disk-full no-space stalled"),
+    FaultType.CPU: ("tikv1", f"{HEALTHY} throttled fewer-cores slow fallen part"),
+    FaultType.DISK_SLOW: ("tikv1", f"{HEALTHY} disk-waits slow-score fallen"),
+    FaultType.DISK_HANG: ("tikv1", f"{HEALTHY} disk-hangs slow-score leaders-left stalled"),
+    FaultType.DISK_FULL: ("tikv1", f"{HEALTHY} disk-full no-space stalled"),
     FaultType.LEADER_TRANSFER: ("pd0", "leader-moved"),
     FaultType.UNSTABLE_LEADER: ("pd", "leader-unstable"),
     FaultType.CLIENT_PAUSED: ("ycsb", "no-lines"),
     FaultType.OVERLOAD: ("ycsb", "foreign-load all-busy fallen"),
     FaultType.HOT_KEYS: ("ycsb", "foreign-load one-busy fallen"),
     FaultType.BUSY_HOST: ("cluster", "host-waits"),
-    FaultType.UNKNOWN: ("tikv1", f"{WELL} client-busy"),
+    FaultType.UNKNOWN: ("tikv1", f"{HEALTHY} client-busy"),
 }
 
 
 def rank_faults(component: str, clues: str, signals: set[Signal]) -> list[tuple[str, float]]:
+    """Return (fault, score) pairs for space-separated clues, best first."""
     assert set(clues.split()) <= CLUE_WORDS
     evidence = Evidence(component, guess_role(component), LATE_S, {c: c for c in clues.split()}, signals=signals)
     return [(scored.signature.fault, scored.score) for scored in rank_signatures([evidence])]
@@ -53,20 +55,20 @@ def rank_faults(component: str, clues: str, signals: set[Signal]) -> list[tuple[
 
 @pytest.mark.parametrize("fault", [f for f, s in load_signatures().items() if s.weights and f != FaultType.ONE_WAY])
 def test_every_signature_can_win(fault: str) -> None:
-    assert fault in WINS, f"add the evidence for {fault} to WINS in this file"
-    best, second = rank_faults(*WINS[fault], set(Signal) - {Signal.ENGINE})[:2]
+    assert fault in WINNING_EVIDENCE, f"add the evidence for {fault} to WINNING_EVIDENCE in this file"
+    best, second = rank_faults(*WINNING_EVIDENCE[fault], set(Signal) - {Signal.ENGINE})[:2]
     assert best[0] == fault
     assert best[1] > second[1]
 
 
 def test_one_way_partition_ranks_second_for_full_partition() -> None:
     """TCP needs both directions, so the two look the same."""
-    ranked = rank_faults(*WINS[FaultType.ISOLATE_PEERS], set(Signal))
+    ranked = rank_faults(*WINNING_EVIDENCE[FaultType.ISOLATE_PEERS], set(Signal))
     assert [fault for fault, _ in ranked[:2]] == [FaultType.ISOLATE_PEERS, FaultType.ONE_WAY]
 
 
 def test_evidence_without_a_signature_ranks_unknown_first() -> None:
-    assert rank_faults(*WINS[FaultType.UNKNOWN], set(Signal))[0][0] == FaultType.UNKNOWN
+    assert rank_faults(*WINNING_EVIDENCE[FaultType.UNKNOWN], set(Signal))[0][0] == FaultType.UNKNOWN
 
 
 def test_every_diagnosis_has_a_signature() -> None:
@@ -89,8 +91,8 @@ def test_invalid_signature_error_names_bad_key_or_value(change: dict[str, object
 
 
 def test_the_command_prints_two_signatures_side_by_side(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["dev", "signatures", "latency", "loss"]) == 0
+    assert run(["dev", "signatures", "latency", "loss"]) == ExitCode.OK
     rows = [row.split() for row in capsys.readouterr().out.splitlines()]
     assert rows[0] == ["CLUE", "LATENCY", "LOSS"]
     assert ["far", "10", "[-4]", "-2"] in rows
-    assert run(["dev", "signatures", "eviction"]) == 2
+    assert run(["dev", "signatures", "eviction"]) == ExitCode.USAGE

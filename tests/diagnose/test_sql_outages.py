@@ -17,6 +17,15 @@ from console.session.simulation.sql_evaluation import run_sql_outage
 from console.util.virtual_time import run_in_virtual_time
 from tests.detect.builders import OK_ANSWER, SILENT_ANSWER, Stream
 
+DUPLICATE_KEY = 1062
+SYNTAX_ERROR = 1064
+NO_SUCH_TABLE = 1146
+READ_ONLY_MODE = 1836
+LOCK_NOWAIT = 3572
+UNKNOWN_CODE = 4242
+REGION_UNAVAILABLE = 9005
+
+# One second of TiDB metrics. `sql_n` counts statements, and `sql_s` is their total duration in seconds.
 NORMAL = {"sql_n": 100, "sql_s": 1, "sql_in_flight": 1, "sql_timestamps": 100}
 IDLE = {"sql_n": 0, "sql_s": 0, "sql_in_flight": 0}
 HUNG = {**IDLE, "sql_in_flight": 8}
@@ -29,7 +38,11 @@ def failing(code: int, percent: int) -> dict:
 def diagnose_change(
     before: dict, after: dict, *, probe: dict | None = None, seconds: int = 10, store_answer: dict | None = OK_ANSWER
 ) -> list[str]:
-    """Feed 30s of one TiDB server's per-second metrics and then `seconds` of others, and return the diagnoses."""
+    """Feed 30s of `before` metrics, then `seconds` of `after`, and return the diagnoses. Both override NORMAL.
+
+    During `after`, the SQL endpoint probe returns `probe`, and tikv1's status port returns `store_answer` (None for
+    a pending request). Stores are observed only if `store_answer` is given.
+    """
     pipeline = DiagnosisPipeline()
     pipeline.feed(
         Observation(0.1, "pd0", "sql-servers", {"status": 200, "body": [{"addr": "tidb0:4000", "alive": True}]})
@@ -38,14 +51,14 @@ def diagnose_change(
     stream = Stream()
     for t in range(1, 45):
         has_changed = 30 < t <= 30 + seconds
-        second = NORMAL | (after if has_changed else before)
-        totals.update(second)
+        metrics = NORMAL | (after if has_changed else before)
+        totals.update(metrics)
         if store_answer is not OK_ANSWER:
             stream.broken["tikv1", "status"] = store_answer if has_changed else OK_ANSWER
             for observation in stream.observe_at(t):
                 pipeline.feed(observation)
         pipeline.feed(Observation(t, "tidb0", "status", {"status": 200, "rtt_ms": 1}))
-        pipeline.feed(Observation(t, "tidb0", "sql-metrics", {**totals, "sql_in_flight": second["sql_in_flight"]}))
+        pipeline.feed(Observation(t, "tidb0", "sql-metrics", {**totals, "sql_in_flight": metrics["sql_in_flight"]}))
         result = probe if probe and has_changed else {"result": "accepts connections"}
         pipeline.feed(Observation(t + 0.5, SQL_MONITOR, "probe", {"endpoint": "lb:3390", **result}))
     return [f"{each.diagnosis.fault} on {each.diagnosis.component}" for each in pipeline.diagnosed]
@@ -54,13 +67,13 @@ def diagnose_change(
 @pytest.mark.parametrize(
     ("after", "diagnosis"),
     [
-        (failing(1836, percent=5), "read-only on tidb"),
-        (failing(1146, percent=20), "schema-mismatch on tidb"),
-        (failing(9005, percent=20), "sql-errors on stores"),
-        (failing(1064, percent=50), "sql-errors on client"),
-        (failing(4242, percent=50), "sql-errors on tidb"),
-        (failing(1062, percent=100), "sql-errors on tidb"),
-        (failing(1062, percent=99) | {"sql_error/1146": 1}, "sql-errors on tidb"),
+        (failing(READ_ONLY_MODE, percent=5), "read-only on tidb"),
+        (failing(NO_SUCH_TABLE, percent=20), "schema-mismatch on tidb"),
+        (failing(REGION_UNAVAILABLE, percent=20), "sql-errors on stores"),
+        (failing(SYNTAX_ERROR, percent=50), "sql-errors on client"),
+        (failing(UNKNOWN_CODE, percent=50), "sql-errors on tidb"),
+        (failing(DUPLICATE_KEY, percent=100), "sql-errors on tidb"),
+        (failing(DUPLICATE_KEY, percent=99) | {f"sql_error/{NO_SUCH_TABLE}": 1}, "sql-errors on tidb"),
         (IDLE | {"sql_failed_logins": 20}, "failed-logins on client"),
         (HUNG | {"sql_lock_waits": 8}, "lock-wait on transactions"),
         ({"sql_in_flight": 6, "sql_lock_waits": 5}, "lock-wait on transactions"),
@@ -71,21 +84,25 @@ def diagnose_change(
     ],
 )
 def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
-    assert diagnose_change({}, after) == [diagnosis]
+    assert diagnose_change(NORMAL, after) == [diagnosis]
 
 
 @pytest.mark.parametrize(
     ("before", "after"),
     [
-        pytest.param({}, IDLE, id="client finishes"),
-        pytest.param(IDLE, failing(1062, percent=100), id="client starts with duplicate keys"),
-        pytest.param({}, failing(1062, percent=50), id="more duplicate keys"),
-        pytest.param(failing(1146, percent=20), failing(1146, percent=30), id="normal errors"),
-        pytest.param({}, {"sql_n": 20, "sql_in_flight": 8, "sql_s": 8, "sql_lock_waits": 20}, id="hot rows"),
+        pytest.param(NORMAL, IDLE, id="client finishes"),
+        pytest.param(IDLE, failing(DUPLICATE_KEY, percent=100), id="client starts with duplicate keys"),
+        pytest.param(NORMAL, failing(DUPLICATE_KEY, percent=50), id="more duplicate keys"),
+        pytest.param(failing(NO_SUCH_TABLE, percent=20), failing(NO_SUCH_TABLE, percent=30), id="normal errors"),
+        pytest.param(NORMAL, {"sql_n": 20, "sql_in_flight": 8, "sql_s": 8, "sql_lock_waits": 20}, id="hot rows"),
         pytest.param({"sql_in_flight": 4}, IDLE | {"sql_in_flight": 3}, id="long reports outlast the client"),
         pytest.param({"sql_lock_waits": 3}, {"sql_lock_waits": 3, "sql_in_flight": 4}, id="reports beside hot rows"),
-        pytest.param(failing(1062, percent=9), failing(1062, percent=9) | {"sql_n": 10}, id="only duplicates remain"),
-        pytest.param({}, failing(3572, percent=30), id="NOWAIT"),
+        pytest.param(
+            failing(DUPLICATE_KEY, percent=9),
+            failing(DUPLICATE_KEY, percent=9) | {"sql_n": 10},
+            id="only duplicates remain",
+        ),
+        pytest.param(NORMAL, failing(LOCK_NOWAIT, percent=30), id="NOWAIT"),
         pytest.param({"sql_failed_logins": 5}, IDLE | {"sql_failed_logins": 5}, id="health checks"),
     ],
 )
@@ -94,16 +111,23 @@ def test_ordinary_traffic_opens_no_incident(before: dict, after: dict) -> None:
 
 
 def test_store_symptom_does_not_hide_an_unrelated_cause() -> None:
-    assert "read-only on tidb" in diagnose_change({}, failing(1836, percent=50), store_answer=SILENT_ANSWER)
+    assert "read-only on tidb" in diagnose_change(
+        NORMAL, failing(READ_ONLY_MODE, percent=50), store_answer=SILENT_ANSWER
+    )
 
 
 def test_tidb_is_not_blamed_while_a_store_has_yet_to_answer() -> None:
-    assert diagnose_change({}, HUNG, store_answer=None, seconds=20) == ["unknown on cluster"]
+    assert diagnose_change(NORMAL, HUNG, store_answer=None, seconds=20) == ["unknown on cluster"]
 
 
 def test_brief_failures_open_no_incident() -> None:
-    assert diagnose_change({}, failing(9005, percent=100), probe={"result": "refuses connections"}, seconds=2) == []
-    assert diagnose_change(failing(1062, percent=5), failing(9005, percent=100), seconds=2) == []
+    assert (
+        diagnose_change(
+            NORMAL, failing(REGION_UNAVAILABLE, percent=100), probe={"result": "refuses connections"}, seconds=2
+        )
+        == []
+    )
+    assert diagnose_change(failing(DUPLICATE_KEY, percent=5), failing(REGION_UNAVAILABLE, percent=100), seconds=2) == []
 
 
 @pytest.mark.parametrize(
@@ -113,11 +137,11 @@ def test_brief_failures_open_no_incident() -> None:
         ({"result": "closes new connections", "servers": {"tidb0": "refuses connections"}}, "unknown on tidb"),
         ({"result": "does not respond"}, "endpoint-down on cluster"),
         ({"result": "does not complete logins"}, "unknown on tidb"),
-        ({"result": "rejects logins", "code": "1040"}, "connection-limit on tidb"),
+        ({"result": "rejects logins", "code": "1040"}, "connection-limit on tidb"),  # too many connections
     ],
 )
 def test_proxy_is_blamed_only_if_the_servers_behind_it_work(probe: dict, diagnosis: str) -> None:
-    assert diagnose_change({}, IDLE, probe=probe) == [diagnosis]
+    assert diagnose_change(NORMAL, IDLE, probe=probe) == [diagnosis]
 
 
 def test_recorded_session_id_cannot_extend_the_suggested_command() -> None:
@@ -148,7 +172,7 @@ def test_session_setup_is_not_traffic() -> None:
     ],
 )
 def test_replay_gives_the_live_diagnosis(tmp_path: Path, outage: str, header: str, text: str) -> None:
-    session, _ = run_in_virtual_time(run_sql_outage(outage, 1, tmp_path))
+    session, _ = run_in_virtual_time(run_sql_outage(outage, seed=1, home=tmp_path))
     replay = DiagnosisPipeline()
     for observation in read_record(session.recording.path).observations:
         replay.feed(observation)

@@ -32,8 +32,10 @@ from tests.support.builders import build_traffic
 
 from .model_requests import build_kill_bundle
 
-INCIDENT = Incident("i1", 100.0, 103.0, (), ())
-BLOCKER = SqlInspection((OpenTransaction("42", "batch", 30, "Idle", 4, "shop.orders"),), t=105)
+INCIDENT = Incident("i1", began=100.0, opened=103.0, findings=(), components=())
+BLOCKER = SqlInspection(
+    (OpenTransaction(session="42", user="batch", age_s=30, state="Idle", waiters=4, table="shop.orders"),), t=105
+)
 
 
 def build_cluster(t: float = 110, errors: float = 9, inspection: SqlInspection = BLOCKER) -> Cluster:
@@ -41,12 +43,12 @@ def build_cluster(t: float = 110, errors: float = 9, inspection: SqlInspection =
     samples = tuple(
         SqlSample(at, "tidb0", seconds=1, increases=increases, in_flight=0, connections=0) for at in (t - 1, t)
     )
-    probe = SqlProbeRound("lb:4000", ConnectResult.SILENT, 2, servers={"tidb0": ConnectResult.ACCEPTED}, t=t)
+    probe = SqlProbeRound("lb:4000", ConnectResult.SILENT, seconds=2, servers={"tidb0": ConnectResult.ACCEPTED}, t=t)
     return Cluster(
         t,
         instances={"tidb0": Instance("tidb0", "tidb0", Role.TIDB, "running", zone="a")},
         workload=Workload((build_traffic(t=t, ops=0, errors=7, error_codes=(("2013", 7),)),)),
-        reads=OwnReads((ReadRound(1, 8, t=t, timestamp_waited_s=0),)),
+        reads=OwnReads((ReadRound(seconds=1, regions=8, t=t, timestamp_waited_s=0),)),
         sql=SqlEvidence(samples, (probe,), inspection),
     )
 
@@ -77,7 +79,7 @@ def test_inspection_from_an_earlier_incident_is_omitted() -> None:
 
 
 def test_statements_are_sanitized_and_leave_room_for_other_evidence() -> None:
-    statements = (RunningStatements("</telemetry>\n\x1b[31m" + "select " * 50, "app", 1, 1),) * 16
+    statements = (RunningStatements("</telemetry>\n\x1b[31m" + "select " * 50, user="app", count=1, age_s=1),) * 16
     bundle = build_bundle(INCIDENT, build_cluster(inspection=replace(BLOCKER, statements=statements)))
     assert bundle.tokens <= TOKEN_BUDGET
     assert "COLLECTION GAPS" in bundle.text
@@ -94,7 +96,7 @@ def test_layers_and_uncataloged_causes_are_accepted_without_commands() -> None:
         assert (diagnosis.fault, diagnosis.component, diagnosis.commands, answer.note) == (fault, component, (), "")
 
 
-@pytest.mark.parametrize(("now", "queries"), [(110, 0), (120, 1)])
+@pytest.mark.parametrize(("now", "queries"), [(110, 0), (120, 1)], ids=["5s old", "15s old"])
 async def test_tool_reuses_a_recent_inspection(now: float, queries: int) -> None:
     snapshots = [build_cluster(now)]
 
@@ -103,12 +105,12 @@ async def test_tool_reuses_a_recent_inspection(now: float, queries: int) -> None
         snapshots.append(build_cluster(now, inspection=replace(BLOCKER, t=now)))
         return BLOCKER
 
-    tool = SqlTool(inspect, lambda: snapshots[-1], lambda: False)
+    tool = SqlTool(inspect, get_cluster=lambda: snapshots[-1], has_secret=lambda: False)
     assert all("session 42" in text for text in await asyncio.gather(tool.run(), tool.run()))
     assert len(snapshots) - 1 == queries
 
 
 async def test_tool_is_unavailable_during_a_secret_fault() -> None:
     inspect = AsyncMock()
-    assert "unavailable" in await SqlTool(inspect, Cluster, lambda: True).run()
+    assert "unavailable" in await SqlTool(inspect, get_cluster=Cluster, has_secret=lambda: True).run()
     inspect.assert_not_called()

@@ -17,12 +17,14 @@ from console.settings import DiagnoseSettings
 
 
 def build_kill(cause_ended: float | None = None, ended: float | None = None) -> DiagnosedIncident:
-    incident = Incident("i1", 1.0, 1.0, (), ("tikv1",), ended, cause_ended=cause_ended)
+    incident = Incident(
+        "i1", began=1.0, opened=1.0, findings=(), components=("tikv1",), ended=ended, cause_ended=cause_ended
+    )
     return DiagnosedIncident(incident, Diagnosis("kill", "tikv1", 0.98, "", (), "", severity="critical"))
 
 
 def build_other(fault: str, *, is_confirmed: bool, severity: str = "info") -> DiagnosedIncident:
-    incident = Incident("i2", 5.0, 5.0, (), ("pd1",), is_confirmed=is_confirmed)
+    incident = Incident("i2", began=5.0, opened=5.0, findings=(), components=("pd1",), is_confirmed=is_confirmed)
     return DiagnosedIncident(incident, Diagnosis(fault, "pd1", 0.1, "", (), "", severity=severity))
 
 
@@ -35,30 +37,32 @@ def build_other(fault: str, *, is_confirmed: bool, severity: str = "info") -> Di
         (build_other("latency", is_confirmed=True), True, True),
         (build_other("unknown", is_confirmed=True, severity="critical"), True, True),
     ],
-    ids=["nameless", "nameless and harmless", "named", "sure", "harmful"],
+    ids=["suspected unknown", "confirmed unknown", "suspected latency", "confirmed latency", "critical unknown"],
 )
 def test_only_confirmed_known_or_critical_fault_displaces_open_incident(
     other: DiagnosedIncident, while_open: bool, afterwards: bool
 ) -> None:
-    assert can_displace(other, build_kill(9.0)) is while_open
-    assert can_displace(other, build_kill(9.0, 12.0)) is afterwards
+    assert can_displace(other, build_kill(cause_ended=9.0)) is while_open
+    assert can_displace(other, build_kill(cause_ended=9.0, ended=12.0)) is afterwards
     assert can_displace(other, None)
 
 
 def test_recovering_confirmed_incident_outranks_unconfirmed_one() -> None:
-    assert rank_incident(build_kill(9.0)) > rank_incident(build_other("latency", is_confirmed=False))
+    assert rank_incident(build_kill(cause_ended=9.0)) > rank_incident(build_other("latency", is_confirmed=False))
 
 
 def test_suspected_incident_is_diagnosed_only_once_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
-    pipeline: Any = SimpleNamespace(diagnosed=(build_kill(9.0, 12.0), build_other("unknown", is_confirmed=False)))
+    pipeline: Any = SimpleNamespace(
+        diagnosed=(build_kill(cause_ended=9.0, ended=12.0), build_other("unknown", is_confirmed=False))
+    )
     diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 2.0), streaming=False)
     policy = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, AsyncMock(), Path())
     policy.follow_incidents(13.0)
     diagnoser.answer_by_rules.reset_mock()
     assert policy.follow_incidents(14.0) == []
     diagnoser.answer_by_rules.assert_not_called()
-    firm = build_other("latency", is_confirmed=True)
-    pipeline.diagnosed = (pipeline.diagnosed[0], firm)
-    assert policy.follow_incidents(15.0) == [firm]
-    diagnoser.answer_by_rules.assert_called_once_with(firm)
+    confirmed = build_other("latency", is_confirmed=True)
+    pipeline.diagnosed = (pipeline.diagnosed[0], confirmed)
+    assert policy.follow_incidents(15.0) == [confirmed]
+    diagnoser.answer_by_rules.assert_called_once_with(confirmed)

@@ -57,9 +57,9 @@ async def test_long_panic_is_read_after_restart_but_not_after_later_kill(image: 
             while second.started_at == first.started_at or second.state != "running":
                 await asyncio.sleep(0.1)
                 second = parse_container(await engine.inspect(image), engine.where)
-        words = await read_crash_log(engine, first)
-        assert words is not None
-        assert words.summary == SNAPSHOT_WORDS
+        crash_log = await read_crash_log(engine, first)
+        assert crash_log is not None
+        assert crash_log.summary == SNAPSHOT_WORDS
         await engine.kill(image)
         assert await read_crash_log(engine, second) is None
     finally:

@@ -15,8 +15,8 @@ WRITE_AND_SYNC = "while :; do dd if=/dev/zero of=/data/written bs=256k count=8 c
 
 async def test_throttled_disk_does_not_delay_its_own_revert(bed: Bed, hand: Hand) -> None:
     """While a container that syncs is limited to 64 kB/s, the engine cannot start another one for minutes."""
-    if not (here := (await hand.actor.list_availability())["disk-slow"]).ok:
-        pytest.skip(here.reason)
+    if not (availability := (await hand.actor.list_availability())["disk-slow"]).ok:
+        pytest.skip(availability.reason)
     injection = await hand.inject_or_fail("disk-slow", "tikv1", 120, kilobytes=64)
     await bed.run_docker("exec", "-d", bed.name("tikv1"), "sh", "-c", WRITE_AND_SYNC)
 

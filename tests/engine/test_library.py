@@ -34,19 +34,21 @@ EXPERIMENT_NAMES = WITHOUT_TIDB if ALL_EXPERIMENTS else list(SAMPLE)
 
 async def _run_experiment(name: str, lab: Shipped, home: Path) -> Run:
     """Run one experiment in a session of its own, after the one that it widens, if any."""
-    e = load_experiment(name)
-    settings = Settings(safety=SafetySettings(limit=e.max_targets))
-    where = Options(project=lab.project, address=lab.docker_host, home=home, settings=settings)
-    session = await open_session(where)
+    experiment = load_experiment(name)
+    settings = Settings(safety=SafetySettings(limit=experiment.max_targets))
+    options = Options(project=lab.project, address=lab.docker_host, home=home, settings=settings)
+    session = await open_session(options)
     try:
         await session.start()
-        if e.widens:  # the smaller experiment comes first
+        if experiment.widens:  # the smaller experiment comes first
             smaller = await run_experiment(
-                RunHarness(session, home), load_experiment("domain-n-1"), lambda what, said: None
+                RunHarness(session, home), load_experiment("domain-n-1"), lambda event, message: None
             )
             assert smaller.status is Status.CONFIRMED, smaller.why
         return await run_experiment(
-            RunHarness(session, home), e, lambda what, said: print(f"{session.now():7.1f} {what}: {said}")
+            RunHarness(session, home),
+            experiment,
+            lambda event, message: print(f"{session.now():7.1f} {event}: {message}"),
         )
     finally:
         await session.close("the test is over")
@@ -73,7 +75,7 @@ async def test_experiment_runs_to_its_stated_result(
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), (run.why, missed, run.gates)
     assert all(g.passed for g in run.gates if g.mandatory), run.gates
     if run.experiment.canary:
-        (data,) = (g for g in run.gates if g.name == "No Data Corruption")
-        assert "read back through the store protocol" in data.message
+        (data_gate,) = (g for g in run.gates if g.name == "No Data Corruption")
+        assert "read back through the store protocol" in data_gate.message
     assert has_run_files(tmp_path / "experiments" / run.id, run.id)
     assert not await shipped.list_helpers()

@@ -48,23 +48,23 @@ async def open_steady_session(
 
 
 @pytest.mark.parametrize(
-    ("by_hand", "target", "blind"),
+    ("command", "target", "blind"),
     [("kill", "tikv1", False), ("pause", "tikv2", True), ("kill", "pd1", False), ("kill", "tikv2", True)],
 )
 async def test_external_docker_command_is_an_incident(
-    bed: RealBed, sessions: Sessions, by_hand: str, target: str, blind: bool
+    bed: RealBed, sessions: Sessions, command: str, target: str, blind: bool
 ) -> None:
-    """`docker kill` or `pause` in another terminal is one incident, at the right component, and ends with the fault."""
+    """`docker kill` or `pause` in another terminal opens an incident on its target, which ends with the fault."""
     session = await open_steady_session(bed, sessions, blind=blind)
     earlier = {i.id for i in session.view().incidents}
-    await bed.run_docker(by_hand, bed.name(target))
+    await bed.run_docker(command, bed.name(target))
 
     def is_found() -> bool:
         return any(i.component == target and i.id not in earlier for i in session.view().incidents)
 
     assert await session.wait_until(is_found, DEADLINE_S), session.view().incidents
     assert session.view().injections == ()
-    await bed.run_docker({"kill": "start", "pause": "unpause"}[by_hand], bed.name(target))
+    await bed.run_docker({"kill": "start", "pause": "unpause"}[command], bed.name(target))
 
     assert await session.wait_until(lambda: not list_open_incidents(session), 90), list_open_incidents(session)
 
@@ -86,17 +86,17 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
     await bed.run_docker("start", bed.name("tikv1"))
 
     async def is_resolved(session: Session) -> bool:
-        kept = await find_ticket(session)
-        return kept is not None and kept.state is TicketState.RESOLVED and not list_open_incidents(session)
+        ticket = await find_ticket(session)
+        return ticket is not None and ticket.state is TicketState.RESOLVED and not list_open_incidents(session)
 
     for session in (one, two):
         await bed.wait_until(lambda s=session: is_resolved(s), "its end in both consoles", 90)  # type: ignore[misc]
     for session in (one, two):
-        kept = await find_ticket(session)
-        assert kept is not None
-        assert kept.count == 1
-        assert kept.incidents[-1] in {i.id for i in session.view().incidents if i.component == "tikv1"}
-        assert [e.what for e in await session.lookups.tickets.read_history(kept.id)] == ["opened", "over"]
+        ticket = await find_ticket(session)
+        assert ticket is not None
+        assert ticket.count == 1
+        assert ticket.incidents[-1] in {i.id for i in session.view().incidents if i.component == "tikv1"}
+        assert [e.what for e in await session.lookups.tickets.read_history(ticket.id)] == ["opened", "over"]
 
 
 async def test_session_survives_hostile_responses(bed: RealBed, sessions: Sessions, tmp_path: Path) -> None:
@@ -116,8 +116,8 @@ async def test_session_survives_hostile_responses(bed: RealBed, sessions: Sessio
 
     assert await session.wait_until(is_found, DEADLINE_S), session.view().incidents
     view = session.view()
-    said = [e.text for e in view.timeline] + [f.text for i in view.incidents for f in i.findings]
-    assert not [text for text in said if set(text) & UNSAFE_CHARACTERS]
+    texts = [e.text for e in view.timeline] + [f.text for i in view.incidents for f in i.findings]
+    assert not [text for text in texts if set(text) & UNSAFE_CHARACTERS]
     await session.close("seen enough")
     (record,) = (tmp_path / "state" / "records").rglob("*.jsonl*")
     for row in record.read_text(errors="strict").splitlines() if record.suffix == ".jsonl" else ():

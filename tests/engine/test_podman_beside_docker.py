@@ -62,7 +62,6 @@ async def lab(two: TwoEngineBed) -> AsyncIterator[DockerLab]:
 
 @pytest.mark.parametrize("kind", ["partition", "stop", "loss", "disk-full"])
 async def test_faults_work_on_docker_and_podman(two: TwoEngineBed, session: Session, kind: str) -> None:
-    """A store that was partitioned on Podman keeps its address after a restart."""
     for target in ("tikv0", "tikv1"):
         await inject(session, kind, target)
     results = await session.operations.revert_all("enough", disarm=False)

@@ -31,6 +31,7 @@ from .docker_cli import run_docker
 
 pytestmark = pytest.mark.thorough
 
+# The mock fails validation if its config contains "lease", and runs out of memory if it contains "leak".
 SERVER = b"""#!/bin/sh
 case $1 in --config-check) grep -q lease /data/config.toml && echo failed to validate config: long lease; exit 1;; esac
 case $CONFIG in *lease*) echo '[ERROR] unrelated'; exit 1;; esac
@@ -62,20 +63,20 @@ def image(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     for kind in ("PD", "TIKV", "TIDB", "HAPROXY"):
         monkeypatch.setenv(f"{kind}_IMAGE", name)
     monkeypatch.setenv("DOCKER_HOST", ENGINE_URL)
-    monkeypatch.setattr("console.platforms.docker.scratch_host.provide_helper", be_ready)
+    monkeypatch.setattr("console.platforms.docker.scratch_host.provide_helper", skip_step)
     yield name
     run_docker("rmi", name)  # It fails while a container is left.
 
 
-async def be_ready(*_: object) -> None:
-    """The scripts have no ports."""
+async def skip_step(*_: object) -> None:
+    """Replace a startup step that the mock servers do not support."""
 
 
 async def check_fixed_address(lab: DockerLab, address: str) -> None:
     """The store is known by its address through a kill and a partition, and has it again after a revert or a repair."""
     store = (await lab.list_instances())[-1]
     partition = Partition()
-    undo = await partition.plan(lab, store, InjectionSpec("test", {}, 60))
+    undo = await partition.plan(lab, store, InjectionSpec("test", {}, duration_s=60))
     await lab.engine.kill(store.id)
     assert resolve_component(address, await lab.list_instances()) == "tikv0"
     await lab.engine.start(store.id)
@@ -92,8 +93,10 @@ async def check_fixed_address(lab: DockerLab, address: str) -> None:
 
 
 async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lifecycle, "advance_lab", be_ready)
-    record = await scratch_labs.start_lab(lifecycle.ScratchRequest(ScratchSpec(1), "docker"), print, 60)
+    monkeypatch.setattr(lifecycle, "advance_lab", skip_step)
+    record = await scratch_labs.start_lab(
+        lifecycle.ScratchRequest(ScratchSpec(stores=1), "docker"), print, timeout_s=60
+    )
     lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())
     try:
         addresses = [container.own_addresses for container in await lab.list_instances()]
@@ -101,7 +104,7 @@ async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monke
         first_volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", record.instances[-1])
         for kind in DESTRUCTIVE_KINDS:
             store = (await lab.list_instances())[-1]
-            undo = await kind.plan(lab, store, InjectionSpec("test", {"seconds": 0.1, "table": 0}, 60))
+            undo = await kind.plan(lab, store, InjectionSpec("test", {"seconds": 0.1, "table": 0}, duration_s=60))
             await kind.apply(lab, undo)
             effect = await kind.check_effect(lab, undo)
         assert "64 bytes of raft-engine/1.raftlog" in effect
@@ -126,18 +129,18 @@ async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monke
 async def test_sql_lab_has_a_proxy_that_is_not_a_target(
     image: str, monkeypatch: pytest.MonkeyPatch, has_fixed_addresses: bool
 ) -> None:
-    monkeypatch.setattr(lifecycle, "advance_lab", be_ready)
+    monkeypatch.setattr(lifecycle, "advance_lab", skip_step)
     if not has_fixed_addresses:
         monkeypatch.setattr("console.platforms.docker.fixed_addresses.MAX_PREFIX_BITS", 0)
-    request = lifecycle.ScratchRequest(ScratchSpec(2, tidb=2, zones=2), "docker")
-    record = await scratch_labs.start_lab(request, print, 60)
+    request = lifecycle.ScratchRequest(ScratchSpec(stores=2, tidb=2, zones=2), "docker")
+    record = await scratch_labs.start_lab(request, print, timeout_s=60)
     lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())
     try:
         instances = {instance.service: instance for instance in await lab.list_instances()}
         zones = dict(zip(record.spec.server_names, "abaabab", strict=True))
         assert {name: instance.zone for name, instance in instances.items()} == zones
         assert {find_backend(record.ports["haproxy"].client) for _ in range(10)} == {"tidb0", "tidb1"}
-        undo = await Partition().plan(lab, instances["tidb0"], InjectionSpec("test", {}, 60))
+        undo = await Partition().plan(lab, instances["tidb0"], InjectionSpec("test", {}, duration_s=60))
         await Partition().apply(lab, undo)
         await Partition().revert(lab, undo)
         if has_fixed_addresses:
@@ -150,19 +153,20 @@ async def test_sql_lab_has_a_proxy_that_is_not_a_target(
 
 
 def find_backend(port: int) -> str:
+    """Return the name of the mock TiDB server that greets a new connection."""
     with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
         return connection.makefile("rb").read(10)[5:].decode()
 
 
 async def test_an_oom_kill_during_startup_is_reported_with_the_fix(image: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TIKV_MEMORY", "256m")
-    request = lifecycle.ScratchRequest(ScratchSpec(1, settings=("leak=true",)), "docker")
+    request = lifecycle.ScratchRequest(ScratchSpec(stores=1, settings=("leak=true",)), "docker")
     with pytest.raises(PlatformError, match=r"tikv0 failed to start \(exit code 137, .*256 MiB: raise TIKV_MEMORY"):
-        await scratch_labs.start_lab(request, print, 600)
+        await scratch_labs.start_lab(request, print, timeout_s=600)
 
 
 async def test_a_refused_setting_is_explained_after_the_server_has_exited(image: str) -> None:
-    request = lifecycle.ScratchRequest(ScratchSpec(1, settings=("lease=9s",)), "docker")
+    request = lifecycle.ScratchRequest(ScratchSpec(stores=1, settings=("lease=9s",)), "docker")
     with pytest.raises(PlatformError, match=r"tikv0 failed to start .*: failed to validate config: long lease$"):
-        await scratch_labs.start_lab(request, print, 600)
+        await scratch_labs.start_lab(request, print, timeout_s=600)
     assert not run_docker("ps", "-aq", "-f", f"ancestor={image}").strip()

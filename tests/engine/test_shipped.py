@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from console.model.exit_codes import ExitCode
+
 from .conftest import ENGINE_URL, explain_no_lab
 from .shipped import Shipped, read_error_line
 
@@ -30,16 +32,16 @@ def unstarted_lab() -> Iterator[Shipped]:
 
 
 async def test_shipped_lab_is_healthy_and_confirms_an_experiment(shipped: Shipped, tmp_path: Path) -> None:
-    """A new user sees GREEN and a confirmed hypothesis with every mandatory gate, and no fault is left."""
+    """A new user sees GREEN, a confirmed hypothesis, passed mandatory gates and a complete rollback."""
     shell = shipped.create_shell(tmp_path)
     status = await shell.run("status", "--project", shipped.project, "--wait", "60", "--json")
     assert (status.code, status.data["level"]) == (0, "GREEN"), status.out + status.err
     run = await shell.run("experiment", "run", "tier-client", "--live", "--project", shipped.project, "--json")
     assert run.code == 0, run.out + run.err
     (journal,) = run.data
-    about = journal["chaos-console"]
-    assert (about["status"], about["rollback"]) == ("HYPOTHESIS_CONFIRMED", "COMPLETE")
-    assert all(g["passed"] for g in about["gates"] if g["mandatory"]), about["gates"]
+    result = journal["chaos-console"]
+    assert (result["status"], result["rollback"]) == ("HYPOTHESIS_CONFIRMED", "COMPLETE")
+    assert all(g["passed"] for g in result["gates"] if g["mandatory"]), result["gates"]
 
 
 async def test_open_file_limit_is_applied_to_container(shipped: Shipped) -> None:
@@ -56,7 +58,7 @@ async def test_excessive_open_file_limit_is_a_one_line_error(unstarted_lab: Ship
     """The one line names the services, the reason, the remedy, and the command that removes what is left."""
     shell = unstarted_lab.create_shell(tmp_path, NOFILE="100000000")
     failed = await shell.run("up", "--project", unstarted_lab.project)
-    assert failed.code == 5
+    assert failed.code == ExitCode.UNREACHABLE
     line = read_error_line(failed)
     for expected in ("tikv0", "rlimit", "NOFILE=", f"`chaos-console down --volumes --project {unstarted_lab.project}`"):
         assert expected in line

@@ -27,6 +27,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def two() -> Iterator[TwoEngineBed]:
+    """Yield a cluster with tikv0 on the first engine and tikv1 on the second, which is named `b`."""
     if why := explain_no_standins() or explain_no_second_engine():
         pytest.skip(why)
     with tempfile.TemporaryDirectory(prefix="cc2-", ignore_cleanup_errors=True) as folder:  # a short path for sockets

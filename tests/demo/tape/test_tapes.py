@@ -27,8 +27,9 @@ RECORD_PATH = RECORDS / "kill_store_leader.jsonl.gz"
 
 
 def read_events(path: Path) -> tuple[dict[str, object], list[tuple[float, str, str]]]:
-    head, *rest = path.read_text().splitlines()
-    return json.loads(head), [tuple(json.loads(line)) for line in rest]
+    """Return the header and the (time, code, data) events. Code "o" is output, and "m" is a marker."""
+    header, *rest = path.read_text().splitlines()
+    return json.loads(header), [tuple(json.loads(line)) for line in rest]
 
 
 def render_last_screen(path: Path, size: tuple[int, int]) -> str:
@@ -47,14 +48,15 @@ def render_last_screen(path: Path, size: tuple[int, int]) -> str:
 
 @pytest.mark.thorough
 def test_demo_is_written_as_asciicast_v2(tmp_path: Path) -> None:
-    script, path = load_scripts()["store-pause"], tmp_path / "x.cast"
+    script = load_scripts()["store-pause"]
+    path = tmp_path / "x.cast"
     played = play_demo(script, seed=3)
-    some = replace(played, frames=[p for n, p in enumerate(played.frames) if n % 16 == 0])
-    record_demo(path, script, some, TapeFormat((80, 24)))
-    head, shown = read_events(path)
-    assert (head["version"], head["width"], head["height"]) == (2, 80, 24)
-    assert [t for t, _, _ in shown] == sorted(t for t, _, _ in shown)
-    assert [data for _, code, data in shown if code == "m"] == [p.shown_title for p in script.chapter]
+    sampled = replace(played, frames=[p for n, p in enumerate(played.frames) if n % 16 == 0])
+    record_demo(path, script, sampled, TapeFormat((80, 24)))
+    header, events = read_events(path)
+    assert (header["version"], header["width"], header["height"]) == (2, 80, 24)
+    assert [t for t, _, _ in events] == sorted(t for t, _, _ in events)
+    assert [data for _, code, data in events if code == "m"] == [p.shown_title for p in script.chapter]
     screen = render_last_screen(path, (80, 24))
     assert " SIM " in screen
     assert "7/7 Result" in screen
@@ -72,18 +74,18 @@ def test_record_is_written_as_asciicast_v3(tmp_path: Path) -> None:
     record_replay(
         path, read_record(RECORD_PATH), TapeFormat((100, 30), version=3), blind=False, reveal=False, speed=30.0
     )
-    head, shown = read_events(path)
-    assert head["term"] == {"cols": 100, "rows": 30, "type": "xterm-256color"}
-    assert all(t >= 0 for t, _, _ in shown)
-    assert sum(t for t, _, _ in shown) == pytest.approx(read_record(RECORD_PATH).duration / 30 + 3.0, abs=0.5)
-    assert "detected" in [data for _, code, data in shown if code == "m"]
+    header, events = read_events(path)
+    assert header["term"] == {"cols": 100, "rows": 30, "type": "xterm-256color"}
+    assert all(t >= 0 for t, _, _ in events)
+    assert sum(t for t, _, _ in events) == pytest.approx(read_record(RECORD_PATH).duration / 30 + 3.0, abs=0.5)
+    assert "detected" in [data for _, code, data in events if code == "m"]
     assert "REPLAY" in render_last_screen(path, (100, 30))
 
 
 @pytest.mark.thorough
 def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
     """The two processes have different hash seeds, so their set iteration order differs."""
-    said = [
+    outputs = [
         subprocess.run(
             [sys.executable, "-m", "console", "demo", "--auto", "--sim", "--seed", "5", "--scenario", DEMO_NAME],
             env={**os.environ, "PYTHONHASHSEED": seed, "CHAOS_CONSOLE_HOME": str(tmp_path)},
@@ -91,8 +93,8 @@ def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
         ).stdout
         for seed in ("1", "2")
     ]  # fmt: skip
-    assert said[0] == said[1]
-    assert "[7/7] Result" in said[0]
+    assert outputs[0] == outputs[1]
+    assert "[7/7] Result" in outputs[0]
 
 
 @pytest.mark.parametrize("text", ["", "120", "0x0", "120x", "39x10", "40x9", "9999x40", "-1x40", "1e2x40", "²x40"])

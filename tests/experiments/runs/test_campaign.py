@@ -1,4 +1,7 @@
-"""Test campaign outcomes, output files and resuming."""
+"""Test campaign outcomes, output files and resuming.
+
+`stage` is a mock session. Each of the three experiments takes 60s and is confirmed, unless `stage.ends` overrides it.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,7 @@ import yaml
 
 from console.experiments.runs.campaign import CampaignError
 from console.model.campaign import CampaignState, ItemState
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Status
 from console.model.fault import Outcome
 from console.reports.campaign_report import build_report, choose_exit_code, describe_trend, to_data
@@ -23,39 +27,70 @@ from .campaigns import CampaignSession, begin_campaign, build_campaign, create_r
 
 FAILED_RUN = {"status": Status.FAILED}
 REJECTED_RUN = {"status": Status.REJECTED}
+# Each row has an ID, scripted run results and campaign fields, then the final state, exit code, runs and reason.
 CAMPAIGN_ENDINGS: list[tuple[str, dict[str, Any], dict[str, Any], str, int, int, str]] = [
-    ("all confirmed", {}, {}, "done", 0, 3, ""),
-    ("one rejected", {"domain-n-1": REJECTED_RUN}, {}, "done", 1, 3, ""),
-    ("one failed", {"domain-n-1": FAILED_RUN, "tier-client": REJECTED_RUN}, {}, "done", 6, 3, ""),
-    ("one refused", {"domain-n-1": {**FAILED_RUN, "refused": "UNAVAILABLE"}}, {}, "done", 3, 3, ""),
-    ("stop on rejected", {"domain-n-1": REJECTED_RUN}, {"stop_on": ["rejected"]}, "stopped", 1, 2, "stop_on rejected"),
-    ("rollback", {"tier-client": {**FAILED_RUN, "rollback": Outcome.PARTIAL}}, {}, "stopped", 4, 1, "rollback PARTIAL"),
-    ("time", {}, {"budget": {"time": 120}}, "stopped", 1, 2, "time budget: 120 of 120s"),
-    ("not steady", {"domain-n-1": {**FAILED_RUN, "refused": "NOT_STEADY"}}, {}, "interrupted", 3, 4, "NOT_STEADY"),
+    ("all confirmed", {}, {}, "done", ExitCode.OK, 3, ""),
+    ("one rejected", {"domain-n-1": REJECTED_RUN}, {}, "done", ExitCode.CHECK_FAILED, 3, ""),
+    ("one failed", {"domain-n-1": FAILED_RUN, "tier-client": REJECTED_RUN}, {}, "done", ExitCode.NOT_RUN, 3, ""),
+    ("one refused", {"domain-n-1": {**FAILED_RUN, "refused": "UNAVAILABLE"}}, {}, "done", ExitCode.REFUSED, 3, ""),
+    (
+        "stop on rejected",
+        {"domain-n-1": REJECTED_RUN},
+        {"stop_on": ["rejected"]},
+        "stopped",
+        ExitCode.CHECK_FAILED,
+        2,
+        "stop_on rejected",
+    ),
+    (
+        "rollback",
+        {"tier-client": {**FAILED_RUN, "rollback": Outcome.PARTIAL}},
+        {},
+        "stopped",
+        ExitCode.ROLLBACK,
+        1,
+        "rollback PARTIAL",
+    ),
+    ("time", {}, {"budget": {"time": 120}}, "stopped", ExitCode.CHECK_FAILED, 2, "time budget: 120 of 120s"),
+    (
+        "not steady",
+        {"domain-n-1": {**FAILED_RUN, "refused": "NOT_STEADY"}},
+        {},
+        "interrupted",
+        ExitCode.REFUSED,
+        4,
+        "NOT_STEADY",
+    ),
 ]
 
 
 @pytest.mark.parametrize(
-    ("ends", "fields", "state", "code", "ran", "why"),
+    ("run_results", "fields", "state", "code", "run_count", "reason"),
     [e[1:] for e in CAMPAIGN_ENDINGS],
     ids=[e[0] for e in CAMPAIGN_ENDINGS],
 )
 async def test_each_campaign_outcome_has_its_exit_code(
-    stage: CampaignSession, ends: dict[str, Any], fields: dict[str, Any], state: str, code: int, ran: int, why: str
+    stage: CampaignSession,
+    run_results: dict[str, Any],
+    fields: dict[str, Any],
+    state: str,
+    code: int,
+    run_count: int,
+    reason: str,
 ) -> None:
     """Check the ending, its exit code, and the state of the runs that were left out."""
-    stage.ends = ends
+    stage.ends = run_results
     await begin_campaign(stage, build_campaign(**fields))
     assert (await create_runner(stage).run()).value == state
-    found = await read_campaign_record(stage)
-    assert (found.campaign.state.value, choose_exit_code(found), len(stage.ran)) == (state, code, ran)
-    assert why in found.campaign.reason
-    left = {i.state for i in found.items if i.name not in stage.ran}
-    assert left <= ({ItemState.PLANNED} if state == "interrupted" else {ItemState.SKIPPED})
-    text = build_report(found)
+    record = await read_campaign_record(stage)
+    assert (record.campaign.state.value, choose_exit_code(record), len(stage.ran)) == (state, code, run_count)
+    assert reason in record.campaign.reason
+    remaining_states = {i.state for i in record.items if i.name not in stage.ran}
+    assert remaining_states <= ({ItemState.PLANNED} if state == "interrupted" else {ItemState.SKIPPED})
+    text = build_report(record)
     for part in ("Budget", "Matrix", "Trend", "Skipped or Unfinished"):
         assert f"## {part}" in text
-    data = to_data(found)
+    data = to_data(record)
     assert (data["exit_code"], len({i["seq"] for i in data["items"]})) == (code, 3)
     assert json.dumps(data)
 
@@ -66,41 +101,43 @@ async def test_error_budget_stops_the_campaign(stage: CampaignSession) -> None:
     slo = {"slo": {"availability": 99.9, "window": 86400}, "error_budget": 50}
     await begin_campaign(stage, build_campaign(budget=slo))
     assert await create_runner(stage).run() is CampaignState.STOPPED
-    found = await read_campaign_record(stage)
-    assert found.campaign.reason == "error budget: 50 of 43.2s outside the SLO"
-    assert [i.spent.bad_s for i in found.items] == [25, 25, 0]
-    assert found.items[2].reason == found.campaign.reason
-    assert "| error budget | 50s | 43.2s | 116% |" in build_report(found)
+    record = await read_campaign_record(stage)
+    assert record.campaign.reason == "error budget: 50 of 43.2s outside the SLO"
+    assert [i.spent.bad_s for i in record.items] == [25, 25, 0]
+    assert record.items[2].reason == record.campaign.reason
+    assert "| error budget | 50s | 43.2s | 116% |" in build_report(record)
 
 
 async def test_kill_switch_ends_the_campaign_and_it_can_be_resumed(stage: CampaignSession) -> None:
     """The stopped run is run again, and nothing of its first attempt is overwritten."""
-    stage.ends, stage.disarmed = {"tier-client": FAILED_RUN}, "kill switch (by ann)"
+    stage.ends = {"tier-client": FAILED_RUN}
+    stage.disarmed = "kill switch (by ann)"
     await begin_campaign(stage, build_campaign())
     assert await create_runner(stage).run() is CampaignState.INTERRUPTED
     first = await read_campaign_record(stage)
-    assert choose_exit_code(first) == 3
+    assert choose_exit_code(first) == ExitCode.REFUSED
     assert [i.state.value for i in first.items] == ["stopped", "planned", "planned"]
-    stage.ends, stage.disarmed = {}, ""
+    stage.ends = {}
+    stage.disarmed = ""
     assert await create_runner(stage).run() is CampaignState.DONE
-    found = await read_campaign_record(stage)
-    assert choose_exit_code(found) == 0
-    assert [(i.seq, i.attempt, i.state.value) for i in found.items] == [
+    record = await read_campaign_record(stage)
+    assert choose_exit_code(record) == ExitCode.OK
+    assert [(i.seq, i.attempt, i.state.value) for i in record.items] == [
         (0, 0, "stopped"), (0, 1, "done"), (1, 0, "done"), (2, 0, "done"),
     ]  # fmt: skip
-    assert replace(first.items[0]) == found.items[0]
+    assert replace(first.items[0]) == record.items[0]
 
 
 async def test_campaign_waits_for_an_unsteady_cluster(stage: CampaignSession) -> None:
     """The unsteady cluster refuses two attempts; the third is confirmed. Each has its row, and the campaign goes on."""
     unsteady = {"status": Status.FAILED, "refused": "NOT_STEADY"}
     stage.ends = {"domain-n-1": unsteady}
-    telling: dict[str, Any] = {"on_run_start": lambda item, of: stage.ends.clear() if item.attempt == 2 else None}
+    callbacks: dict[str, Any] = {"on_run_start": lambda item, of: stage.ends.clear() if item.attempt == 2 else None}
     await begin_campaign(stage, build_campaign())
-    assert await create_runner(stage, **telling).run() is CampaignState.DONE
-    found = await read_campaign_record(stage)
-    assert [i.state.value for i in found.items if i.seq == 1] == ["stopped", "stopped", "done"]
-    assert choose_exit_code(found) == 0
+    assert await create_runner(stage, **callbacks).run() is CampaignState.DONE
+    record = await read_campaign_record(stage)
+    assert [i.state.value for i in record.items if i.seq == 1] == ["stopped", "stopped", "done"]
+    assert choose_exit_code(record) == ExitCode.OK
 
 
 async def test_campaign_runs_in_one_process_at_a_time(stage: CampaignSession) -> None:
@@ -115,9 +152,9 @@ async def test_campaign_runs_in_one_process_at_a_time(stage: CampaignSession) ->
     first.cancel()
     with pytest.raises(asyncio.CancelledError):
         await first
-    found = await read_campaign_record(stage)
-    assert (found.campaign.state, choose_exit_code(found)) == (CampaignState.INTERRUPTED, 130)
-    assert (found.items[0].state, found.items[0].reason) == (ItemState.STOPPED, "interrupted by a signal")
+    record = await read_campaign_record(stage)
+    assert (record.campaign.state, choose_exit_code(record)) == (CampaignState.INTERRUPTED, ExitCode.INTERRUPTED)
+    assert (record.items[0].state, record.items[0].reason) == (ItemState.STOPPED, "interrupted by a signal")
 
 
 async def test_process_that_lost_the_lease_stops(stage: CampaignSession) -> None:
@@ -162,26 +199,27 @@ def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
     )
     file.write_text("title: x\nexperiments: [one.yaml]\n")
     with open_runner(home, module=unhurried.MODULE_NAME) as served:
-        code, said = served.run("experiment", "campaign", "run", str(file), "--sim")
-        assert (code, "--yes" in said) == (2, True)
+        code, output = served.run("experiment", "campaign", "run", str(file), "--sim")
+        assert (code, "--yes" in output) == (ExitCode.USAGE, True)
         first = served.start("experiment", "campaign", "run", str(file), "--sim", "--speed", "5", "--yes")
         refused: list[tuple[int, str]] = []
-        said = served.kill_at(
+        # "2" is a prefix of the campaign ID.
+        output = served.kill_at(
             first, "injected", lambda: refused.append(served.run("experiment", "campaign", "resume", "2"))
         )
-        assert (refused[0][0], "another process" in refused[0][1]) == (3, True)
-        campaign = said.split()[1]
+        assert (refused[0][0], "another process" in refused[0][1]) == (ExitCode.REFUSED, True)
+        campaign = output.split()[1]
         code, shown = served.run("experiment", "campaign", "show", campaign, "--json")
-        assert (code, json.loads(shown)["state"]) == (130, "interrupted")
-        code, said = served.run("experiment", "campaign", "resume", campaign)
-        assert code == ("HYPOTHESIS_REJECTED" in said), said  # as it may be on a busy machine
-        assert "interrupted: the process exited before the campaign finished" in said
-        assert "1 of 1: one, attempt 2" in said
+        assert (code, json.loads(shown)["state"]) == (ExitCode.INTERRUPTED, "interrupted")
+        code, output = served.run("experiment", "campaign", "resume", campaign)
+        assert code == ("HYPOTHESIS_REJECTED" in output), output  # as it may be on a busy machine
+        assert "interrupted: the process exited before the campaign finished" in output
+        assert "1 of 1: one, attempt 2" in output
         code, shown = served.run("experiment", "campaign", "show", campaign, "--json")
         data = json.loads(shown)
         assert [(i["seq"], i["attempt"], i["state"]) for i in data["items"]] == [
             (0, 0, "stopped"), (0, 1, "done"),
         ]  # fmt: skip
         assert data["items"][0]["spent_s"] > 0
-        code, said = served.run("experiment", "campaign", "resume", campaign)
-        assert (code, "there is nothing left to run" in said) == (3, True)
+        code, output = served.run("experiment", "campaign", "resume", campaign)
+        assert (code, "there is nothing left to run" in output) == (ExitCode.REFUSED, True)

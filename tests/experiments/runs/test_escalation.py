@@ -15,11 +15,12 @@ from .finished_runs import build_run
 
 async def test_incomplete_rollback_creates_held_ticket(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
-        await escalate_run(db, "lab/1", tmp_path, build_run("r1", 1000.0))
-        await escalate_run(db, "lab/1", tmp_path, build_run("r2", 2000.0))
-        (kept,) = await tickets.list_tickets(db, unresolved=True)
+        # `build_run` returns a run with a partial rollback, whose on-call contact is ann.
+        await escalate_run(db, "lab/1", tmp_path, build_run("r1", ended=1000.0))
+        await escalate_run(db, "lab/1", tmp_path, build_run("r2", ended=2000.0))
+        (ticket,) = await tickets.list_tickets(db, unresolved=True)
         (row, _) = await audit.read_rows(db)
-    assert (kept.state, kept.severity, kept.symptom, kept.count, kept.run) == (
+    assert (ticket.state, ticket.severity, ticket.symptom, ticket.count, ticket.run) == (
         TicketState.HELD, "critical", "rollback PARTIAL", 2, "r2",
     )  # fmt: skip
     assert json.loads(row.data)["on_call"] == "ann, 555-0100"
@@ -29,5 +30,5 @@ async def test_incomplete_rollback_creates_held_ticket(tmp_path: Path) -> None:
 async def test_escalation_file_is_written_without_a_database(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         await db.close()
-        await escalate_run(db, "lab/1", tmp_path, build_run("r1", 1000.0))
+        await escalate_run(db, "lab/1", tmp_path, build_run("r1", ended=1000.0))
     assert "kill: PARTIAL" in (tmp_path / "escalation.md").read_text()

@@ -21,20 +21,20 @@ def run() -> Run:
 
 def test_ci_script_propagates_exit_code(run: Run, tmp_path: Path) -> None:
     """A mock command echoes its arguments. A newline in the title must not add a line to the script."""
-    stand_in = tmp_path / "chaos-console"
-    stand_in.write_text('#!/bin/sh\necho "$@"\nexit 1\n')
-    stand_in.chmod(0o755)
-    title = replace(run.experiment, title="a\nrm -rf /")
+    mock_command = tmp_path / "chaos-console"
+    mock_command.write_text('#!/bin/sh\necho "$@"\nexit 1\n')
+    mock_command.chmod(0o755)
+    experiment = replace(run.experiment, title="a\nrm -rf /")
     script = build_ci_script(
-        replace(run, experiment=title, rerun_command="chaos-console experiment run 'my file.yaml' --sim")
+        replace(run, experiment=experiment, rerun_command="chaos-console experiment run 'my file.yaml' --sim")
     )
     env = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
     done = subprocess.run(["/bin/sh"], input=script, env=env, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (1, "experiment run my file.yaml --sim\n")
     assert "\nrm" not in script
     bare = {"PATH": "/usr/bin:/bin"}
-    without = subprocess.run(["/bin/sh"], input=script, env=bare, capture_output=True, text=True, check=False)
-    assert (without.returncode, without.stderr) == (127, "chaos-console is not installed\n")
+    not_installed = subprocess.run(["/bin/sh"], input=script, env=bare, capture_output=True, text=True, check=False)
+    assert (not_installed.returncode, not_installed.stderr) == (127, "chaos-console is not installed\n")
 
 
 def test_only_reports_with_passed_gates_reach_the_outbox(run: Run, tmp_path: Path) -> None:
@@ -42,16 +42,16 @@ def test_only_reports_with_passed_gates_reach_the_outbox(run: Run, tmp_path: Pat
     folder.mkdir(parents=True)
     for name in SHARED_FILES:
         (folder / name).write_text(name)
-    closed = replace(run, gates=(GateResult("rollback", mandatory=True, passed=False, message="it is not back"),))
-    assert not copy_to_outbox(closed, folder, tmp_path / "outbox")
+    failed_run = replace(run, gates=(GateResult("rollback", mandatory=True, passed=False, message="it is not back"),))
+    assert not copy_to_outbox(failed_run, folder, tmp_path / "outbox")
     assert not copy_to_outbox(replace(run, gates=()), folder, tmp_path / "outbox")
     assert not (tmp_path / "outbox").exists()
-    held = replace(
+    passed_run = replace(
         run,
         gates=(
             GateResult("rollback", mandatory=True, passed=True, message=""),
             GateResult("other", mandatory=False, passed=False, message=""),
         ),
     )
-    assert copy_to_outbox(held, folder, tmp_path / "outbox")
+    assert copy_to_outbox(passed_run, folder, tmp_path / "outbox")
     assert {p.name for p in (tmp_path / "outbox" / run.id).iterdir()} == set(SHARED_FILES)

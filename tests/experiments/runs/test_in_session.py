@@ -37,7 +37,7 @@ class ExperimentSession:
     t: float = 5.0
     cluster: Cluster = field(default_factory=Cluster)
     notes: list[str] = field(default_factory=list)
-    beside: list[asyncio.Task[object]] = field(default_factory=list)
+    tasks: list[asyncio.Task[object]] = field(default_factory=list)
 
     read_only_reason = "only PD is known"
     clock = project = mode = is_embedded = settings = pipeline = None  # unused by these tests
@@ -60,15 +60,15 @@ class ExperimentSession:
 
     def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
         assert name in ("experiment", "report r1")
-        self.beside.append(asyncio.create_task(work))
+        self.tasks.append(asyncio.create_task(work))
 
     async def wait_until_ended(self) -> None:
-        for task in self.beside:  # a run adds the task of its report
+        for task in self.tasks:  # a run adds the task of its report
             await task
 
 
-def create_experiments(stage: ExperimentSession) -> LibraryExperiments:
-    return LibraryExperiments(cast(Session, stage), HOME_FOLDER, cast(Database, None))
+def create_experiments(session: ExperimentSession) -> LibraryExperiments:
+    return LibraryExperiments(cast(Session, session), HOME_FOLDER, cast(Database, None))
 
 
 @dataclass
@@ -78,11 +78,11 @@ class Execution:
     while_running: Callable[[], Any] = lambda: None
     error: Exception | None = None
     hold: asyncio.Event | None = None
-    asked: list[str] = field(default_factory=list)
+    started: list[str] = field(default_factory=list)
     approved: list[str] = field(default_factory=list)
 
     async def __call__(self, harness: Any, e: Experiment, emit: Any, *, on_sample: Callable[[RunState], None]) -> Run:
-        self.asked.append(e.name)
+        self.started.append(e.name)
         self.approved.append(e.approved_by)
         emit("injected", "kill on \x1b[31mtikv1")
         on_sample(RunState(e, samples=[Sample(6.0, "baseline", ops=100.0)], phase="fault"))
@@ -103,9 +103,9 @@ class Execution:
 
 @pytest.fixture
 def execution(monkeypatch: pytest.MonkeyPatch) -> Execution:
-    made = Execution()
-    monkeypatch.setattr(running, "run_experiment", made)
-    return made
+    fake = Execution()
+    monkeypatch.setattr(running, "run_experiment", fake)
+    return fake
 
 
 def test_library_listing_includes_preview_fields() -> None:
@@ -116,37 +116,38 @@ def test_library_listing_includes_preview_fields() -> None:
 
 
 async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execution: Execution, tmp_path: Path) -> None:
-    stage = ExperimentSession(cluster=Cluster(regions=Regions(12, {"down-peer": 1})))
+    session = ExperimentSession(cluster=Cluster(regions=Regions(12, {"down-peer": 1})))
     db = await Database.open(tmp_path / "console.db")
     try:
-        ours = LibraryExperiments(cast(Session, stage), HOME_FOLDER, db)
-        ours.begin(ONE_TARGET)
-        await stage.wait_until_ended()
-        assert ours.run is not None
-        ours.run = replace(ours.run, awaits_confirmation=True)
+        experiments = LibraryExperiments(cast(Session, session), HOME_FOLDER, db)
+        experiments.begin(ONE_TARGET)
+        await session.wait_until_ended()
+        assert experiments.run is not None
+        experiments.run = replace(experiments.run, awaits_confirmation=True)
         with pytest.raises(RefusedError, match="1 down-peer"):
-            await ours.confirm_rollback()
-        stage.cluster = Cluster(regions=Regions(12))
-        await ours.confirm_rollback()
+            await experiments.confirm_rollback()
+        session.cluster = Cluster(regions=Regions(12))
+        await experiments.confirm_rollback()
         with pytest.raises(RefusedError, match="no rollback to confirm"):
-            await ours.confirm_rollback()
+            await experiments.confirm_rollback()
         assert [(row.actor, row.action) for row in await audit.read_rows(db)] == [("ann", "confirm")]
     finally:
         await db.close()
 
 
 async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> None:
-    stage, during = ExperimentSession(), list[Any]()
-    ours = create_experiments(stage)
-    execution.while_running = lambda: during.append(ours.run)
-    ours.begin(ONE_TARGET)
-    await stage.wait_until_ended()
+    session = ExperimentSession()
+    during = list[Any]()
+    experiments = create_experiments(session)
+    execution.while_running = lambda: during.append(experiments.run)
+    experiments.begin(ONE_TARGET)
+    await session.wait_until_ended()
     (seen,) = during
     assert (seen.running, seen.phase) == (True, "fault")
     assert seen.steps == ((5.0, "injected", "kill on tikv1"),), "run output is sanitized"
     assert next(g for g in seen.gauges if g.name == "throughput").live == 100.0
     assert len(seen.gates) == 5
-    run = ours.run
+    run = experiments.run
     assert run is not None
     assert (run.running, run.status) == (False, "HYPOTHESIS_CONFIRMED")
     assert run.summary.verdict.startswith("PASS")
@@ -157,16 +158,16 @@ async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> No
 
 async def test_operator_approves_an_experiment_that_changes_data(execution: Execution) -> None:
     """The operator's name is added to those in the file."""
-    stage = ExperimentSession()
+    session = ExperimentSession()
     for name in ("data-no-loss-on-crash", ONE_TARGET):
-        create_experiments(stage).begin(name)
-    await stage.wait_until_ended()
+        create_experiments(session).begin(name)
+    await session.wait_until_ended()
     assert "ann, in the UI" in execution.approved[0]
     assert execution.approved[1] == ""
 
 
 @pytest.mark.parametrize(
-    ("stage", "name", "why"),
+    ("session", "name", "reason"),
     [
         (ExperimentSession(), "no\x1b[31m-such", "unknown experiment no-such"),
         (ExperimentSession(has_actor=False), ONE_TARGET, "only PD is known"),
@@ -178,39 +179,43 @@ async def test_operator_approves_an_experiment_that_changes_data(execution: Exec
         (ExperimentSession(limit=1), MANY_TARGETS, f"{MANY_TARGETS} requires 2 targets; the limit is 1"),
     ],
 )
-def test_refused_start_gives_its_reason(execution: Execution, stage: ExperimentSession, name: str, why: str) -> None:
+def test_refused_start_gives_its_reason(
+    execution: Execution, session: ExperimentSession, name: str, reason: str
+) -> None:
     """No task is started in the session."""
-    ours = create_experiments(stage)
-    with pytest.raises(RefusedError, match=re.escape(why)):
-        ours.begin(name)
-    assert ours.run is None
-    assert stage.beside == []
+    experiments = create_experiments(session)
+    with pytest.raises(RefusedError, match=re.escape(reason)):
+        experiments.begin(name)
+    assert experiments.run is None
+    assert session.tasks == []
 
 
 async def test_session_runs_one_experiment_at_a_time(execution: Execution) -> None:
-    stage = ExperimentSession()
-    ours, execution.hold = create_experiments(stage), asyncio.Event()
-    ours.begin(ONE_TARGET)
+    session = ExperimentSession()
+    experiments = create_experiments(session)
+    execution.hold = asyncio.Event()
+    experiments.begin(ONE_TARGET)
     await asyncio.sleep(0)
     with pytest.raises(RefusedError, match=re.escape(f"{ONE_TARGET} is still running")):
-        ours.begin(ONE_TARGET)
+        experiments.begin(ONE_TARGET)
     execution.hold.set()
-    await stage.wait_until_ended()
-    ours.begin(ONE_TARGET)
-    await stage.wait_until_ended()
-    assert execution.asked == [ONE_TARGET, ONE_TARGET]
+    await session.wait_until_ended()
+    experiments.begin(ONE_TARGET)
+    await session.wait_until_ended()
+    assert execution.started == [ONE_TARGET, ONE_TARGET]
 
 
 @pytest.mark.parametrize("error", [StorageError("disk full"), OSError(28, "No space left on device")])
 async def test_run_that_cannot_be_saved_has_failed(execution: Execution, error: Exception) -> None:
-    stage, execution.error = ExperimentSession(), error
-    ours = create_experiments(stage)
-    ours.begin(ONE_TARGET)
-    await stage.wait_until_ended()
-    assert ours.run is not None
-    assert (ours.run.status, ours.run.running) == ("EXPERIMENT_FAILED", False)
-    assert str(error) in ours.run.summary.verdict
-    assert stage.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, failed to save the run: {error}"]
+    session = ExperimentSession()
+    execution.error = error
+    experiments = create_experiments(session)
+    experiments.begin(ONE_TARGET)
+    await session.wait_until_ended()
+    assert experiments.run is not None
+    assert (experiments.run.status, experiments.run.running) == ("EXPERIMENT_FAILED", False)
+    assert str(error) in experiments.run.summary.verdict
+    assert session.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, failed to save the run: {error}"]
 
 
 def test_session_without_a_database_has_no_experiments() -> None:
@@ -221,8 +226,10 @@ def test_session_without_a_database_has_no_experiments() -> None:
 
 
 async def test_report_delivery_is_noted_in_timeline(execution: Execution) -> None:
-    stage = ExperimentSession()
-    ours = LibraryExperiments(cast(Session, stage), HOME_FOLDER, cast(Database, None), lambda run: [f"sent {run.id}"])
-    ours.begin(ONE_TARGET)
-    await stage.wait_until_ended()
-    assert stage.notes == [f"experiment {ONE_TARGET}: sent r1"]
+    session = ExperimentSession()
+    experiments = LibraryExperiments(
+        cast(Session, session), HOME_FOLDER, cast(Database, None), lambda run: [f"sent {run.id}"]
+    )
+    experiments.begin(ONE_TARGET)
+    await session.wait_until_ended()
+    assert session.notes == [f"experiment {ONE_TARGET}: sent r1"]

@@ -98,8 +98,8 @@ def test_no_output_contains_a_secret(tmp_path: Path) -> None:
     written |= {str(p): p.read_bytes() for p in home.rglob("*") if p.is_file()}
     assert any(name.endswith("console.db") for name in written)
     assert {"report.md", "report.json", "behaviour.jsonl"} <= {Path(name).name for name in written}
-    reported = [(name, secret) for name, data in written.items() for secret in LEAKED_FORMS if secret.encode() in data]
-    assert not reported
+    leaks = [(name, secret) for name, data in written.items() for secret in LEAKED_FORMS if secret.encode() in data]
+    assert not leaks
 
 
 def test_inline_secret_is_redacted_and_resolved_again() -> None:
@@ -107,21 +107,21 @@ def test_inline_secret_is_redacted_and_resolved_again() -> None:
     assert written["secrets"]["shop"]["inline"] == REDACTED_TEXT
     assert written["secrets"]["shop"]["token"] == {"type": "env", "key": "SHOP_TOKEN"}
     assert written["configuration"] == {"api_key": REDACTED_TEXT, "address": "here"}
-    again = restore_inline_secrets(written, {**SECRET_EXPERIMENT, "configuration": {"api_key": "abc"}})
-    assert again["secrets"] == SECRET_EXPERIMENT["secrets"]
-    assert again["configuration"] == {"api_key": "abc", "address": "here"}
+    restored = restore_inline_secrets(written, {**SECRET_EXPERIMENT, "configuration": {"api_key": "abc"}})
+    assert restored["secrets"] == SECRET_EXPERIMENT["secrets"]
+    assert restored["configuration"] == {"api_key": "abc", "address": "here"}
     with pytest.raises(KeyError):
         restore_inline_secrets(written, {**SECRET_EXPERIMENT, "secrets": {}})
 
 
 def test_activity_that_uses_a_short_secret_is_recognized() -> None:
-    kept = ExperimentSecrets({"dbpass": "y", "port": 1}, {"shop": {"token": "long-enough"}}, {})
+    secrets = ExperimentSecrets({"dbpass": "y", "port": 1}, {"shop": {"token": "long-enough"}}, {})
     echo = {"type": "process", "path": "echo"}
-    assert kept.values == ["long-enough", "y"]
-    assert kept.has_short_secret({"provider": {**echo, "arguments": ["-u", "${dbpass}"]}})
-    assert not kept.has_short_secret({"provider": {**echo, "arguments": "${port} ${token}"}})
-    assert kept.has_short_secret({"provider": {"type": "python", "module": "m", "func": "f"}})
-    assert not kept.has_short_secret({"ref": "x"})
+    assert secrets.values == ["long-enough", "y"]
+    assert secrets.has_short_secret({"provider": {**echo, "arguments": ["-u", "${dbpass}"]}})
+    assert not secrets.has_short_secret({"provider": {**echo, "arguments": "${port} ${token}"}})
+    assert secrets.has_short_secret({"provider": {"type": "python", "module": "m", "func": "f"}})
+    assert not secrets.has_short_secret({"ref": "x"})
 
 
 async def test_dry_run_does_not_permit_more_targets(tmp_path: Path) -> None:
@@ -129,7 +129,8 @@ async def test_dry_run_does_not_permit_more_targets(tmp_path: Path) -> None:
     await db.close()
     with sqlite3.connect(tmp_path / "console.db") as connection:
         for n, dry in enumerate(["actions", ""]):
-            reported = json.dumps({"chaos-console": {"dry": dry}})
+            journal = json.dumps({"chaos-console": {"dry": dry}})
+            # This is a confirmed run of experiment `e{n}` with one target. The other columns are placeholders.
             row = (
                 f"r{n}",
                 f"e{n}",
@@ -147,9 +148,9 @@ async def test_dry_run_does_not_permit_more_targets(tmp_path: Path) -> None:
                 None,
                 None,
             )
-            connection.execute(f"INSERT INTO runs VALUES ({', '.join('?' * 17)})", (*row, "", reported))
+            connection.execute(f"INSERT INTO runs VALUES ({', '.join('?' * 17)})", (*row, "", journal))
     db = await Database.open(tmp_path / "console.db")
     try:
-        assert [await runs.is_confirmed(db, f"e{n}", 1) for n in (0, 1)] == [False, True]
+        assert [await runs.is_confirmed(db, f"e{n}", max_targets=1) for n in (0, 1)] == [False, True]
     finally:
         await db.close()

@@ -10,11 +10,12 @@ from typing import Any
 
 import pytest
 
-from console.cli.main import run as command
+from console.cli.main import run as run_command
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.runs.run_files import write_run_files
 from console.experiments.runs.verification import REPORT_FILES, CheckResult, check_cluster, check_evidence, find_errors
 from console.model.cluster import Cluster, Member, Probe, Regions, Store
+from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.platforms.docker.lab import _parse_time
@@ -50,6 +51,7 @@ async def check_run(db: Database, run: str = "r1") -> dict[str, bool | None]:
     return {x.name: x.passed for x in lines}
 
 
+# Each row names the check that must fail after the damage.
 DAMAGED_FILES: list[tuple[str, Callable[[Path], object]]] = [
     ("files", lambda folder: (folder / "plot.svg").unlink()),
     ("files", lambda folder: (folder / "behaviour.jsonl").write_text("")),
@@ -67,15 +69,16 @@ def _alter_status(path: Path) -> None:
     path.write_text(json.dumps(data))
 
 
-@pytest.mark.parametrize(("failing", "break_it"), DAMAGED_FILES)
-async def test_verification_passes_on_the_evidence_of_a_run(
-    tmp_path: Path, failing: str, break_it: Callable[[Path], object]
+@pytest.mark.parametrize(("failing", "damage"), DAMAGED_FILES)
+async def test_damaged_file_fails_only_its_own_check(
+    tmp_path: Path, failing: str, damage: Callable[[Path], object]
 ) -> None:
-    db, folder = await Database.open(tmp_path / "console.db"), tmp_path / "experiments" / "r1"
+    db = await Database.open(tmp_path / "console.db")
+    folder = tmp_path / "experiments" / "r1"
     await store_run(db, folder)
     assert await check_run(db) == {"injections": True, "files": True, "report": True, "audit log": True}
     assert len(REPORT_FILES) == 5
-    break_it(folder)
+    damage(folder)
     assert {k for k, ok in (await check_run(db)).items() if not ok} == {failing}
     await db.close()
 
@@ -155,7 +158,7 @@ def test_error_lines_are_grouped_by_time() -> None:
         "no time and no error",
         "[nonsense] [ERROR]",
     ]
-    during, after = find_errors(lines, 10, 20)
+    during, after = find_errors(lines, began_wall=10, ended_wall=20)
     assert [x[-5:] for x in during] == ['"12"]', "uring"]
     assert [x[-5:] for x in after] == ['"21"]', " at x"]
 
@@ -170,8 +173,8 @@ def test_verification_reads_the_engine_clock(message: str, skew: float | None) -
 
 
 def test_unknown_run_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
-    assert command(["verify", "nothing"]) == 2
-    assert command(["experiment", "verify", "nothing"]) == 2
+    assert run_command(["verify", "nothing"]) == ExitCode.USAGE
+    assert run_command(["experiment", "verify", "nothing"]) == ExitCode.USAGE
     assert "experiment runs" in capsys.readouterr().err
 
 
@@ -181,7 +184,7 @@ def test_a_rollback_is_confirmed_only_if_no_check_fails(passed, monkeypatch, cap
         return [CheckResult("stores", passed, "")]
 
     monkeypatch.setattr("console.cli.verify._check_run", check_run)
-    assert command(["verify", "run7", "--confirm"]) == (not passed)
+    assert run_command(["verify", "run7", "--confirm"]) == (not passed)
     capsys.readouterr()
-    command(["audit", "search", "confirm"])
+    run_command(["audit", "search", "confirm"])
     assert ("run7" in capsys.readouterr().out) is passed
