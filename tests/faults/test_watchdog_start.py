@@ -31,9 +31,10 @@ async def test_new_watchdog_starts_after_one_that_yielded(tmp_path: Path, monkey
     started: list[subprocess.Popen[bytes]] = []
 
     def spawn(*_: object) -> subprocess.Popen[bytes]:
+        """Start a process that exits immediately. The second call also takes the lease, as a real watchdog would."""
         if started:
-            taking = acquire_lease(db, "lab", watchdog.WATCHDOG_LEASE, "watchdog", 60)
-            assert asyncio.run_coroutine_threadsafe(taking, loop).result() is None
+            acquire = acquire_lease(db, "lab", watchdog.WATCHDOG_LEASE, holder="watchdog", seconds=60)
+            assert asyncio.run_coroutine_threadsafe(acquire, loop).result() is None
         started.append(subprocess.Popen([sys.executable, "-c", ""]))
         return started[-1]
 

@@ -26,9 +26,9 @@ def read_corpus() -> list[Any]:
     ]
 
 
-@pytest.mark.parametrize(("target", "kept"), read_corpus())
-def test_earlier_fuzz_findings_pass(target: str, kept: Any) -> None:
-    TARGETS[target].run(kept)
+@pytest.mark.parametrize(("target", "saved_input"), read_corpus())
+def test_earlier_fuzz_findings_pass(target: str, saved_input: Any) -> None:
+    TARGETS[target].run(saved_input)
 
 
 @pytest.mark.thorough
@@ -38,7 +38,7 @@ def test_short_fuzz_run_finds_no_failure(target: str) -> None:
 
     @settings(max_examples=EXAMPLE_COUNTS.get(target, 60), derandomize=True, database=None, phases=(Phase.generate,))
     @given(st.data())
-    def look(data: st.DataObject) -> None:
+    def run_examples(data: st.DataObject) -> None:
         run(data.draw(inputs))
 
-    look()
+    run_examples()

@@ -1,4 +1,7 @@
-"""Test that each impact period is attributed to one fault, even if faults overlap or ended long ago."""
+"""Test that each impact period is attributed to one fault, even if faults overlap or ended long ago.
+
+`build_cluster` takes the throughput of each second after `FAULT_AT`, as a percentage of the baseline.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +57,9 @@ def test_error_before_injection_does_not_change_error_count(errors_per_s: int) -
 
 @pytest.mark.parametrize("impact_type", [each for each in ImpactType if each is not ImpactType.UNKNOWN])
 def test_period_is_split_at_injection(impact_type: ImpactType) -> None:
-    impact = ClientImpact(90, (ImpactPeriod(impact_type, Source.CLIENT, 10, 90, is_ongoing=True),))
+    impact = ClientImpact(
+        t=90, periods=(ImpactPeriod(impact_type, Source.CLIENT, began=10, ended=90, is_ongoing=True),)
+    )
     (period,) = summarize_span(impact, 30, is_exact=True).periods
     assert (period.began, period.ended, period.is_ongoing) == (30, 90, True)
 
@@ -74,10 +79,10 @@ def test_ended_fault_does_not_take_errors_of_next_fault() -> None:
 
 @pytest.mark.parametrize(("has_tidb", "stall_owner"), [(True, "pd"), (False, "store")])
 def test_pd_outage_is_assigned_to_pd_fault(has_tidb: bool, stall_owner: str) -> None:
-    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 35, 45)
-    stalled = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, 35, 45)
-    store = FaultSpan("store", 30, rank=(True,), is_exact=True)
+    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, began=35, ended=45)
+    stalled = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, began=35, ended=45)
+    store = FaultSpan("store", 30, rank=(True,), is_exact=True)  # outranks the PD fault
     pd = FaultSpan("pd", 35, rank=(False,), is_exact=True, affects_pd=True)
-    summaries = summarize_faults(ClientImpact(60, (blocked, stalled), has_tidb=has_tidb), [store, pd])
+    summaries = summarize_faults(ClientImpact(t=60, periods=(blocked, stalled), has_tidb=has_tidb), [store, pd])
     assert summaries["pd"].blocked_s == 10
     assert summaries[stall_owner].stalled_s == 10

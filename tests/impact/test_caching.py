@@ -42,16 +42,17 @@ def test_sliding_window_is_rated_as_in_one_uncached_pass(seed: int, monkeypatch:
     rng = random.Random(seed)
     samples = generate_samples(rng, 200)
     source = rng.choice([Source.CLIENT, Source.TIDB])
-    began, ended, restart, later = sorted(rng.uniform(0, samples[-1].t) for _ in range(4))
+    began, ended, restart, second_fault_began = sorted(rng.uniform(0, samples[-1].t) for _ in range(4))
 
     def rate_windows() -> list:
         return [
             baseline.rate_samples(samples[:stop][-120:], source, faults, restarts=[restart], is_truncated=stop >= 120)
             for stop in range(0, len(samples), 7)
-            for faults in ([], [Period(began, ended), Period(later, math.inf)])
+            for faults in ([], [Period(began, ended), Period(second_fault_began, math.inf)])
         ]
 
     cached = rate_windows()
+    # Disable the cache: process all samples as one chunk.
     monkeypatch.setattr(baseline, "memoize_by_chunk", lambda function, samples, series: [(function, samples)])
     assert cached == rate_windows()
 

@@ -1,4 +1,8 @@
-"""Test how client samples are classified into impact periods and summarized."""
+"""Test how client samples are classified into impact periods and summarized.
+
+`build_cluster` takes the throughput of each sample after `FAULT_AT`, as a percentage of the baseline.
+`list_periods` returns (type, seconds after `FAULT_AT`, duration). In `fold_rounds`, `{}` is a healthy probe round.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ from console.util.structs import replace
 
 from .clusters import DURING_FAULT, FAULT_AT, build_cluster, build_stall, fold_rounds, list_periods, summarize
 
-BY_TIDB = {"by_stores": True, "by_sql": True}
+FROM_TIDB_COUNTERS = {"by_stores": True, "by_sql": True}
 NORMAL = [100] * 6
 
 
@@ -69,7 +73,7 @@ def test_baseline_survives_discarded_samples(discarded: int) -> None:
     impact = measure_impact(cluster, faults)
 
     assert impact.traffic.baseline_ops == 100
-    assert ("degraded", 770, 25) in list_periods(impact)
+    assert ("degraded", 770, 25) in list_periods(impact)  # the 12th of the 70s cycles
 
 
 def test_brief_recovery_does_not_end_stall() -> None:
@@ -80,7 +84,11 @@ def test_brief_recovery_does_not_end_stall() -> None:
     assert describe_impact(ended, is_open=False) == "Clients stalled for 13s (averaging 18% of baseline)."
 
 
-@pytest.mark.parametrize(("after", "stalled_s"), [([10], 4), ([10, 0], 5), ([50], None), ([10] * 6, None)])
+@pytest.mark.parametrize(
+    ("after", "stalled_s"),
+    [([10], 4), ([10, 0], 5), ([50], None), ([10] * 6, None)],
+    ids=["trickle", "trickle then stall", "half the baseline", "long trickle"],
+)
 def test_a_brief_trickle_does_not_end_a_stall(after: list[int], stalled_s: int | None) -> None:
     cluster = build_cluster([0, 0, 0, *after])
     stall = measure_impact(cluster, DURING_FAULT).find_ongoing(ImpactType.STALLED)
@@ -119,6 +127,7 @@ def test_catching_up_does_not_raise_the_baseline() -> None:
 @pytest.mark.parametrize(
     ("latencies_ms", "is_expected"),
     [((9, 9, 9), False), ((9, 9, 9, 9), True), ((9, 9, 9, 9, 1, 1, 1), True), ((9, 9, 9, 9, 1, 1, 1, 1), False)],
+    ids=["slow for 3s", "slow for 4s", "normal again for 3s", "normal again for 4s"],
 )
 def test_high_latency_is_debounced(latencies_ms: tuple, is_expected: bool) -> None:
     impact = measure_impact(build_cluster([100] * len(latencies_ms), latencies_ms=latencies_ms), DURING_FAULT)
@@ -146,14 +155,14 @@ def test_a_gap_in_the_reports_is_not_measured() -> None:
 
 def test_probes_are_not_client_impact_while_traffic_is_measured() -> None:
     rounds = {t: {} for t in range(1, 51)} | build_stall(33, 45)
-    for load in ({}, BY_TIDB):
+    for load in ({}, FROM_TIDB_COUNTERS):
         assert not measure_impact(fold_rounds(rounds, build_cluster([100] * 20, **load)), DURING_FAULT).periods
     idle = build_cluster([100] * 20, by_stores=True)
     with_tidb = replace(fold_rounds(rounds, idle), sql_servers={"tidb0": SqlServer()})
     assert summarize_impact(summarize(with_tidb)) == "read probes stalled 13s"
 
 
-def read_state(cluster, *incidents: Incident) -> str:
+def read_client_state(cluster, *incidents: Incident) -> str:
     view = replace(BLANK_VIEW, cluster=cluster, now=cluster.t, incidents=incidents, starting="")
     state = build_cluster_status(view).client_state
     return "" if state is None else state.summary
@@ -161,18 +170,18 @@ def read_state(cluster, *incidents: Incident) -> str:
 
 def test_traffic_that_does_not_return_stays_visible() -> None:
     incident = Incident("i1", FAULT_AT, FAULT_AT, (), ended=FAULT_AT + 20)
-    by_counters = build_cluster([0] * 90, **BY_TIDB)
+    by_counters = build_cluster([0] * 90, **FROM_TIDB_COUNTERS)
     by_reports = replace(build_cluster([100]), t=FAULT_AT + 91)
     for cluster in (by_counters, by_reports):
         summary = summarize(cluster, ended=incident.ended)
         assert (summary.stalled_s, summary.recovered) == (None, None)
         assert summarize_impact(summary) == "clients stopped and did not return"
-        assert read_state(cluster, incident) == "clients silent for 90s"
+        assert read_client_state(cluster, incident) == "clients silent for 90s"
 
 
 @pytest.mark.parametrize(("percent_after", "has_recovered"), [(100, True), (0, False)])
 def test_traffic_that_stops_at_the_revert_has_not_recovered(percent_after: int, has_recovered: bool) -> None:
-    cluster = build_cluster([60] * 10 + [percent_after] * 30, **BY_TIDB)
+    cluster = build_cluster([60] * 10 + [percent_after] * 30, **FROM_TIDB_COUNTERS)
     summary = summarize(cluster, ended=FAULT_AT + 9)
     events = list_record_events(FaultRecord("pause tidb0", FAULT_AT, impact=summary), ())
     assert (summary.recovered is not None) is has_recovered
@@ -181,20 +190,20 @@ def test_traffic_that_stops_at_the_revert_has_not_recovered(percent_after: int, 
 
 def test_a_client_that_finishes_is_not_blamed() -> None:
     incident = Incident("i1", FAULT_AT, FAULT_AT, (), ended=FAULT_AT + 20)
-    after_the_fault = build_cluster([100] * 30 + [0] * 60, **BY_TIDB)
-    said_so = replace(build_cluster([100] * 10, finished=True), t=FAULT_AT + 90)
-    for cluster in (after_the_fault, said_so):
+    after_the_fault = build_cluster([100] * 30 + [0] * 60, **FROM_TIDB_COUNTERS)
+    reported_finish = replace(build_cluster([100] * 10, finished=True), t=FAULT_AT + 90)
+    for cluster in (after_the_fault, reported_finish):
         assert not summarize(cluster, ended=incident.ended).periods
-        assert not read_state(cluster, incident)
+        assert not read_client_state(cluster, incident)
 
 
-@pytest.mark.parametrize("load", [{}, {"by_stores": True}, BY_TIDB])
+@pytest.mark.parametrize("load", [{}, {"by_stores": True}, FROM_TIDB_COUNTERS])
 def test_a_cluster_that_starts_idle_gets_a_baseline_from_its_traffic(load: dict[str, bool]) -> None:
     cluster = build_cluster([100] * 30, calm_ops=0, **load)
     assert measure_impact(cluster, ()).traffic.baseline_ops == 100
 
 
-@pytest.mark.parametrize("load", [{}, {"by_stores": True}, BY_TIDB])
+@pytest.mark.parametrize("load", [{}, {"by_stores": True}, FROM_TIDB_COUNTERS])
 @pytest.mark.parametrize("seed", range(10))
 def test_periods_of_any_traffic_lie_within_the_samples(load: dict[str, bool], seed: int) -> None:
     rng = random.Random(seed)

@@ -26,7 +26,7 @@ from console.sim.physics.world import World
 from tests.support.marks import parametrize_first_quick
 
 STEP_S = 0.25
-RATE = 1000
+TARGET_OPS = 1000
 BASELINE_S = 45
 FAULT_S = 30
 RECOVERY_S = 30
@@ -39,7 +39,7 @@ class Simulation:
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
-        self.world = World(ClusterSpec(seed=seed, target=RATE))
+        self.world = World(ClusterSpec(seed=seed, target=TARGET_OPS))
         self.world.advance(20)
         self.observed = list[Observation]()
         self.observer = SimObserver(self.world, self.observed.append)
@@ -58,6 +58,7 @@ class Simulation:
             self.completed.append(self._count())
 
     def inject(self, kind: str, number: int) -> Callable[[], None]:
+        """Inject a full-severity fault on the store or PD member with this number, and return its revert."""
         family = "tikv" if Role.STORE in FAULTS[kind].targets else "pd"
         target = self.world.find_container(f"{family}{number}")
         self.faults.append(Period(self.observer.t, self.observer.t + FAULT_S + RECOVERY_S))
@@ -67,11 +68,12 @@ class Simulation:
         return self.completed[min(bisect_left(self.times, t), len(self.times) - 1)]
 
     def measure_share(self, began: float, ended: float) -> float:
-        return (self.count_until(ended) - self.count_until(began)) / (ended - began) / RATE
+        """Return the true throughput in a period, as a fraction of the target rate."""
+        return (self.count_until(ended) - self.count_until(began)) / (ended - began) / TARGET_OPS
 
     def list_spans_below(self, share: float, min_seconds: float) -> list[Period]:
         """Return the periods in which throughput stayed below the fraction `share` of the target rate."""
-        seconds = [t for t in self.times[:-4] if t > BASELINE_S]
+        seconds = [t for t in self.times[:-4] if t > BASELINE_S]  # leaves one second (4 steps) to measure
         runs = (list(run) for is_low, run in groupby(seconds, lambda t: self.measure_share(t, t + 1) < share) if is_low)
         return [span for run in runs if (span := Period(run[0], run[-1] + 1)).seconds >= min_seconds]
 
@@ -87,7 +89,7 @@ def observe_ycsb(simulation: Simulation) -> Iterator[Observation]:
 
 def observe_sysbench(simulation: Simulation) -> Iterator[Observation]:
     for t in simulation.list_report_times(1)[1:]:
-        tps = RATE * simulation.measure_share(t - 1, t)
+        tps = TARGET_OPS * simulation.measure_share(t - 1, t)
         yield Observation(t, YCSB, "line", f"[ {t:.0f}s ] thds: 8 tps: {tps:.2f} qps: 0 err/s: 0.00 reconn/s: 0.00")
 
 
@@ -118,6 +120,7 @@ SOURCES = {
 
 
 def check_source(simulation: Simulation, name: str) -> None:
+    """Assert that the source misses no loss, invents none, and attributes each to exactly one fault."""
     observe, tolerance_s = SOURCES[name]
     probes = (obs for obs in simulation.observed if obs.src == READER)
     cluster = Cluster(sql_servers=dict.fromkeys(("tidb0", "tidb1"), SqlServer()))

@@ -27,12 +27,14 @@ from console.util.structs import replace
 SYSBENCH = "[ {n}s ] thds: 4 tps: {ops} qps: 1.0 (r/w/o: 1/1/1) lat (ms,95%): 31.37 err/s: 0.00 reconn/s: 0.00"
 GO_TPC = "[Current] {op} - Takes(s): {takes}, Count: {count}, TPM: 1.0, Sum(ms): 8.0, Avg(ms): 16.0, 50th(ms): 14.0"
 GO_YCSB = "TOTAL  - Takes(s): {n}.0, Count: {total}, OPS: 1.0, Avg(us): 800, 99th(us): 4000"
-LOST = "FATAL: mysql_stmt_execute() returned error 2013 (Lost connection to server during query) for query 'COMMIT'"
+LOST_CONNECTION_LINE = (
+    "FATAL: mysql_stmt_execute() returned error 2013 (Lost connection to server during query) for query 'COMMIT'"
+)
 GO_TPC_ERROR = "[2026-03-01 10:00:00] execute run failed, err {}"
 FAULT = Period(30.0, 60.0)
 
 
-class Script:
+class MockTool:
     """Folds what a supervised tool prints, with one sample per second as an experiment takes them."""
 
     def __init__(self, tool: str = "sysbench") -> None:
@@ -46,7 +48,7 @@ class Script:
         self.cluster = fold(self.cluster, Observation(self.t, source, kind, data))
 
     def report(self, phase: str) -> None:
-        failure = {"summary": f"{self.tool} failed with signal SIGSEGV", "output": [LOST]}
+        failure = {"summary": f"{self.tool} failed with signal SIGSEGV", "output": [LOST_CONNECTION_LINE]}
         self.feed("state", {"name": self.tool, "phase": phase, "failure": failure if phase == "restarting" else None})
 
     def wait(self, seconds: int) -> None:
@@ -57,6 +59,7 @@ class Script:
             self.samples.append(take_sample(self.cluster, self.t, phase, (), "GREEN"))
 
     def run_process(self, *rates: int) -> None:
+        """Print one report per second, with these operation counts."""
         for n, ops in enumerate(rates, start=1):
             self.wait(1)
             if n == 1:
@@ -69,7 +72,7 @@ class Script:
                 self.feed("line", GO_TPC.format(op="PAYMENT", takes=1.0, count=ops))
 
     def crash(self, down_s: int) -> None:
-        self.feed("line", LOST)
+        self.feed("line", LOST_CONNECTION_LINE)
         self.report("restarting")
         self.wait(down_s)
 
@@ -77,6 +80,7 @@ class Script:
         return summarize_span(measure_impact(self.cluster, (FAULT,)), *FAULT)
 
     def evaluate(self, criterion: str) -> bool | None:
+        """Return whether the criterion passed, or None if it is inconclusive."""
         measures = RunMeasures(
             samples=self.samples, impact=self.summarize(), detection_s=None, recovery_s=None, incidents=0, affected=0
         )
@@ -86,42 +90,45 @@ class Script:
 @pytest.mark.parametrize("tool", ["sysbench", "go-tpc", "go-ycsb"])
 @pytest.mark.parametrize("down_s", [1, 8, 45])
 def test_tool_downtime_is_not_a_stall_and_keeps_baseline(tool: str, down_s: int) -> None:
-    script = Script(tool)
-    script.run_process(*[100] * 30)
-    script.crash(down_s)
-    (ongoing,) = script.summarize().periods
+    mock_tool = MockTool(tool)
+    mock_tool.run_process(*[100] * 30)
+    mock_tool.crash(down_s=down_s)
+    (ongoing,) = mock_tool.summarize().periods
     assert (ongoing.type, ongoing.is_ongoing, ongoing.seconds) == (ImpactType.NO_TRAFFIC, True, down_s)
 
-    script.run_process(*[40] * 10)
-    impact = measure_impact(script.cluster, (FAULT,))
+    mock_tool.run_process(*[40] * 10)
+    impact = measure_impact(mock_tool.cluster, (FAULT,))
     down, slowdown = impact.periods
     assert (down.span, down.is_ongoing, down.error_codes) == ((30, 30 + down_s), False, (("2013", 1),))
     assert (slowdown.type, slowdown.baseline_ops, slowdown.mean_ops) == (ImpactType.DEGRADED, 100, 40)
-    assert down.to_data()["tool_failure"] == {"summary": f"{tool} failed with signal SIGSEGV", "output": [LOST]}
+    assert down.to_data()["tool_failure"] == {
+        "summary": f"{tool} failed with signal SIGSEGV",
+        "output": [LOST_CONNECTION_LINE],
+    }
 
 
 def test_baseline_survives_a_crash_without_a_fault() -> None:
-    script = Script()
-    script.run_process(*[100] * 20)
-    script.crash(10)
-    script.run_process(20, 20, 20, 20, 20, 20, 20)
-    assert measure_impact(script.cluster, ()).traffic.baseline_ops == 100
+    mock_tool = MockTool()
+    mock_tool.run_process(*[100] * 20)
+    mock_tool.crash(down_s=10)
+    mock_tool.run_process(20, 20, 20, 20, 20, 20, 20)
+    assert measure_impact(mock_tool.cluster, ()).traffic.baseline_ops == 100
 
 
 def test_silent_crash_is_summarized_as_tool_downtime() -> None:
-    script = Script()
-    script.run_process(*[100] * 30)
-    script.report("restarting")
-    script.wait(5)
-    assert summarize_impact(script.summarize()) == "load tool down 5s"
+    mock_tool = MockTool()
+    mock_tool.run_process(*[100] * 30)
+    mock_tool.report("restarting")
+    mock_tool.wait(5)
+    assert summarize_impact(mock_tool.summarize()) == "load tool down 5s"
 
 
 def test_stall_before_a_crash_ends_with_it() -> None:
-    script = Script()
-    script.run_process(*[100] * 30, *[0] * 10)
-    script.crash(6)
-    script.run_process(*[100] * 20)
-    summary = script.summarize()
+    mock_tool = MockTool()
+    mock_tool.run_process(*[100] * 30, *[0] * 10)
+    mock_tool.crash(down_s=6)
+    mock_tool.run_process(*[100] * 20)
+    summary = mock_tool.summarize()
     assert (summary.stalled_s, summary.missed_operations) == (10, 1000)
     assert summarize_impact(summary) == "clients stalled 10s, 1 error, load tool down 6s"
     assert describe_impact(summary, is_open=False) == (
@@ -131,77 +138,78 @@ def test_stall_before_a_crash_ends_with_it() -> None:
 
 
 def test_failed_restarts_form_one_downtime_until_stop() -> None:
-    script = Script()
-    script.run_process(*[100] * 30)
-    script.crash(2)
-    script.feed("line", "FATAL: error 2002: Can't connect to server on '127.0.0.1' (115)")
-    script.crash(3)
-    script.report("stopped")
-    script.wait(20)
-    (down,) = script.summarize().periods
+    mock_tool = MockTool()
+    mock_tool.run_process(*[100] * 30)
+    mock_tool.crash(down_s=2)
+    mock_tool.feed("line", "FATAL: error 2002: Can't connect to server on '127.0.0.1' (115)")
+    mock_tool.crash(down_s=3)
+    mock_tool.report("stopped")
+    mock_tool.wait(20)
+    (down,) = mock_tool.summarize().periods
     assert (down.seconds, down.is_ongoing, down.to_data()["errors_by_code"]) == (5, False, {"2013": 2, "2002": 1})
-    assert script.summarize().stalled_s is None
+    assert mock_tool.summarize().stalled_s is None
 
 
 @pytest.mark.parametrize(
     ("down_s", "ops", "verdicts"),
     [(0, 100, [True, True]), (4, 100, [True, None]), (4, 10, [False, False]), (26, 100, [None, None])],
+    ids=["no downtime", "brief downtime", "brief downtime then slow", "mostly down"],
 )
 def test_no_criterion_passes_on_time_without_load(down_s: int, ops: int, verdicts: list[bool | None]) -> None:
-    script = Script()
-    script.run_process(*[100] * (30 if down_s else 60))
+    mock_tool = MockTool()
+    mock_tool.run_process(*[100] * (30 if down_s else 60))
     if down_s:
-        script.crash(down_s)
-        script.run_process(*[ops] * (30 - down_s))
-    assert [script.evaluate("throughput >= 70%"), script.evaluate("throughput_min >= 70%")] == verdicts
+        mock_tool.crash(down_s=down_s)
+        mock_tool.run_process(*[ops] * (30 - down_s))
+    assert [mock_tool.evaluate("throughput >= 70%"), mock_tool.evaluate("throughput_min >= 70%")] == verdicts
 
 
 def test_sysbench_percentile_serves_as_the_latency_of_an_experiment() -> None:
-    script = Script()
-    script.run_process(100, 100)
-    assert script.samples[-1].latency_ms == 31.37
+    mock_tool = MockTool()
+    mock_tool.run_process(100, 100)
+    assert mock_tool.samples[-1].latency_ms == 31.37
 
 
 def test_other_generators_are_ignored_beside_the_tool() -> None:
-    script = Script()
-    script.run_process(100, 100)
-    script.feed("line", SYSBENCH.format(n=9, ops=5), YCSB)
-    script.feed("state", {"run": "a-load", "phase": "running", "tick": {"seconds": 1.0, "count": 5}}, BUILTIN_LOAD)
-    assert [interval.ops for interval in script.cluster.workload.intervals] == [100, 100]
+    mock_tool = MockTool()
+    mock_tool.run_process(100, 100)
+    mock_tool.feed("line", SYSBENCH.format(n=9, ops=5), YCSB)
+    mock_tool.feed("state", {"run": "a-load", "phase": "running", "tick": {"seconds": 1.0, "count": 5}}, BUILTIN_LOAD)
+    assert [interval.ops for interval in mock_tool.cluster.workload.intervals] == [100, 100]
 
 
 def test_first_go_tpc_report_is_as_long_as_its_longest_row() -> None:
-    script = Script("go-tpc")
-    script.wait(10)
-    script.report("running")
-    script.feed("line", GO_TPC.format(op="DELIVERY", takes=2.0, count=10))
-    script.feed("line", GO_TPC.format(op="PAYMENT", takes=10.0, count=190))
-    (interval,) = script.cluster.workload.intervals
+    mock_tool = MockTool("go-tpc")
+    mock_tool.wait(10)
+    mock_tool.report("running")
+    mock_tool.feed("line", GO_TPC.format(op="DELIVERY", takes=2.0, count=10))
+    mock_tool.feed("line", GO_TPC.format(op="PAYMENT", takes=10.0, count=190))
+    (interval,) = mock_tool.cluster.workload.intervals
     assert (interval.seconds, interval.ops, interval.idle_s) == (10, 20, 0)
 
 
 def test_go_tpc_rate_is_not_inflated_by_a_late_first_transaction() -> None:
-    script = Script("go-tpc")
-    script.run_process(4, 4, 4)
-    script.crash(3)
-    script.report("running")
-    script.feed("line", GO_TPC.format(op="PAYMENT", takes=0.0, count=1))
-    assert script.cluster.workload.intervals[-1].ops == 1
+    mock_tool = MockTool("go-tpc")
+    mock_tool.run_process(4, 4, 4)
+    mock_tool.crash(down_s=3)
+    mock_tool.report("running")
+    mock_tool.feed("line", GO_TPC.format(op="PAYMENT", takes=0.0, count=1))
+    assert mock_tool.cluster.workload.intervals[-1].ops == 1
 
 
 def test_flood_of_errors_is_counted_exactly_once() -> None:
-    script = Script("go-tpc")
-    script.run_process(*[100] * 30)
+    mock_tool = MockTool("go-tpc")
+    mock_tool.run_process(*[100] * 30)
     thinner = LogThinner(LOAD_TOOL)
     lines = [GO_TPC_ERROR.format("exec x failed Error 9005 (HY000): Region is unavailable")] * 40
     lines += [GO_TPC_ERROR.format("invalid connection")] * 9
     report = [GO_TPC.format(op=op, takes=1.0, count=n) for op, n in (("PAYMENT", 100), ("PAYMENT_ERR", 45))]
     for batch in (lines, report):
         for line in batch:
-            for obs in thinner.filter_line(script.t, line):
-                script.feed(obs.kind, obs.data)
-        script.wait(1)
-    assert (script.summarize().errors, script.summarize().error_codes) == (49, (("9005", 40), ("other", 9)))
+            for obs in thinner.filter_line(mock_tool.t, line):
+                mock_tool.feed(obs.kind, obs.data)
+        mock_tool.wait(1)
+    assert (mock_tool.summarize().errors, mock_tool.summarize().error_codes) == (49, (("9005", 40), ("other", 9)))
 
 
 def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
@@ -224,7 +232,7 @@ def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
 @pytest.mark.parametrize(
     ("line", "code"),
     [
-        (LOST, "2013"),
+        (LOST_CONNECTION_LINE, "2013"),
         ("FATAL: mysql_drv_query() returned error 8027 (Information schema is out of date) for query 'BEGIN'", "8027"),
         ("FATAL: error 1045: Access denied for user 'root'@'127.0.0.1' (using password: YES)", "1045"),
         ("DEBUG: Ignoring error 9007 Write conflict, txnStartTS=1, ", "9007"),
@@ -246,8 +254,8 @@ def test_error_code_sums_are_bounded_and_keep_total(seed: int) -> None:
     parts = [Counter(str(rng.randint(1000, 1060)) for _ in range(rng.randint(1, 50))) for _ in range(8)]
     total = sum_error_codes(map(read_error_codes, parts))
     assert count_errors(total) == sum(part.total() for part in parts)
-    assert len(total) <= 21
-    assert describe_error_codes(total).count("×") == 5
+    assert len(total) <= 21  # 20 codes plus "other"
+    assert describe_error_codes(total).count("×") == 5  # the 4 most frequent codes plus the rest
 
 
 @pytest.mark.parametrize(

@@ -20,41 +20,45 @@ from .clusters import build_stall, fold_rounds, summarize
 
 
 def build_rounds(until: int, stalled: range = range(0)) -> dict[int, dict]:
+    """Return one probe round per second. TSO requests hang during the `stalled` seconds."""
     return {t: {"timestamp_waited_s": t - stalled.start + 1 if t in stalled else 0} for t in range(1, until + 1)}
 
 
 def test_ongoing_tso_stall_is_reported_separately_from_reads() -> None:
-    cluster = fold_rounds(build_rounds(20, range(15, 21)))
-    stats = summarize(cluster, 10.0, None)
-    assert (stats.blocked_s, stats.stalled_s) == (6, 0)
-    assert summarize_impact(stats, is_final=False) == "transactions blocked for 6s or more, read probes did not stall"
-    words = describe_impact(stats, is_open=True)
-    assert words.startswith("TSO is unavailable")
-    assert "transactions have been blocked for 6s. RawKV requests do not need TSO. Read probes are succeeding." in words
+    cluster = fold_rounds(build_rounds(until=20, stalled=range(15, 21)))
+    summary = summarize(cluster, began=10.0, ended=None)
+    assert (summary.blocked_s, summary.stalled_s) == (6, 0)
+    assert summarize_impact(summary, is_final=False) == "transactions blocked for 6s or more, read probes did not stall"
+    description = describe_impact(summary, is_open=True)
+    assert description.startswith("TSO is unavailable")
+    assert (
+        "transactions have been blocked for 6s. RawKV requests do not need TSO. Read probes are succeeding."
+        in description
+    )
 
 
 def test_past_tso_and_read_stalls_have_separate_durations() -> None:
-    rounds = build_rounds(40, range(15, 29))
+    rounds = build_rounds(until=40, stalled=range(15, 29))
     rounds |= {t: rounds[t] | fields for t, fields in build_stall(20, 23).items()}
-    stats = summarize(fold_rounds(rounds), 10.0, 35.0)
-    assert summarize_impact(stats) == "transactions blocked for 14s, read probes stalled 4s"
-    words = describe_impact(stats, is_open=False)
-    assert words.startswith("TSO was unavailable, blocking transactions for 14s")
-    assert "for 14s. Read probes stalled for 4s" in words
+    summary = summarize(fold_rounds(rounds), began=10.0, ended=35.0)
+    assert summarize_impact(summary) == "transactions blocked for 14s, read probes stalled 4s"
+    description = describe_impact(summary, is_open=False)
+    assert description.startswith("TSO was unavailable, blocking transactions for 14s")
+    assert "for 14s. Read probes stalled for 4s" in description
 
 
 def test_one_slow_tso_request_is_not_a_stall() -> None:
-    stats = summarize(fold_rounds(build_rounds(40, range(15, 16))), 10.0, 35.0)
-    assert summarize_impact(stats) == "read probes did not stall"
+    summary = summarize(fold_rounds(build_rounds(until=40, stalled=range(15, 16))), began=10.0, ended=35.0)
+    assert summarize_impact(summary) == "read probes did not stall"
 
 
 def test_round_without_tso_data_reports_no_impact() -> None:
     assert not measure_impact(fold_rounds({t: {} for t in range(1, 9)}), ()).periods
 
 
-@pytest.mark.parametrize("figure", [-1, math.inf, math.nan, "long"])
-def test_round_with_invalid_tso_wait_is_dropped(figure: object) -> None:
-    assert not fold_rounds({1: {"timestamp_waited_s": figure}}).reads.rounds
+@pytest.mark.parametrize("invalid_wait", [-1, math.inf, math.nan, "long"])
+def test_round_with_invalid_tso_wait_is_dropped(invalid_wait: object) -> None:
+    assert not fold_rounds({1: {"timestamp_waited_s": invalid_wait}}).reads.rounds
 
 
 def test_round_is_urgent_only_with_tso_wait() -> None:
@@ -63,14 +67,14 @@ def test_round_is_urgent_only_with_tso_wait() -> None:
 
 
 def test_stall_stays_open_when_measurement_stops() -> None:
-    (period,) = measure_impact(fold_rounds(build_rounds(8, range(5, 9)) | {9: {}}), ()).periods
+    (period,) = measure_impact(fold_rounds(build_rounds(until=8, stalled=range(5, 9)) | {9: {}}), ()).periods
     assert (period.type, period.is_ongoing) == ("transactions-blocked", True)
 
 
 @pytest.mark.thorough
 async def test_paused_pd_leader_blocks_transactions_but_not_rawkv() -> None:
     leader = (await asyncio.to_thread(play, 1))[-1].cluster.leader
-    views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)
+    views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)  # numbers are seconds to wait
     stalled_view = next(
         view for view in views if view.cluster.reads.rounds and view.cluster.reads.rounds[-1].timestamp_waited_s == 6
     )

@@ -14,7 +14,7 @@ from .conftest import TIMEOUT_S
 pytestmark = pytest.mark.thorough
 
 
-async def skew(session: Session, target: str, offset: float) -> str:
+async def inject_skew(session: Session, target: str, offset: float) -> str:
     done = await session.operations.inject(InjectionRequest("clock-skew", target, {"offset": offset}))
     assert not isinstance(done, Refusal), done
     return done[0].id
@@ -28,26 +28,26 @@ def read_offset(server: SimServer, name: str) -> float:
 async def test_clock_skew_is_injected_and_reverted(
     session: Session, server: SimServer, target: str, offset: float
 ) -> None:
-    injection = await skew(session, target, offset)
+    injection = await inject_skew(session, target, offset)
     assert read_offset(server, target) == offset
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.COMPLETE, result
     is_stuck = target == "tikv1" and offset > 0  # the date of a store never goes back
-    said = "moved back again: its Date header stopped advancing" if is_stuck else "is restored"
-    assert f"{target}'s clock {said}" in result.verified
+    expected = "moved back again: its Date header stopped advancing" if is_stuck else "is restored"
+    assert f"{target}'s clock {expected}" in result.verified
     assert read_offset(server, target) == 0
 
 
 async def test_remaining_skew_is_reported_with_its_remedy(session: Session, server: SimServer) -> None:
     """A restarted chaos-daemon reverts nothing, although Chaos Mesh reports recovery."""
-    injection = await skew(session, "tikv1", -600)
+    injection = await inject_skew(session, "tikv1", -600)
 
-    def forget(world: object) -> None:
+    def drop_recovery_state(world: object) -> None:
         assert server.kube is not None
         for recoveries in server.kube.chaos.recoveries.values():
             recoveries.clear()
 
-    server.call(forget)
+    server.call(drop_recovery_state)
     result = await session.operations.revert(injection)
     assert result.outcome is not Outcome.COMPLETE
     assert "the clock of tikv1 is still" in result.detail
@@ -58,7 +58,7 @@ async def test_pd_leader_clock_skew_causes_no_false_store_failure(session: Sessi
     """PD sees every heartbeat as overdue until the next ones arrive, within 10s."""
     assert await session.wait_until(lambda: session.view().cluster.leader is not None, TIMEOUT_S)
     assert await session.wait_until(lambda: session.now() > 25, TIMEOUT_S)  # heartbeats of all stores are known
-    await skew(session, "pd-leader", 600)
+    await inject_skew(session, "pd-leader", 600)
     began = session.now()
     assert await session.wait_until(lambda: session.now() > began + 5, TIMEOUT_S)
     found = {f.symptom for i in session.view().incidents for f in i.findings}

@@ -60,24 +60,24 @@ async def test_failed_recovery_is_reported_with_its_reason(
 ) -> None:
     injection = await inject(session, "partition")
 
-    def break_recovery(why: str) -> None:
+    def set_recovery_error(why: str) -> None:
         kube.chaos.recovery_error = why
 
-    server.call(lambda _: break_recovery("cannot find the container: its daemon is gone"))
+    server.call(lambda _: set_recovery_error("cannot find the container: its daemon is gone"))
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.PARTIAL
     assert "its daemon is gone" in str(result)
-    server.call(lambda _: break_recovery(""))
+    server.call(lambda _: set_recovery_error(""))
     assert (await session.operations.revert(injection)).outcome is Outcome.COMPLETE
 
 
 async def test_without_chaos_mesh_a_pod_can_still_be_stopped(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
-    def remove() -> None:
+    def uninstall_chaos_mesh() -> None:
         kube.has_chaos_mesh = False
 
-    server.call(lambda _: remove())
+    server.call(lambda _: uninstall_chaos_mesh())
     refused = await session.operations.inject(InjectionRequest("partition", "tikv1"))
     assert "Chaos Mesh is not installed" in str(refused)
     await inject(session, "stop")
@@ -104,7 +104,7 @@ async def test_stop_may_use_full_grace_period(
 ) -> None:
     monkeypatch.setattr(apply, "EFFECT_TIMEOUT_S", 0.0)
     process = server.call(lambda world: world.find_container("tikv1").process)
-    monkeypatch.setattr(process, "handle_signal", lambda _: None)
+    monkeypatch.setattr(process, "handle_signal", lambda _: None)  # the store ignores SIGTERM
     assert not isinstance(await session.operations.inject(InjectionRequest("stop", "tikv1", duration_s=1)), Refusal)
 
 
@@ -125,7 +125,7 @@ async def test_partitioned_pod_is_unreachable(session: Session) -> None:
 async def test_pod_replacement_ends_fault_early(session: Session, server: SimServer, kube: KubeServer) -> None:
     before = session.view().cluster.instances["tikv1"].id
     injection = await inject(session, "latency")
-    server.call(lambda world: kube.state.replace_pod(world.find_container("tikv1"), 0))
+    server.call(lambda world: kube.state.replace_pod(world.find_container("tikv1"), grace_s=0))
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].id != before, TIMEOUT_S)
     assert "ended early: the pod tikv1 was replaced" in await wait_until_ended(session, injection)
     assert count_objects(server, kube) == 0
@@ -184,7 +184,8 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
 ) -> None:
     foreign = {"metadata": {"name": "tikv1"}, "spec": {"tcs": [{"source": "tidb/theirs"}]}}
     server.call(lambda _: kube.state.put("podnetworkchaos", foreign))
-    kube.chaos.apply_error, kube.chaos.is_daemon_down = failure, is_daemon_down
+    kube.chaos.apply_error = failure
+    kube.chaos.is_daemon_down = is_daemon_down
     refused = await session.operations.inject(InjectionRequest(kind, "tikv1"))
     assert failure in refused.reason
     assert cause in refused.reason
@@ -210,7 +211,7 @@ async def test_missing_withdraw_permission_reports_manual_fix(session: Session, 
 async def test_a_bandwidth_cap_queues_for_less_than_a_second(session: Session, kube: KubeServer) -> None:
     (done,) = await session.operations.inject(InjectionRequest("bandwidth", "tikv1", {"rate": 100}))
     bucket = kube.state.objects["networkchaos"][f"cc-{done.id}"]["spec"]["bandwidth"]
-    assert bucket["rate"] == "12500bps"
+    assert bucket["rate"] == "12500bps"  # 100 kbit/s, in bytes per second
     assert 0 < bucket["limit"] - bucket["buffer"] < 12500
 
 

@@ -17,19 +17,20 @@ from console.platforms.kubernetes.api.login import KubeLogin
 from console.platforms.kubernetes.api.proxy import choose_proxy
 from console.util.own_process import build_own_environment
 
-LAB = """
+HTTP_CONFIG = """
 current-context: lab
 contexts: [{name: lab, context: {cluster: here, user: me, namespace: tidb}}, {name: other, context: {cluster: gone}}]
 clusters: [{name: here, cluster: {server: "http://127.0.0.1:1/"}}]
 users: [{name: me, user: {token: first}}]
 """
-SECURE = LAB.replace('"http://127.0.0.1:1/"', '"https://127.0.0.1:1", AUTHORITY')
+# Each test replaces AUTHORITY with the cluster fields that it needs.
+HTTPS_TEMPLATE = HTTP_CONFIG.replace('"http://127.0.0.1:1/"', '"https://127.0.0.1:1", AUTHORITY')
 
 
 @pytest.fixture
 def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
-    (tmp_path / "config").write_text(LAB)
+    (tmp_path / "config").write_text(HTTP_CONFIG)
     return tmp_path / "config"
 
 
@@ -96,34 +97,46 @@ async def test_a_pod_uses_its_service_account(config: Path, pki: Path, monkeypat
 
 
 def with_user(user: str) -> str:
-    return SECURE.replace(", AUTHORITY", "").replace("{token: first}", user)
+    return HTTPS_TEMPLATE.replace(", AUTHORITY", "").replace("{token: first}", user)
 
 
 @pytest.mark.parametrize(
     ("text", "context", "message"),
     [
-        (LAB, "nowhere", r"config: context 'nowhere' not found \(available: lab, other\)"),
-        (LAB, "other", "references cluster 'gone', which has no server"),
-        (LAB.replace("current-context: lab", ""), "", "current-context is not set; specify one with --kube CONTEXT"),
+        (HTTP_CONFIG, "nowhere", r"config: context 'nowhere' not found \(available: lab, other\)"),
+        (HTTP_CONFIG, "other", "references cluster 'gone', which has no server"),
+        (
+            HTTP_CONFIG.replace("current-context: lab", ""),
+            "",
+            "current-context is not set; specify one with --kube CONTEXT",
+        ),
         ("contexts: [}", "", "config: "),
         (
-            SECURE.replace("AUTHORITY", 'certificate-authority-data: "%"'),
+            HTTPS_TEMPLATE.replace("AUTHORITY", 'certificate-authority-data: "%"'),
             "",
             "certificate-authority-data is not base64",
         ),
-        (SECURE.replace("AUTHORITY", "certificate-authority: no.crt"), "", r"no\.crt: No such file"),
-        (SECURE.replace("AUTHORITY", "certificate-authority: config"), "", "certificate-authority cannot be used"),
+        (HTTPS_TEMPLATE.replace("AUTHORITY", "certificate-authority: no.crt"), "", r"no\.crt: No such file"),
         (
-            SECURE.replace("AUTHORITY", "certificate-authority: a, insecure-skip-tls-verify: true"),
+            HTTPS_TEMPLATE.replace("AUTHORITY", "certificate-authority: config"),
+            "",
+            "certificate-authority cannot be used",
+        ),
+        (
+            HTTPS_TEMPLATE.replace("AUTHORITY", "certificate-authority: a, insecure-skip-tls-verify: true"),
             "",
             "mutually exclusive",
         ),
-        (SECURE.replace("AUTHORITY", "insecure-skip-tls-verify: 'no'"), "", "at `insecure-skip-tls-verify`"),
-        (SECURE.replace("AUTHORITY", "proxy-url: 'ftp://me:hidden@a'"), "", "proxy-url must be .* not 'ftp://a'"),
-        (LAB.replace(":1/", ":port"), "", "server must have the form"),
-        (LAB.replace("//", "//me:hidden@"), "", "credentials in the server URL"),
-        (LAB.replace("tidb", "../x"), "", "is not a valid namespace name"),
-        (LAB.replace("name: other", "name: lab"), "", "duplicate context name 'lab'"),
+        (HTTPS_TEMPLATE.replace("AUTHORITY", "insecure-skip-tls-verify: 'no'"), "", "at `insecure-skip-tls-verify`"),
+        (
+            HTTPS_TEMPLATE.replace("AUTHORITY", "proxy-url: 'ftp://me:hidden@a'"),
+            "",
+            "proxy-url must be .* not 'ftp://a'",
+        ),
+        (HTTP_CONFIG.replace(":1/", ":port"), "", "server must have the form"),
+        (HTTP_CONFIG.replace("//", "//me:hidden@"), "", "credentials in the server URL"),
+        (HTTP_CONFIG.replace("tidb", "../x"), "", "is not a valid namespace name"),
+        (HTTP_CONFIG.replace("name: other", "name: lab"), "", "duplicate context name 'lab'"),
         ("users: {me: {}}", "", "users must be a list"),
         ("a text", "", "not a kubeconfig"),
         (with_user("{}").replace("user: me", "user: you"), "", "references undefined user 'you'"),

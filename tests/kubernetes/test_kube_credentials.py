@@ -1,4 +1,7 @@
-"""Test the credentials sent for a kubeconfig. If kubectl is installed, it must send the same ones."""
+"""Test the credentials sent for a kubeconfig. If kubectl is installed, it must send the same ones.
+
+The `front` fixture is a mock API server that records the credentials of each request.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +16,10 @@ import pytest
 
 from .login_server import CERTIFICATE, LoginServer, format_answer
 
-TOKEN, BEARER = {"token": "own"}, "authorization: Bearer own"
+TOKEN = {"token": "own"}
+BEARER = "authorization: Bearer own"
 IMPERSONATION = {"as": "viewer", "as-uid": "7", "as-groups": ["a", "b"], "as-user-extra": {"lab.test/why": ["x", "y"]}}
-IMPERSONATED = [
+IMPERSONATION_HEADERS = [
     *("impersonate-extra-lab.test%2fwhy: x", "impersonate-extra-lab.test%2fwhy: y"),
     *("impersonate-group: a", "impersonate-group: b", "impersonate-uid: 7", "impersonate-user: viewer"),
 ]
@@ -31,7 +35,7 @@ def client(request: pytest.FixtureRequest) -> str:
 
 
 async def send(client: str, front: LoginServer, user: dict[str, Any], cluster: dict[str, Any] | None = None) -> Any:
-    """Send one request, and return its headers of identity and whether it had a certificate."""
+    """Send one request, and return (identity headers, whether a client certificate was presented)."""
     api = front.open_api(user, cluster)
     if client == "console":
         await api.request("GET", "/version")
@@ -45,12 +49,12 @@ async def send(client: str, front: LoginServer, user: dict[str, Any], cluster: d
 @pytest.mark.parametrize(
     ("user", "headers", "has_certificate"),
     [
-        ({**TOKEN, **IMPERSONATION}, [BEARER, *IMPERSONATED], False),
+        ({**TOKEN, **IMPERSONATION}, [BEARER, *IMPERSONATION_HEADERS], False),
         ({"token": "", **CERTIFICATE}, [], True),
         ({**TOKEN, **CERTIFICATE}, [BEARER], True),
         ({**TOKEN, "tokenFile": "token"}, ["authorization: Bearer filed"], False),
         ({**TOKEN, "tokenFile": "missing"}, [BEARER], False),
-        ({"username": "me", "password": "pw"}, ["authorization: Basic bWU6cHc="], False),
+        ({"username": "me", "password": "pw"}, ["authorization: Basic bWU6cHc="], False),  # base64 of me:pw
         ({"auth-provider": OIDC}, [f"authorization: Bearer {LASTING_JWT}"], False),
     ],
 )
@@ -62,8 +66,8 @@ async def test_user_credentials_are_sent(
 
 
 async def test_a_server_without_tls_gets_no_credentials(client: str, front: LoginServer) -> None:
-    shown = await send(client, front, {**TOKEN, "as": "viewer"}, {"server": front.plain_address})
-    assert shown == (["impersonate-user: viewer"], False)
+    credentials = await send(client, front, {**TOKEN, "as": "viewer"}, {"server": front.plain_address})
+    assert credentials == (["impersonate-user: viewer"], False)
 
 
 async def test_server_with_path_prefix_and_skip_tls_verify(client: str, front: LoginServer) -> None:
@@ -81,9 +85,10 @@ async def test_ca_data_may_contain_comments_and_line_breaks(client: str, front: 
 @pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
 async def test_proxy_credentials_are_sent(client: str, front: LoginServer, scheme: str) -> None:
     assert await send(client, front, TOKEN, {"proxy-url": await front.start_proxy(scheme)}) == ([BEARER], False)
-    reported = b"".join(front.proxied)
-    assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in reported
-    assert b"Bearer" not in reported
+    handshake = b"".join(front.proxied)
+    # SOCKS5 prefixes the username and the password with their lengths.
+    assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in handshake
+    assert b"Bearer" not in handshake
 
 
 async def test_tls_server_name_overrides_hostname(client: str, front: LoginServer) -> None:

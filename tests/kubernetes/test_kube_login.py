@@ -1,4 +1,8 @@
-"""Test credential renewal, and that login errors identify the failing component."""
+"""Test credential renewal, and that login errors identify the failing component.
+
+The `front` fixture is a mock API server. If `front.token` is set, it rejects every other token with HTTP 401.
+`front.count_runs()` counts runs of the credential plugin, and `format_answer` builds the script of such a plugin.
+"""
 
 from __future__ import annotations
 
@@ -29,69 +33,74 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     return clock
 
 
-async def ask_many(api: KubeApi) -> list[str]:
-    """Send many concurrent requests, and return the distinct errors."""
-    answers = await asyncio.gather(*(api.request("GET", "/version") for _ in range(20)), return_exceptions=True)
-    return sorted({str(answer) for answer in answers if answer != {}})
+async def collect_request_errors(api: KubeApi) -> list[str]:
+    """Send 20 concurrent requests, and return their distinct errors. An empty list means that all succeeded."""
+    responses = await asyncio.gather(*(api.request("GET", "/version") for _ in range(20)), return_exceptions=True)
+    return sorted({str(response) for response in responses if response != {}})
 
 
-def format_token(expiry: float) -> str:
+def build_token_script(expiry: float) -> str:
     return format_answer(token="a", expirationTimestamp=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expiry)))
 
 
 @pytest.mark.thorough
 async def test_plugin_token_is_cached_until_expiry(front: LoginServer, clock: SimpleNamespace) -> None:
-    api = front.open_api(front.write_plugin(format_token(clock.now + 25)))
-    for step_s, runs in ((0, 1), (20, 1), (6, 2), (1, 2)):  # the second run gives a token that has expired
-        clock.now += step_s
-        assert (await ask_many(api), front.count_runs()) == ([], runs)
+    api = front.open_api(front.write_plugin(build_token_script(clock.now + 25)))
+    # Cached at 20s and renewed at 26s. The new token has also expired, but is not renewed again at 27s.
+    for advance_s, total_plugin_runs in ((0, 1), (20, 1), (6, 2), (1, 2)):
+        clock.now += advance_s
+        assert (await collect_request_errors(api), front.count_runs()) == ([], total_plugin_runs)
 
 
 @pytest.mark.thorough
 async def test_old_token_is_used_during_early_renewal(front: LoginServer, clock: SimpleNamespace) -> None:
-    api = front.open_api(front.write_plugin(format_token(clock.now + 60)))
-    await ask_many(api)
+    api = front.open_api(front.write_plugin(build_token_script(clock.now + 60)))
+    await collect_request_errors(api)
     front.write_plugin("echo waiting >&2; exec sleep 600")
-    clock.now += 59
-    has_begun = asyncio.Event()
-    with show_prompts_by(lambda _: has_begun.set()):
-        assert await ask_many(api) == []
-        await has_begun.wait()
-        assert (await ask_many(api), front.count_runs()) == ([], 2)
+    clock.now += 59  # 1s before expiry
+    renewal_started = asyncio.Event()
+    with show_prompts_by(lambda _: renewal_started.set()):
+        assert await collect_request_errors(api) == []
+        await renewal_started.wait()
+        assert (await collect_request_errors(api), front.count_runs()) == ([], 2)
 
 
 @pytest.mark.thorough
 async def test_401_renews_credentials_with_backoff(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin(format_answer(token="a")))
-    await ask_many(api)
-    front.token, said = "b", "the API server rejected the credentials of the plugin ./plugin (HTTP 401, Unauthorized)"
-    for step_s, runs in ((0, 2), (0.5, 2), (0.5, 3), (1, 3), (1, 4)):
-        clock.now += step_s
-        assert await ask_many(api) == [said]
-        assert front.count_runs() == runs
+    await collect_request_errors(api)
+    front.token = "b"
+    error = "the API server rejected the credentials of the plugin ./plugin (HTTP 401, Unauthorized)"
+    # The first 401 reruns the plugin immediately. The backoff is then 1s, 2s and 4s.
+    for advance_s, total_plugin_runs in ((0, 2), (0.5, 2), (0.5, 3), (1, 3), (1, 4)):
+        clock.now += advance_s
+        assert await collect_request_errors(api) == [error]
+        assert front.count_runs() == total_plugin_runs
     front.write_plugin(format_answer(token="b"))
     clock.now += 4
-    assert await ask_many(api) == []
+    assert await collect_request_errors(api) == []
 
 
 async def test_plugin_failure_is_reported_and_retried_with_backoff(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin("printf 'log in first\\nusage: x\\n  -h  help\\n' >&2; exit 3"))
-    for step_s, runs in ((0, 1), (0, 1), (1, 2), (1, 2), (1, 3), (3, 3)):
-        clock.now += step_s
-        (said,) = await ask_many(api)
-        assert said == "the kubeconfig plugin ./plugin failed with exit code 3: log in first … -h  help"
-        assert front.count_runs() == runs
+    # The plugin runs at 0s, 1s and 3s. At 6s, the 4s backoff has not ended.
+    for advance_s, total_plugin_runs in ((0, 1), (0, 1), (1, 2), (1, 2), (1, 3), (3, 3)):
+        clock.now += advance_s
+        (error,) = await collect_request_errors(api)
+        assert error == "the kubeconfig plugin ./plugin failed with exit code 3: log in first … -h  help"
+        assert front.count_runs() == total_plugin_runs
 
 
 @pytest.mark.thorough
 async def test_401_reloads_kubeconfig(front: LoginServer, clock: SimpleNamespace) -> None:
-    api, front.token = front.open_api({"token": "a\n"}), "b"
+    api = front.open_api({"token": "a\n"})
+    front.token = "b"
     front.write_config({"token": "b"}, {"server": f"{front.url}/another"})
-    assert "points to a different server" in (await ask_many(api))[0]
+    assert "points to a different server" in (await collect_request_errors(api))[0]
     front.write_config({"token": "b", **CERTIFICATE})
     clock.now += 1
-    assert await ask_many(api) == []
-    assert front.seen[-1] == ("/version", ["authorization: Bearer b"], True)
+    assert await collect_request_errors(api) == []
+    assert front.seen[-1] == ("/version", ["authorization: Bearer b"], True)  # path, headers, has certificate
 
 
 async def test_login_prompt_is_shown_and_ignores_request_deadline(
@@ -109,7 +118,7 @@ async def test_login_before_ui_start_is_reused(front: LoginServer, monkeypatch: 
     front.write_config(user)
     monkeypatch.setenv("KUBECONFIG", str(front.config))
     await log_in_ahead("")
-    assert (await ask_many(front.open_api(user)), front.count_runs()) == ([], 1)
+    assert (await collect_request_errors(front.open_api(user)), front.count_runs()) == ([], 1)
 
 
 @pytest.mark.parametrize(
@@ -141,22 +150,25 @@ async def test_silent_plugin_times_out(front: LoginServer, monkeypatch: pytest.M
         await front.open_api(front.write_plugin("exec sleep 600")).request("GET", "/version")
 
 
-PAGE = {"text": "<html><head><title>Sign in</title></head><body><h1>VPN &amp; SSO</h1>", "content_type": "text/html"}
+SIGN_IN_PAGE = {
+    "text": "<html><head><title>Sign in</title></head><body><h1>VPN &amp; SSO</h1>",
+    "content_type": "text/html",
+}
 
 
 @pytest.mark.parametrize(
-    ("answer", "message"),
+    ("response", "message"),
     [
         ({"status": 302, "headers": {"Location": "/login?state=1"}}, "HTTP 302: a redirect to /login, which"),
-        (PAGE, "HTTP 200: Sign in: VPN & SSO$"),
-        ({**PAGE, "status": 404}, "HTTP 404: Sign in"),
+        (SIGN_IN_PAGE, "HTTP 200: Sign in: VPN & SSO$"),
+        ({**SIGN_IN_PAGE, "status": 404}, "HTTP 404: Sign in"),
         ({"status": 502, "text": "no upstream"}, "HTTP 502: no upstream"),
         ({"status": 403, "text": "not from here"}, "HTTP 403: not from here"),
         ({"text": "welcome"}, "HTTP 200: welcome"),
     ],
 )
-async def test_gateway_error_is_named_and_retryable(front: LoginServer, answer: dict, message: str) -> None:
-    front.answer = lambda: web.Response(**answer)
+async def test_gateway_error_is_named_and_retryable(front: LoginServer, response: dict, message: str) -> None:
+    front.answer = lambda: web.Response(**response)
     with pytest.raises(PlatformError, match=f"^a gateway at {front.url} .*{message}") as failed:
         await front.open_api({}).request("GET", "/version")
     assert failed.value.retryable
@@ -178,6 +190,7 @@ async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
         ("http", b"", "cannot be used: connection refused"),
         ("socks5", b"", "cannot be used: connection refused"),
     ],
+    ids=["HTTP login rejected", "SOCKS login rejected", "HTTP port closed", "SOCKS port closed"],
 )
 async def test_proxy_failure_identifies_proxy(front: LoginServer, scheme: str, refusal: bytes, message: str) -> None:
     with socket.socket() as closed:

@@ -19,8 +19,8 @@ ROLES = "/apis/rbac.authorization.k8s.io/v1/namespaces/tidb/roles"
 NAMESPACE = "/api/v1/namespaces/tidb"
 
 
-async def ask(*requests: tuple[str, str, Any]) -> list[Any]:
-    """Return the answers to requests in turn."""
+async def send_requests(*requests: tuple[str, str, Any]) -> list[Any]:
+    """Send (method, path, body) requests in order, and return their responses."""
     api = KubeApi(load_access())
     try:
         return [await api.request(*request) for request in requests]
@@ -29,18 +29,18 @@ async def ask(*requests: tuple[str, str, Any]) -> list[Any]:
 
 
 def test_a_namespace_is_labelled(server: SimServer) -> None:
-    del server
+    del server  # it sets KUBECONFIG
     changes = [{"metadata": {"labels": {"chaos-console/allow": value}}} for value in (None, "true")]
-    answers = asyncio.run(ask(*(("PATCH", NAMESPACE, change) for change in changes)))
-    assert [a["metadata"]["labels"].get("chaos-console/allow") for a in answers] == [None, "true"]
+    responses = asyncio.run(send_requests(*(("PATCH", NAMESPACE, change) for change in changes)))
+    assert [a["metadata"]["labels"].get("chaos-console/allow") for a in responses] == [None, "true"]
 
 
 def test_a_role_is_applied(server: SimServer) -> None:
     """`kubectl` sends nothing unless the schema advertises server-side field validation."""
-    del server
+    del server  # it sets KUBECONFIG
     role = {"kind": "Role", "metadata": {"name": "chaos-console"}, "rules": []}
-    schema, made, read = asyncio.run(
-        ask(
+    schema, created, read = asyncio.run(
+        send_requests(
             ("GET", "/openapi/v3/apis/rbac.authorization.k8s.io/v1", None),
             ("POST", ROLES, role),
             ("GET", f"{ROLES}/chaos-console", None),
@@ -48,18 +48,20 @@ def test_a_role_is_applied(server: SimServer) -> None:
     )
     (patch,) = (p["patch"] for path, p in schema["paths"].items() if "/roles/" in path)
     assert patch["parameters"][0]["name"] == "fieldValidation"
-    assert made == read
+    assert created == read
 
 
 async def test_permission_is_queried_in_protobuf(kube: KubeServer) -> None:
     kube.denied.add("get pods")
+    # Protobuf access reviews for "get pods" and "get jobs".
     bodies = [b"k8s\0\x0a\0\x12\x0f\x12\x0d\x0a\x0b\x12\x03get\x2a\x04" + resource for resource in (b"pods", b"jobs")]
-    answers = await ask(*(("POST", REVIEWS_PATH, body) for body in bodies))
-    assert [a["status"]["allowed"] for a in answers] == [False, True]
+    responses = await send_requests(*(("POST", REVIEWS_PATH, body) for body in bodies))
+    assert [a["status"]["allowed"] for a in responses] == [False, True]
 
 
 async def test_an_object_selects_pods_by_their_labels(kube: KubeServer) -> None:
-    pods, selector = KubePods.find(ADDRESS), {"labelSelectors": {"app.kubernetes.io/component": "tikv"}}
+    pods = KubePods.find(ADDRESS)
+    selector = {"labelSelectors": {"app.kubernetes.io/component": "tikv"}}
     spec = {"action": "delay", "mode": "one", "selector": selector, "delay": {"latency": "100ms"}}
     await chaos_objects.create(pods, chaos_objects.build_object("NetworkChaos", "slow", spec, {}))
     await chaos_objects.wait_until_injected(pods, "NetworkChaos", "cc-slow")

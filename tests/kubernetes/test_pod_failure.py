@@ -33,7 +33,7 @@ async def lab(server: SimServer, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
 
 async def plan_kill(lab: KubeLab) -> ChaosUndo:
     store = next(pod for pod in await lab.list_instances() if pod.name == "tikv1")
-    return await PodFailure().plan(lab, store, InjectionSpec("test", {}, 600))
+    return await PodFailure().plan(lab, store, InjectionSpec("test", params={}, duration_s=600))
 
 
 async def list_actions(lab: KubeLab) -> list[str]:

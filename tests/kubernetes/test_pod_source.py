@@ -28,13 +28,13 @@ async def test_pods_have_the_names_and_nodes_that_pd_and_kubernetes_use(session:
 
 @pytest.mark.thorough
 async def test_expired_watch_is_restarted(session: Session, server: SimServer, kube: KubeServer) -> None:
-    def forget() -> None:
-        """End every watch, and forget the versions from which they would go on."""
+    def expire_watches() -> None:
+        """Overflow the change history and end all watches, so that their resource versions expire."""
         for _ in range(kube.state.changes.maxlen or 0):
             kube.state.put("podchaos", {"metadata": {"name": "busy"}, "spec": {}, "status": {}})
         kube.lists.end_watches()
 
-    server.call(lambda _: forget())
+    server.call(lambda _: expire_watches())
     server.call(lambda world: world.calls.kill(world.find_container("tikv2")))
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)
 
@@ -68,10 +68,10 @@ async def test_pods_are_listed_without_node_permission(server: SimServer, kube: 
 
 async def test_nodes_are_listed_once(server: SimServer) -> None:
     pods = KubePods.find(ADDRESS)
-    with mock.patch.object(pods.api, "request", wraps=pods.api.request) as ask:
+    with mock.patch.object(pods.api, "request", wraps=pods.api.request) as request_spy:
         assert await pods.list_instances() == await pods.list_instances()
     await pods.close()
-    assert [call.args[1] for call in ask.call_args_list].count("/api/v1/nodes") == 1
+    assert [call.args[1] for call in request_spy.call_args_list].count("/api/v1/nodes") == 1
 
 
 def test_store_running_pause_image_counts_as_exited() -> None:

@@ -48,7 +48,8 @@ def server(pki: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SimServer]:
 @pytest.fixture
 def forwards(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     """The numbers of port-forwards that were `opened` and have `ended`, as the API server sees them."""
-    counted, carry = Counter[str](), api_server.carry_bytes
+    counted = Counter[str]()
+    carry = api_server.carry_bytes
 
     async def count(*args: Any) -> Any:
         counted["opened"] += 1
@@ -98,7 +99,7 @@ async def hold_handshake(server: SimServer) -> AsyncIterator[None]:
     """Begin a handshake with the status port of tikv1, and leave it open until the end of the block."""
     _, writer = await asyncio.open_connection(*probe.parse_address(server.addresses.status["tikv1"]))
     with contextlib.closing(writer):
-        writer.write(b"\x16")
+        writer.write(b"\x16")  # the first byte of a TLS handshake record
         yield
 
 
@@ -107,7 +108,7 @@ async def test_one_tunnel_serves_all_probes_and_closes_on_disconnect(lab: KubeLa
     url = await find_store_url(lab)
     assert await wait_for_known_reach(url) is Reach.OK
     for deadline_s in (0.001, 0.002, 0.004) * 5:  # these time out before or during the response
-        await read_reach(url, deadline_s)
+        await read_reach(url, deadline_s=deadline_s)
         assert await read_reach(url) is Reach.OK
     assert forwards == {"opened": 1}
     await lab.disconnect()
@@ -133,9 +134,9 @@ async def test_hung_handshake_is_closed_and_fails_probe(
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", 1.0)
     url = await find_store_url(lab)
     async with hold_handshake(server), asyncio.timeout(TIMEOUT_S):
-        while await read_reach(url, 0.3) is Reach.UNKNOWN or not forwards["ended"]:
+        while await read_reach(url, deadline_s=0.3) is Reach.UNKNOWN or not forwards["ended"]:
             continue
-        assert await read_reach(url, 0.3) is not Reach.OK
+        assert await read_reach(url, deadline_s=0.3) is not Reach.OK
     assert await wait_for_known_reach(url) is Reach.OK
 
 
@@ -159,7 +160,7 @@ async def test_refused_tunnel_is_not_a_pod_failure(kube: KubeServer, pki: Path, 
     kube.denied.update(
         f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS if flaw == "permission"
     )
-    lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))
+    lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))  # the wrong CA
     try:
         async with asyncio.timeout(TIMEOUT_S):
             while "being opened" in (answer := await lab.pd.request_any("GET", "/stores")).text:
@@ -214,6 +215,6 @@ async def test_probe_without_tls_settings_reports_that_port_requires_tls(server:
 async def test_clock_skew_is_verified_without_proxy_permission(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("get pods/proxy")
     member = next(p for p in await lab.list_instances() if p.name == "pd0")
-    undo = await PodClockSkew().plan(lab, member, InjectionSpec("test", {"offset": 600}, 60))
+    undo = await PodClockSkew().plan(lab, member, InjectionSpec("test", {"offset": 600}, duration_s=60))
     await PodClockSkew().apply(lab, undo)
     assert "ahead" in await PodClockSkew().check_effect(lab, undo)

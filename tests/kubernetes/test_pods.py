@@ -13,7 +13,9 @@ from console.platforms.kubernetes.pods import parse_pod
 PD_PORT = {"ports": [{"containerPort": 2379}]}
 
 
-def read(container: dict[str, Any], component: str = "", status: dict[str, Any] | None = None) -> InstanceFacts:
+def parse_test_pod(
+    container: dict[str, Any], component: str = "", status: dict[str, Any] | None = None
+) -> InstanceFacts:
     labels = {"app.kubernetes.io/component": component} if component else {}
     spec = {"containers": [{"name": component or "main", **container}]}
     return parse_pod({"metadata": {"name": "a-0", "labels": labels}, "spec": spec, "status": status or {}}, {})
@@ -32,39 +34,39 @@ def read(container: dict[str, Any], component: str = "", status: dict[str, Any] 
     ],
 )
 def test_pd_port_alone_does_not_imply_pd_role(container: dict[str, Any], component: str, role: Role) -> None:
-    assert read(container, component).role is role
+    assert parse_test_pod(container, component).role is role
 
 
 @pytest.mark.parametrize(
-    ("limits", "read_as"),
+    ("limits", "expected"),
     [
         ({"cpu": "1500m", "memory": "1Gi"}, {"NanoCpus": 1_500_000_000, "Memory": 1 << 30}),
         ({"cpu": 2, "memory": "500M"}, {"NanoCpus": 2_000_000_000, "Memory": 500_000_000}),
         ({"memory": "plenty"}, {}),
     ],
 )
-def test_limits_are_read(limits: dict[str, Any], read_as: dict[str, int]) -> None:
-    assert read({"resources": {"limits": limits}}, "tikv").limits == read_as
+def test_limits_are_read(limits: dict[str, Any], expected: dict[str, int]) -> None:
+    assert parse_test_pod({"resources": {"limits": limits}}, "tikv").limits == expected
 
 
-def wait(reason: str, /, **last: Any) -> dict[str, Any]:
-    state = {"name": "tikv", "state": {"waiting": {"reason": reason}}, "lastState": {"terminated": last}}
-    return {"phase": "Running" if last else "Pending", "containerStatuses": [state]}
+def build_waiting_status(reason: str, /, **last_termination: Any) -> dict[str, Any]:
+    state = {"name": "tikv", "state": {"waiting": {"reason": reason}}, "lastState": {"terminated": last_termination}}
+    return {"phase": "Running" if last_termination else "Pending", "containerStatuses": [state]}
 
 
-UNPLACED = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "too little memory"}
+UNSCHEDULABLE = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "too little memory"}
 
 
 @pytest.mark.parametrize(
     ("image", "status", "reason"),
     [
-        ("tikv", {"phase": "Pending", "conditions": [UNPLACED]}, "is Pending (Unschedulable: too little memory)"),
-        ("tikv", wait("ContainerCreating"), "is Pending"),
-        ("tikv", wait("ImagePullBackOff"), "cannot start (ImagePullBackOff)"),
+        ("tikv", {"phase": "Pending", "conditions": [UNSCHEDULABLE]}, "is Pending (Unschedulable: too little memory)"),
+        ("tikv", build_waiting_status("ContainerCreating"), "is Pending"),
+        ("tikv", build_waiting_status("ImagePullBackOff"), "cannot start (ImagePullBackOff)"),
         ("tikv", {"phase": "Failed", "reason": "Evicted"}, "was terminated (Evicted)"),
-        ("ours/pause:3", wait("RunContainerError", exitCode=128), "was switched to a pause image"),
-        ("tikv", wait("CrashLoopBackOff", exitCode=1, reason="Error"), ""),
+        ("ours/pause:3", build_waiting_status("RunContainerError", exitCode=128), "was switched to a pause image"),
+        ("tikv", build_waiting_status("CrashLoopBackOff", exitCode=1, reason="Error"), ""),
     ],
 )
 def test_stopped_pod_reports_kubelet_reason(image: str, status: dict[str, Any], reason: str) -> None:
-    assert read({"image": image}, "tikv", status).reason == reason
+    assert parse_test_pod({"image": image}, "tikv", status).reason == reason

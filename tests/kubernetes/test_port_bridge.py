@@ -46,7 +46,7 @@ async def test_probe_result_is_unknown_if_request_is_not_forwarded(
     assert await read_reach(url) is Reach.OK
     kube.denied.add("get pods/proxy")
     assert await read_reach(url) is Reach.UNKNOWN
-    kube.is_busy = True
+    kube.is_busy = True  # responds with HTTP 429
     assert await read_reach(url) is Reach.UNKNOWN
     server.close()
     assert await read_reach(url) is Reach.UNKNOWN
@@ -85,15 +85,17 @@ async def test_bridge_rejects_other_users_and_browser_requests(url: str, monkeyp
     assert await read_reach(url) is Reach.RESET
 
 
-@pytest.mark.parametrize("turns", range(6))
-async def test_a_connection_that_arrives_as_the_bridge_closes_is_closed_too(front: LoginServer, turns: int) -> None:
-    bridge = PortBridge(front.open_api({}))
+@pytest.mark.parametrize("loop_iterations", range(6))
+async def test_a_connection_that_arrives_as_the_bridge_closes_is_closed_too(
+    front: LoginServer, loop_iterations: int
+) -> None:
+    bridge = PortBridge(front.open_api({}))  # `front` is a mock API server
     port = await bridge.open("/api/v1/namespaces/tidb/pods/pd0", 2379)
     with warnings.catch_warnings(record=True) as caught, socket.create_connection(("127.0.0.1", port)):
         gc.collect()
         caught.clear()
         warnings.simplefilter("always", ResourceWarning)
-        for _ in range(turns):
+        for _ in range(loop_iterations):
             await asyncio.sleep(0)
         await bridge.close()
         await asyncio.sleep(0.01)

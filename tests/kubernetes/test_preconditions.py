@@ -62,7 +62,7 @@ async def test_missing_permission_is_reported_with_rbac_rule(
 async def test_withdraw_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("patch podiochaos")
     (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
-    assert missing.ok is None
+    assert missing.ok is None  # a warning; False is a failure
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
 
 
@@ -100,30 +100,30 @@ async def test_fault_that_operator_2_undoes_is_refused(lab: KubeLab, kind: str) 
     store = next(p for p in await lab.list_instances() if p.name == "tikv1")
     managed = replace(store, labels={"pingcap.com/managed-by": "tidb-operator"})
     with pytest.raises(PlatformError, match="TiDB Operator v2"):
-        await KubePlatform().kinds[kind].plan(lab, managed, InjectionSpec("test", {}, 60))
+        await KubePlatform().kinds[kind].plan(lab, managed, InjectionSpec("test", params={}, duration_s=60))
 
 
 async def test_missing_chaos_mesh_is_reported(lab: KubeLab, server: SimServer, kube: KubeServer) -> None:
-    def remove() -> None:
+    def uninstall_chaos_mesh() -> None:
         kube.has_chaos_mesh = False
 
-    server.call(lambda _: remove())
+    server.call(lambda _: uninstall_chaos_mesh())
     assert [p.message for p in await check_all(lab) if "not installed" in p.message]
 
 
 @pytest.mark.parametrize(
-    ("address", "said"),
+    ("address", "message"),
     [("kube:///nowhere/", "the namespace nowhere does not exist"), ("kube:///tidb/other", "of the cluster other")],
     ids=["namespace", "cluster"],
 )
-async def test_namespace_without_a_cluster_is_named(server: SimServer, address: str, said: str) -> None:
+async def test_namespace_without_a_cluster_is_named(server: SimServer, address: str, message: str) -> None:
     del server  # it sets KUBECONFIG
     empty = KubeLab.create(KubePods.find(address), Settings())
     try:
         missing = next(p for p in await check_all(empty) if p.ok is False)
     finally:
         await empty.disconnect()
-    assert said in missing.message
+    assert message in missing.message
     assert "--namespace" in missing.remedy
 
 
@@ -134,12 +134,13 @@ async def test_unavailable_webhook_is_reported_with_fix(lab: KubeLab, kube: Kube
 
 
 async def test_namespace_filter_is_reported_with_fix(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
-    ask, container = lab.pods.api.request, {"env": [{"name": "ENABLE_FILTER_NAMESPACE", "value": "true"}]}
+    real_request = lab.pods.api.request
+    container = {"env": [{"name": "ENABLE_FILTER_NAMESPACE", "value": "true"}]}
 
     async def add_controller(method: str, path: str, *body: Any, **more: Any) -> Any:
         if "/deployments/" in path:
             return {"spec": {"template": {"spec": {"containers": [container]}}}}
-        return await ask(method, path, *body, **more)
+        return await real_request(method, path, *body, **more)
 
     monkeypatch.setattr(lab.pods.api, "request", add_controller)
     (missing,) = [p for p in await check_all(lab) if p.ok is False]

@@ -41,7 +41,7 @@ pytestmark = [
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def real(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealApiServer]:
+async def api_server(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealApiServer]:
     with SimServer(seed=3, kube=True) as simulated, pytest.MonkeyPatch.context() as environment:
         server = RealApiServer(Path(PROGRAMS), tmp_path_factory.mktemp("kube"), Path(simulated.addresses.kubeconfig))
         environment.setenv("KUBECONFIG", str(server.kubeconfig))
@@ -56,16 +56,16 @@ async def real(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealAp
 
 
 @pytest_asyncio.fixture(loop_scope="module")
-async def session(real: RealApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Session]:
+async def session(api_server: RealApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Session]:
     relax_deadlines(monkeypatch.setattr)
     opened = await open_session(Options(address=ADDRESS, home=tmp_path))
     await opened.start()
 
-    def has_answers() -> bool:
+    def all_stores_respond() -> bool:
         cluster = opened.view().cluster
         return sum(bool(s.pd and cluster.get_port_probe(n).last_ok) for n, s in cluster.stores.items()) == 3
 
-    assert await opened.wait_until(has_answers, TIMEOUT_S)
+    assert await opened.wait_until(all_stores_respond, TIMEOUT_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "console.db")
@@ -75,59 +75,60 @@ async def wait_for_remedies(*rules: str) -> None:
     """Wait until `doctor` asks for just these rules: a changed role takes effect a moment later."""
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
 
-    async def is_asked_for() -> bool:
+    async def remedies_match() -> bool:
         remedies = [p.remedy for p in await check_all(lab) if p.ok is False]
         return len(remedies) == len(rules) and all(rule in "".join(remedies) for rule in rules)
 
     try:
-        await wait_until(is_asked_for)
+        await wait_until(remedies_match)
     finally:
         await lab.disconnect()
 
 
-async def test_each_missing_permission_is_reported(real: RealApiServer) -> None:
-    permissions, path = (*NEEDED_PERMISSIONS, *PROXY_PERMISSIONS), f"{PERMISSIONS_PATH}/roles/chaos-console"
+async def test_each_missing_permission_is_reported(api_server: RealApiServer) -> None:
+    permissions = (*NEEDED_PERMISSIONS, *PROXY_PERMISSIONS)
+    path = f"{PERMISSIONS_PATH}/roles/chaos-console"
     for missing in permissions:
         rules = [
             {"apiGroups": [r.group], "resources": [r.resource], "verbs": [r.verb]} for r in permissions if r != missing
         ]
-        await real.admin.request("PATCH", path, {"rules": rules})
+        await api_server.admin.request("PATCH", path, {"rules": rules})
         await wait_for_remedies(f"resources: [{missing.resource}], verbs: [{missing.verb}]")
-    await real.admin.request("PATCH", path, {"rules": ROLE["rules"]})
+    await api_server.admin.request("PATCH", path, {"rules": ROLE["rules"]})
     await wait_for_remedies()
 
 
 @pytest.mark.parametrize("kind", ["eviction", "partition"])
-async def test_a_fault_is_injected_and_reverted(real: RealApiServer, session: Session, kind: str) -> None:
+async def test_a_fault_is_injected_and_reverted(api_server: RealApiServer, session: Session, kind: str) -> None:
     done = await session.operations.inject(InjectionRequest(kind, "tikv1", allow_quorum_loss=True))
     assert not isinstance(done, Refusal), done
     result = await session.operations.revert(done[0].id)
     assert result.outcome is Outcome.COMPLETE, result
-    assert (await real.admin.request("GET", CUTS))["items"] == []
+    assert (await api_server.admin.request("GET", CUTS))["items"] == []  # no NetworkChaos objects remain
 
 
-async def test_resource_version_expires_on_server_restart(real: RealApiServer, session: Session) -> None:
+async def test_resource_version_expires_on_server_restart(api_server: RealApiServer, session: Session) -> None:
     pods = session.resources.plan.instances.pods
     _, version = await pods.list_pods()
-    await real.admin.request("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
-    real.kill_program("kube-apiserver")
-    await real.start_server()
+    await api_server.admin.request("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
+    api_server.kill_program("kube-apiserver")
+    await api_server.start_server()
     source = PodSource(pods, SourceSink(session.sources.directory, session.resources.clock, print, FIXED_PACE))
 
-    async def watch_on() -> None:
+    async def resume_watch() -> None:
         async with asyncio.timeout(TIMEOUT_S):
             while await source._watch(version) == version:  # 429, until the server has filled its cache
                 continue
 
     with pytest.raises(OutdatedError):
-        await watch_on()
+        await resume_watch()
 
 
-async def test_the_watch_outlives_the_server(real: RealApiServer, session: Session) -> None:
-    real.kill_program("kube-apiserver")
+async def test_the_watch_outlives_the_server(api_server: RealApiServer, session: Session) -> None:
+    api_server.kill_program("kube-apiserver")
     assert await session.wait_until(lambda: not session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
-    await real.start_server()
+    await api_server.start_server()
     assert await session.wait_until(lambda: session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
     assert not [e.text for e in session.timeline.events if "connection closed" in e.text]
-    await real.admin.request("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})
+    await api_server.admin.request("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)

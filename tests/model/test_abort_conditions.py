@@ -25,12 +25,13 @@ def build_interval(t: float, ops: float, errors: int = 0, mean_us: float = 2000)
 
 
 def build_working_cluster(t: float, *ops: float, errors: int = 0, mean_us: float = 2000) -> Cluster:
+    """Return a cluster at time `t` with one 1s traffic sample per `ops` value, ending at `t`."""
     steps = tuple(build_interval(t - len(ops) + 1 + n, o, errors, mean_us) for n, o in enumerate(ops))
     return Cluster(t=t, workload=Workload(intervals=steps))
 
 
-def measure_expression(text: str, cluster: Cluster, ops: float | None = None) -> float | None:
-    return measure_condition(parse_condition(text), cluster, ops)
+def measure_expression(text: str, cluster: Cluster, baseline_ops: float | None = None) -> float | None:
+    return measure_condition(parse_condition(text), cluster, baseline_ops)
 
 
 @pytest.mark.parametrize(
@@ -66,13 +67,13 @@ def test_invalid_condition_gives_its_reason(text: str, why: str) -> None:
 
 
 def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
-    c = build_working_cluster(10, 100, 80, errors=20, mean_us=3000)
-    assert measure_expression("errors > 1%", c) == 20
-    assert measure_expression("throughput < 1/s", c) == 80
-    assert measure_expression("throughput < 1%", c, 160) == 50
-    assert measure_expression("latency > 1 ms", c) == 3
-    assert measure_expression("latency > 1 s", c) == 0.003
-    up, cut = Probe(reach=Reach.OK), Probe(reach=Reach.SILENT, misses=2)
+    cluster = build_working_cluster(10, 100, 80, errors=20, mean_us=3000)
+    assert measure_expression("errors > 1%", cluster) == 20
+    assert measure_expression("throughput < 1/s", cluster) == 80
+    assert measure_expression("throughput < 1%", cluster, baseline_ops=160) == 50
+    assert measure_expression("latency > 1 ms", cluster) == 3
+    assert measure_expression("latency > 1 s", cluster) == 0.003
+    up, silent = Probe(reach=Reach.OK), Probe(reach=Reach.SILENT, misses=2)
     pd = build_pd_store(1, "a", leaders=3, regions=9, slow_score=None)
     stores = {
         "a": Store("a", pd),
@@ -80,18 +81,24 @@ def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
         "c": Store("c", pd),
     }
     members = {name: Member(name) for name in "xyz"}
-    probes = {"a": {"status": up}, "b": {"status": up}, "c": {"status": cut}, "x": {"ping": up}, "y": {"ping": cut}}
-    whole = Cluster(t=5, stores=stores, members=members, probes=probes, regions=Regions(total=12))
+    probes = {
+        "a": {"status": up},
+        "b": {"status": up},
+        "c": {"status": silent},
+        "x": {"ping": up},
+        "y": {"ping": silent},
+    }
+    degraded = Cluster(t=5, stores=stores, members=members, probes=probes, regions=Regions(total=12))
     assert (
-        measure_expression("stores < 9", whole),
-        measure_expression("members < 9", whole),
-        measure_expression("leaderless > 9", whole),
-    ) == (1, 1, 3)
-    deaf = Cluster(
+        measure_expression("stores < 9", degraded),
+        measure_expression("members < 9", degraded),
+        measure_expression("leaderless > 9", degraded),
+    ) == (1, 1, 3)  # only store a and member x are healthy, and 9 of 12 regions have a leader
+    stale_cluster = Cluster(
         t=50,
         sources={"docker": SourceHealth("docker", ok=False, since=20, at=50, last_ok=20), "pd0": SourceHealth("pd0")},
     )
-    assert measure_expression("stale > 1 s", deaf) == 30
+    assert measure_expression("stale > 1 s", stale_cluster) == 30
 
 
 def test_a_client_whose_calls_hang_has_no_throughput() -> None:
@@ -100,32 +107,35 @@ def test_a_client_whose_calls_hang_has_no_throughput() -> None:
 
 @pytest.mark.parametrize("metric", ["errors > 0%", "throughput < 9/s", "latency > 0 ms", "stores < 9", "members < 9"])
 def test_unmeasurable_condition_does_not_trip(metric: str) -> None:
-    assert start_watch([metric], None).check_cluster(Cluster(t=99))[1] is None
+    assert start_watch([metric], baseline_ops=None).check_cluster(Cluster(t=99))[1] is None
 
 
 def test_percentage_threshold_requires_baseline() -> None:
     with pytest.raises(AbortError, match="requires baseline throughput"):
-        start_watch(["throughput < 30%"], None)
-    assert start_watch([], None, ["throughput < 30%"]).check_cluster(Cluster(t=9))[1] is None
+        start_watch(["throughput < 30%"], baseline_ops=None)
+    assert (
+        start_watch([], baseline_ops=None, default_conditions=["throughput < 30%"]).check_cluster(Cluster(t=9))[1]
+        is None
+    )
 
 
 def test_condition_must_hold_continuously() -> None:
-    seen = start_watch(["throughput < 50% for 3 s"], baseline_ops=100)
+    watch = start_watch(["throughput < 50% for 3 s"], baseline_ops=100)
     tripped = None
     for t, ops in enumerate([40, 40, 60, 40, 40, 40], start=11):
         assert tripped is None, "tripping takes three consecutive seconds"
-        seen, tripped = seen.check_cluster(build_working_cluster(t, ops))
+        watch, tripped = watch.check_cluster(build_working_cluster(t, ops))
     assert tripped is None
-    seen, tripped = seen.check_cluster(build_working_cluster(17, 30))
+    watch, tripped = watch.check_cluster(build_working_cluster(17, 30))
     assert tripped is not None
     assert (str(tripped), tripped.since) == ("throughput < 50% for 3s (measured 30%)", 14)
 
 
 @pytest.mark.thorough
 @given(st.lists(st.floats(0, 200), min_size=1, max_size=30), st.integers(0, 5))
-def test_condition_trips_exactly_when_the_last_seconds_were_all_bad(values: list[float], hold: int) -> None:
-    seen = AbortWatch((AbortCondition("throughput", below=True, value=100, unit="/s", hold_s=hold),))
+def test_condition_trips_exactly_when_the_last_seconds_were_all_bad(values: list[float], hold_s: int) -> None:
+    watch = AbortWatch((AbortCondition("throughput", below=True, value=100, unit="/s", hold_s=hold_s),))
     for t, ops in enumerate(values):
-        seen, tripped = seen.check_cluster(build_working_cluster(t, ops))
-        row = values[max(0, t - hold) : t + 1]
-        assert (tripped is not None) == (len(row) == hold + 1 and all(v < 100 for v in row))
+        watch, tripped = watch.check_cluster(build_working_cluster(t, ops))
+        window = values[max(0, t - hold_s) : t + 1]
+        assert (tripped is not None) == (len(window) == hold_s + 1 and all(v < 100 for v in window))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 from console.model.checks import CheckResult, CheckStatus, choose_exit_code, merge_results
+from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 
 
@@ -28,5 +29,14 @@ def test_no_checks_is_not_a_pass() -> None:
 
 
 def test_incomplete_revert_decides_exit_code() -> None:
-    assert [choose_exit_code(status, [Outcome.COMPLETE]) for status in CheckStatus] == [0, 6, 1]
-    assert [choose_exit_code(status, [Outcome.COMPLETE, Outcome.PARTIAL]) for status in CheckStatus] == [4, 4, 4]
+    # The statuses are PASS, UNKNOWN and FAIL, in that order.
+    assert [choose_exit_code(status, [Outcome.COMPLETE]) for status in CheckStatus] == [
+        ExitCode.OK,
+        ExitCode.NOT_RUN,
+        ExitCode.CHECK_FAILED,
+    ]
+    assert [choose_exit_code(status, [Outcome.COMPLETE, Outcome.PARTIAL]) for status in CheckStatus] == [
+        ExitCode.ROLLBACK,
+        ExitCode.ROLLBACK,
+        ExitCode.ROLLBACK,
+    ]

@@ -22,7 +22,9 @@ from console.model.election_settings import PdSettings, RaftSettings
 from console.model.scratch import ScratchSpec
 
 DEFAULTS = ElectionSettings({"tikv0": RaftSettings()}, PdSettings())
-TUNED = ElectionSettings({"tikv0": RaftSettings(tick_s=0.2, lease_s=1.8)}, PdSettings(0.1, 1.0, 2.0))
+TUNED = ElectionSettings(
+    {"tikv0": RaftSettings(tick_s=0.2, lease_s=1.8)}, PdSettings(tick_s=0.1, election_s=1.0, lease_s=2.0)
+)
 
 
 def read_numbers(settings: tuple[str, ...]) -> list[int]:
@@ -48,16 +50,30 @@ def test_no_advice_without_benefit_or_known_settings(settings: ElectionSettings)
 
 @pytest.mark.parametrize("seed", range(20))
 def test_every_step_of_the_rollout_passes_the_checks_of_tikv(seed: int) -> None:
-    chance = Random(seed)
-    ticks, tick_s = chance.choice((5, 10, 20, 60)), chance.choice((1.0, 2.0, 5.0))
-    lease_s = round((ticks - 1) * tick_s * chance.uniform(0.05, 1), 1)
-    current = RaftSettings(tick_s, 2, ticks, ticks + chance.randrange(3), 2 * ticks, lease_s)
+    rng = Random(seed)
+    ticks, tick_s = rng.choice((5, 10, 20, 60)), rng.choice((1.0, 2.0, 5.0))
+    lease_s = round((ticks - 1) * tick_s * rng.uniform(0.05, 1), 1)
+    current = RaftSettings(
+        tick_s,
+        heartbeat_ticks=2,
+        election_ticks=ticks,
+        min_election_ticks=ticks + rng.randrange(3),
+        max_election_ticks=2 * ticks,
+        lease_s=lease_s,
+    )
     tick_ms, lease_ms = read_numbers(recommend_for_stores(ElectionSettings({"tikv0": current})).settings)
     assert 0 < lease_ms <= min((ticks - 1) * tick_ms, round(1000 * lease_s))
     assert 100 <= tick_ms < 1000 * tick_s
 
 
-@pytest.mark.parametrize("current", [PdSettings(), PdSettings(0.5, 3.0, 3.0), PdSettings(0.05, 0.5, 30.0)])
+@pytest.mark.parametrize(
+    "current",
+    [
+        PdSettings(),
+        PdSettings(tick_s=0.5, election_s=3.0, lease_s=3.0),
+        PdSettings(tick_s=0.05, election_s=0.5, lease_s=30.0),
+    ],
+)
 def test_pd_settings_pass_the_checks_of_etcd(current: PdSettings) -> None:
     election_ms, tick_ms, lease_s = read_numbers(recommend_for_pd(ElectionSettings(pd=current)).settings)
     assert election_ms >= 5 * tick_ms
@@ -103,10 +119,13 @@ def test_stores_that_are_configured_not_to_lead_do_not_decide_the_advice(remote_
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "steps"), [(1, 0.2, [500]), (1, 0.5, []), (5, 0.2, [2500, 1250, 625, 312]), (0.2, 1, [500])]
+    ("old", "new", "intermediate_ticks_ms"),
+    [(1, 0.2, [500]), (1, 0.5, []), (5, 0.2, [2500, 1250, 625, 312]), (0.2, 1, [500])],
 )
-def test_a_rollout_keeps_heartbeats_within_the_election_timeout(old: float, new: float, steps: list[int]) -> None:
-    assert list_intermediate_ticks(RaftSettings(tick_s=old), RaftSettings(tick_s=new)) == steps
+def test_a_rollout_keeps_heartbeats_within_the_election_timeout(
+    old: float, new: float, intermediate_ticks_ms: list[int]
+) -> None:
+    assert list_intermediate_ticks(RaftSettings(tick_s=old), RaftSettings(tick_s=new)) == intermediate_ticks_ms
 
 
 def test_etcd_raises_a_short_pd_lease() -> None:

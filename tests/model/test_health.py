@@ -24,13 +24,13 @@ def build_store_in_state(state: str | None, number: int = 1) -> PdStore:
 
 
 def build_store_cluster(probe: Probe = HEALTHY_PROBE, state: str | None = "Up", container: str = "running") -> Cluster:
-    box = Instance("lab-tikv1-1", "tikv1", Role.STORE, container)
+    instance = Instance("lab-tikv1-1", "tikv1", Role.STORE, container)
     store = Store("tikv1", build_store_in_state(state) if state else None)
-    return Cluster(t=10, stores={"tikv1": store}, instances={"tikv1": box}, probes={"tikv1": {"status": probe}})
+    return Cluster(t=10, stores={"tikv1": store}, instances={"tikv1": instance}, probes={"tikv1": {"status": probe}})
 
 
-def build_heard_cluster(state: str, age_s: float) -> Cluster:
-    """Build a cluster that only PD can see, with one store whose last heartbeat is so old."""
+def build_unprobed_cluster(state: str, age_s: float) -> Cluster:
+    """Build a cluster that only PD can see, with one store whose last heartbeat is `age_s` old."""
     pd = replace(build_store_in_state(state), at=1000.0, beat_at=1000.0 - age_s)
     return Cluster(t=1000, stores={"tikv1": Store("tikv1", pd)})
 
@@ -41,13 +41,13 @@ def build_heard_cluster(state: str, age_s: float) -> Cluster:
         ("Up", 5, Condition.WELL),
         ("Disconnected", 60, Condition.ILL),  # some clusters send a heartbeat a minute
         ("Disconnected", 100, Condition.LOST),
-        ("Down", 0, Condition.LOST),  # of no store a heartbeat is new, so the ages are unknown
+        ("Down", 0, Condition.LOST),  # no store has a new heartbeat, so the ages are unknown
         ("Offline", 5, Condition.LEAVING),
         ("Offline", 100, Condition.LOST),
     ],
 )
 def test_unprobed_store_is_evaluated_by_heartbeats(state: str, age_s: float, condition: Condition) -> None:
-    assert evaluate_store(build_heard_cluster(state, age_s), "tikv1").condition is condition
+    assert evaluate_store(build_unprobed_cluster(state, age_s), "tikv1").condition is condition
 
 
 @pytest.mark.parametrize(
@@ -89,8 +89,11 @@ def test_silent_port_is_distinguished_from_a_proven_failure(cluster: Cluster, si
 
 
 def build_members(views: dict[str, dict[str, bool]], lost: str = "") -> Cluster:
-    made = {n: Member(n, health=views.get(n, {})) for n in ("pd0", "pd1", "pd2")}
-    return Cluster(t=10, members=made, probes={n: {"ping": SILENT_PROBE if n == lost else HEALTHY_PROBE} for n in made})
+    """Build three PD members. `views[a][b]` is whether a reports b as healthy, and `lost` ignores pings."""
+    members = {n: Member(n, health=views.get(n, {})) for n in ("pd0", "pd1", "pd2")}
+    return Cluster(
+        t=10, members=members, probes={n: {"ping": SILENT_PROBE if n == lost else HEALTHY_PROBE} for n in members}
+    )
 
 
 @pytest.mark.parametrize(
@@ -129,11 +132,11 @@ def test_container_that_never_joined_is_not_a_down_store(state: str) -> None:
     """`docker run IMAGE --version` leaves a stopped container that PD has never heard of."""
     cluster = build_store_cluster()
     old = Instance("old-tikv", "old-tikv", Role.STORE, state)
-    beside = replace(cluster, instances={**cluster.instances, "old-tikv": old})
-    assert is_leftover(beside, "old-tikv") == (state != "running")
-    assert ("old-tikv" in list_components(beside, Role.STORE)) == (state == "running")
+    with_old_container = replace(cluster, instances={**cluster.instances, "old-tikv": old})
+    assert is_leftover(with_old_container, "old-tikv") == (state != "running")
+    assert ("old-tikv" in list_components(with_old_container, Role.STORE)) == (state == "running")
     elsewhere = {**cluster.stores, "10.0.0.7:20160": replace(cluster.stores["tikv1"], name="10.0.0.7:20160")}
-    assert not is_leftover(replace(beside, stores=elsewhere), "old-tikv"), "it may be the one that PD lists"
+    assert not is_leftover(replace(with_old_container, stores=elsewhere), "old-tikv"), "it may be the one that PD lists"
 
 
 def test_unknown_cluster_is_neither_healthy_nor_lost() -> None:
@@ -142,7 +145,7 @@ def test_unknown_cluster_is_neither_healthy_nor_lost() -> None:
 
 
 def test_overloaded_console_reports_unknown_health() -> None:
-    late = Observer(10, 1200, sick_since=10, sick_until=13, late_ms=1200)
+    late = Observer(at=10, lag_ms=1200, sick_since=10, sick_until=13, late_ms=1200)
     cluster = replace(build_store_cluster(SILENT_PROBE), observer=late)
     assert count_well(cluster, Role.STORE) is None
     assert evaluate_level(cluster, ()) is Level.BLIND
@@ -150,17 +153,17 @@ def test_overloaded_console_reports_unknown_health() -> None:
 
 def test_overloaded_console_with_responses_stays_green() -> None:
     """Late responses on an overloaded host still show the cluster's state."""
-    late = Observer(10, 1200, sick_since=1, sick_until=13, late_ms=1200)
+    late = Observer(at=10, lag_ms=1200, sick_since=1, sick_until=13, late_ms=1200)
     cluster = replace(build_store_cluster(), observer=late)
     assert evaluate_level(cluster, ()) is Level.GREEN
 
 
 def test_only_repeated_delays_make_the_console_blind() -> None:
     cluster = build_store_cluster()
-    a_moment = Observer(10, 400, sick_since=cluster.t, sick_until=cluster.t + 3, late_ms=400)
-    assert evaluate_level(replace(cluster, observer=a_moment), ()) is Level.GREEN
-    again_and_again = Observer(16, 400, sick_since=10, sick_until=19, late_ms=400)
-    assert evaluate_level(replace(cluster, t=16, observer=again_and_again), ()) is Level.BLIND, "its last answer is old"
+    one_delay = Observer(at=10, lag_ms=400, sick_since=cluster.t, sick_until=cluster.t + 3, late_ms=400)
+    assert evaluate_level(replace(cluster, observer=one_delay), ()) is Level.GREEN
+    repeated_delays = Observer(at=16, lag_ms=400, sick_since=10, sick_until=19, late_ms=400)
+    assert evaluate_level(replace(cluster, t=16, observer=repeated_delays), ()) is Level.BLIND, "its last answer is old"
 
 
 def test_cluster_is_unobservable_if_no_source_works() -> None:
@@ -205,6 +208,7 @@ def test_member_health_is_unknown_without_pd_api_response() -> None:
         (SILENT_PROBE, 1.0, 12.0, Level.BLIND),
         (REFUSED_PROBE, 1.0, 12.0, Level.RED),
     ],
+    ids=["silent without heartbeats", "silent with heartbeats", "silent while overloaded", "refused while overloaded"],
 )
 def test_failed_probes_alone_do_not_mean_quorum_loss(probe, beat_at, sick_until, level) -> None:
     cluster = replace(

@@ -13,9 +13,9 @@ from console.model.observation import Observation
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 
-WELL = build_pd_store(1, "tikv0:20160", last_heartbeat_ns=1, capacity="100GiB", available="50GiB")
+HEALTHY = build_pd_store(1, "tikv0:20160", last_heartbeat_ns=1, capacity="100GiB", available="50GiB")
 NO_STORE_UP = "PD reports no TiKV store as Up"
-FULL = "TiKV rejects writes below its reserve (default 5 GiB)"
+RESERVE_HINT = "TiKV rejects writes below its reserve (default 5 GiB)"
 
 
 def build_cluster(pd: PdStore, **regions: int) -> Cluster:
@@ -23,34 +23,38 @@ def build_cluster(pd: PdStore, **regions: int) -> Cluster:
 
 
 def add_healthy_store(cluster: Cluster) -> Cluster:
-    return replace(cluster, stores={**cluster.stores, "tikv1": Store("tikv1", pd=replace(WELL, id=2))})
+    return replace(cluster, stores={**cluster.stores, "tikv1": Store("tikv1", pd=replace(HEALTHY, id=2))})
 
 
 @pytest.mark.parametrize(
-    ("pd", "regions", "said"),
+    ("pd", "regions", "expected"),
     [
-        (WELL, {}, []),
-        (replace(WELL, available="4.9GiB"), {}, [f"tikv0 has 4.9 GiB of disk space left; {FULL}"]),
-        (replace(WELL, available="0B"), {}, [f"tikv0 has no disk space left; {FULL}"]),
-        (replace(WELL, capacity="50GiB", available="4GiB"), {}, [f"tikv0 has 4 GiB of disk space left; {FULL}"]),
-        (replace(WELL, capacity="9GiB", available="3GiB"), {}, []),  # a volume this small has a reserve of its own
-        (replace(WELL, available="a lot"), {}, []),
-        (replace(WELL, slow_score=100), {}, ["PD reports the maximum slow score for tikv0"]),
-        (WELL, {"miss-peer": 12, "pending-peer": 3}, ["12 of 12 regions are missing a replica"]),
-        (WELL, {"down-peer": 1}, ["1 of 12 regions has a down peer"]),
-        (replace(WELL, state="Down"), {"down-peer": 12}, []),  # the store is the problem, and its replicas follow
-        (replace(WELL, state="Tombstone", available="0B", slow_score=100), {}, []),
+        (HEALTHY, {}, []),
+        (replace(HEALTHY, available="4.9GiB"), {}, [f"tikv0 has 4.9 GiB of disk space left; {RESERVE_HINT}"]),
+        (replace(HEALTHY, available="0B"), {}, [f"tikv0 has no disk space left; {RESERVE_HINT}"]),
+        (
+            replace(HEALTHY, capacity="50GiB", available="4GiB"),
+            {},
+            [f"tikv0 has 4 GiB of disk space left; {RESERVE_HINT}"],
+        ),
+        (replace(HEALTHY, capacity="9GiB", available="3GiB"), {}, []),  # a volume this small has a reserve of its own
+        (replace(HEALTHY, available="a lot"), {}, []),
+        (replace(HEALTHY, slow_score=100), {}, ["PD reports the maximum slow score for tikv0"]),
+        (HEALTHY, {"miss-peer": 12, "pending-peer": 3}, ["12 of 12 regions are missing a replica"]),
+        (HEALTHY, {"down-peer": 1}, ["1 of 12 regions has a down peer"]),
+        (replace(HEALTHY, state="Down"), {"down-peer": 12}, []),  # the store is the problem, and its replicas follow
+        (replace(HEALTHY, state="Tombstone", available="0B", slow_score=100), {}, []),
     ],
 )
-def test_problem_is_reported_and_turns_level_yellow(pd: PdStore, regions: dict[str, int], said: list[str]) -> None:
+def test_problem_is_reported_and_turns_level_yellow(pd: PdStore, regions: dict[str, int], expected: list[str]) -> None:
     cluster = add_healthy_store(build_cluster(pd, **regions))
-    assert [t.text for t in find_health_problems(cluster)] == said
+    assert [t.text for t in find_health_problems(cluster)] == expected
     if pd.state == "Up":
-        assert evaluate_level(cluster, ()) is (Level.YELLOW if said else Level.GREEN)
+        assert evaluate_level(cluster, ()) is (Level.YELLOW if expected else Level.GREEN)
 
 
 def test_notes_leave_the_level_green() -> None:
-    cluster = add_healthy_store(build_cluster(replace(WELL, state="Offline")))
+    cluster = add_healthy_store(build_cluster(replace(HEALTHY, state="Offline")))
     container = Instance("lab-tikv0-1", "tikv0", Role.STORE, "running", unhealthy=True)
     cluster = replace(cluster, instances={"tikv0": container})
     assert evaluate_level(cluster, ()) is Level.GREEN
@@ -62,11 +66,11 @@ def test_notes_leave_the_level_green() -> None:
 
 def test_non_green_levels_have_reasons() -> None:
     """`status`, `incidents`, chat replies and the header share these reasons."""
-    down, disconnected = replace(WELL, state="Down"), replace(WELL, state="Disconnected")
+    down, disconnected = replace(HEALTHY, state="Down"), replace(HEALTHY, state="Disconnected")
     source = SourceHealth("pd0", ok=False, error="pd0: 403 forbidden")
     refusing = Cluster(t=10, members={"pd0": Member("pd0")}, sources={"pd0": source})
-    for cluster, level, said in (
-        (build_cluster(WELL), Level.GREEN, []),
+    for cluster, level, expected in (
+        (build_cluster(HEALTHY), Level.GREEN, []),
         (
             build_cluster(down),
             Level.RED,
@@ -76,10 +80,10 @@ def test_non_green_levels_have_reasons() -> None:
         (refusing, Level.BLIND, ["cluster state unknown: pd0: 403 forbidden"]),
     ):
         assert evaluate_level(cluster, ()) is level
-        assert list_reasons(cluster, ()) == said
+        assert list_reasons(cluster, ()) == expected
 
 
-def answer(t: float, kind: str, body: object) -> Observation:
+def build_pd_response(t: float, kind: str, body: object) -> Observation:
     return Observation(t, "pd0", kind, {"status": 200, "body": body})
 
 
@@ -88,23 +92,26 @@ def list_problems(*observations: Observation) -> list[str]:
 
 
 def test_leaderless_regions_are_reported_except_after_pd_election() -> None:
-    def count(t: float) -> Observation:
-        return answer(t, "regions", {"count": 12, "leaders": {"1": 5, "2": 4}})
+    def build_region_stats(t: float) -> Observation:
+        return build_pd_response(t, "regions", {"count": 12, "leaders": {"1": 5, "2": 4}})  # leader count by store ID
 
-    assert list_problems(count(1)) == ["PD reports no leader for 3 of 12 regions"]
-    election = [answer(t, "members", {"leader": leader}) for t, leader in ((0, "pd0"), (10, "pd1"))]
-    assert list_problems(*election, count(20)) == []
-    assert list_problems(*election, count(100))
+    assert list_problems(build_region_stats(1)) == ["PD reports no leader for 3 of 12 regions"]
+    election = [build_pd_response(t, "members", {"leader": leader}) for t, leader in ((0, "pd0"), (10, "pd1"))]
+    assert list_problems(*election, build_region_stats(20)) == []
+    assert list_problems(*election, build_region_stats(100))
 
 
 def test_restart_loop_is_detected_from_pd_start_times() -> None:
-    def list_starts(*starts: tuple[float, int]) -> list[str]:
+    def list_restart_problems(*starts: tuple[float, int]) -> list[str]:
+        """Return the problems after these (poll time, store start time) pairs."""
         row = {"id": 1, "addr": "tikv0:20160", "state": "Up"}
-        return list_problems(*(answer(t, "stores", [{**row, "start": start}]) for t, start in starts))
+        return list_problems(*(build_pd_response(t, "stores", [{**row, "start": start}]) for t, start in starts))
 
-    assert list_starts((0, 100), (10, 110)) == []
-    assert list_starts((0, 100), (10, 110), (20, 120)) == ["tikv0 keeps restarting: PD saw 2 starts within 10 minutes"]
-    assert list_starts((0, 100), (10, 110), (20, 120), (700, 120)) == []
+    assert list_restart_problems((0, 100), (10, 110)) == []
+    assert list_restart_problems((0, 100), (10, 110), (20, 120)) == [
+        "tikv0 keeps restarting: PD saw 2 starts within 10 minutes"
+    ]
+    assert list_restart_problems((0, 100), (10, 110), (20, 120), (700, 120)) == []
 
 
 @pytest.mark.parametrize(
@@ -117,5 +124,5 @@ def test_restart_loop_is_detected_from_pd_start_times() -> None:
 )
 def test_exited_auxiliary_container_is_reported(image: str, code: int, problems: list[str], notes: list[str]) -> None:
     container = Instance("lab-sql-1", "sql", Role.OTHER, "exited", exit_code=code, image=image)
-    cluster = replace(build_cluster(WELL), instances={"sql": container})
+    cluster = replace(build_cluster(HEALTHY), instances={"sql": container})
     assert ([t.text for t in find_health_problems(cluster)], list_notes(cluster)) == (problems, notes)

@@ -15,13 +15,14 @@ def read_config(server, *settings, host_bytes=0):
 
 
 def test_an_idle_release_stays_below_the_high_water_mark():
+    # The mark is 90% of the limit.
     assert 0.9 * parse_size(read_config("tikv0")["memory-usage-limit"]) > IDLE_STORE_BYTES
 
 
 def test_valid_memory_settings_stay_valid_with_the_defaults():
     rng = random.Random(1)
     for _ in range(200):
-        cache, buffers = (int(2 ** rng.uniform(3, 13)) for _ in range(2))
+        cache, buffers = (int(2 ** rng.uniform(3, 13)) for _ in range(2))  # 8 MB to 8 GB
         sizes = {
             "storage.block-cache.capacity": cache,
             "rocksdb.write-buffer-limit": buffers,

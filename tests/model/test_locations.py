@@ -11,6 +11,7 @@ from console.tikv.names import guess_role
 
 
 def build_cluster(**locations: tuple[str, str]) -> Cluster:
+    """Build a cluster from server=(host, zone) pairs. An empty zone means that the server has no label."""
     instances = {
         name: Instance(name, name, guess_role(name), host=host, zone=zone) for name, (host, zone) in locations.items()
     }

@@ -20,34 +20,34 @@ def build_cluster(t: float, *intervals: TrafficSample, finished: bool = False) -
 
 
 def test_measures_use_the_last_interval() -> None:
-    now = build_cluster(11, build_interval(10, 900), build_interval(11, 1000, errors=10))
-    assert measure_cluster("throughput", now) == 1000
-    assert measure_cluster("latency", now) == 2.0
-    assert measure_cluster("errors", now) == pytest.approx(100 * 10 / 1010)
+    cluster = build_cluster(11, build_interval(t=10, ops=900), build_interval(t=11, ops=1000, errors=10))
+    assert measure_cluster("throughput", cluster) == 1000
+    assert measure_cluster("latency", cluster) == 2.0
+    assert measure_cluster("errors", cluster) == pytest.approx(100 * 10 / 1010)
 
 
 def test_silent_client_has_zero_throughput() -> None:
-    now = build_cluster(20, build_interval(10, 900))
-    assert measure_cluster("throughput", now) == 0.0
-    assert measure_cluster("latency", now) is None
-    assert measure_cluster("errors", now) is None
+    cluster = build_cluster(20, build_interval(t=10, ops=900))
+    assert measure_cluster("throughput", cluster) == 0.0
+    assert measure_cluster("latency", cluster) is None
+    assert measure_cluster("errors", cluster) is None
 
 
-@pytest.mark.parametrize("now", [Cluster(t=5), build_cluster(11, build_interval(10, 900), finished=True)])
-def test_throughput_is_unmeasured_without_a_client(now: Cluster) -> None:
-    assert measure_cluster("throughput", now) is None
+@pytest.mark.parametrize("cluster", [Cluster(t=5), build_cluster(11, build_interval(t=10, ops=900), finished=True)])
+def test_throughput_is_unmeasured_without_a_client(cluster: Cluster) -> None:
+    assert measure_cluster("throughput", cluster) is None
 
 
 def test_coverage_is_the_share_of_regions_that_have_a_leader() -> None:
     stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store(n, "", leaders=3, regions=9)) for n in range(3)}
-    now = Cluster(t=9, stores=stores, regions=Regions(total=12))
-    assert measure_cluster("leaderless", now) == 3
-    assert measure_cluster("coverage", now) == 75
+    cluster = Cluster(t=9, stores=stores, regions=Regions(total=12))
+    assert measure_cluster("leaderless", cluster) == 3
+    assert measure_cluster("coverage", cluster) == 75
     assert measure_cluster("coverage", Cluster(stores=stores)) is None
 
 
-def test_rebalance_and_affected_are_measured() -> None:
-    """Abort conditions use both measures: `rebalance > 40%`, `affected > 1`."""
+def test_rebalance_is_measured() -> None:
+    """With 9, 10 and 11 regions per store, the spread is 20% of the mean."""
     stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store(n, "", leaders=3, regions=8 + n)) for n in range(1, 4)}
     assert measure_cluster("rebalance", Cluster(stores=stores)) == 20
     assert measure_cluster("rebalance", Cluster()) is None
@@ -58,17 +58,21 @@ def test_data_movement_and_busiest_store_are_measured() -> None:
     assert measure_cluster("moving", cluster) == 60.0
     assert measure_cluster("moving", Cluster(regions=Regions(total=3))) == 0.0
     assert measure_cluster("moving", Cluster()) is None
-    metrics = [StoreMetrics(1.0, {"cores": 4.0}, {"cpu_s": rate}) for rate in (1.0, 3.0)]
+    metrics = [StoreMetrics(at=1.0, values={"cores": 4.0}, rates={"cpu_s": rate}) for rate in (1.0, 3.0)]
     stores = {f"tikv{n}": Store(f"tikv{n}", metrics=m) for n, m in enumerate(metrics)}
-    assert measure_cluster("cpu", Cluster(stores=stores)) == 75.0
+    assert measure_cluster("cpu", Cluster(stores=stores)) == 75.0  # 3 of 4 cores
     assert measure_cluster("affected", Cluster()) == 0
 
 
 def test_the_baseline_is_the_median_of_the_last_minute() -> None:
-    now = build_cluster(
-        100, build_interval(10, 5), build_interval(98, 900), build_interval(99, 1000), build_interval(100, 1100)
+    cluster = build_cluster(
+        100,
+        build_interval(t=10, ops=5),
+        build_interval(t=98, ops=900),
+        build_interval(t=99, ops=1000),
+        build_interval(t=100, ops=1100),
     )
-    assert measure_baseline_ops(now) == 1000
+    assert measure_baseline_ops(cluster) == 1000
     assert measure_baseline_ops(Cluster()) is None
 
 
@@ -112,11 +116,14 @@ def test_every_sampled_measure_is_a_field_of_a_sample() -> None:
 
 
 def build_serving_cluster(*stores: dict[str, float], at: float = 10.0) -> Cluster:
-    made = {
-        f"tikv{n}": Store(f"tikv{n}", metrics=StoreMetrics(at, {}, {f"grpc_le/{b}": r for b, r in rates.items()}))
+    """Build one store per histogram, which maps each bucket's bound in seconds to its cumulative request rate."""
+    stores_by_name = {
+        f"tikv{n}": Store(
+            f"tikv{n}", metrics=StoreMetrics(at=at, values={}, rates={f"grpc_le/{b}": r for b, r in rates.items()})
+        )
         for n, rates in enumerate(stores)
     }
-    return Cluster(t=11.0, stores=made)
+    return Cluster(t=11.0, stores=stores_by_name)
 
 
 def test_store_p99_covers_recent_requests_of_all_stores() -> None:

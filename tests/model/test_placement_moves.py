@@ -12,10 +12,13 @@ def build_cluster(t: int, leaders: int) -> Cluster:
     return Cluster(t=t, stores={"tikv1": Store("tikv1", pd=pd)}, regions=Regions(total=99))
 
 
-@pytest.mark.parametrize(("period_s", "first_trip"), [(5, [25]), (15, []), (999, [])])
+@pytest.mark.parametrize(
+    ("period_s", "first_trip"), [(5, [25]), (15, []), (999, [])], ids=["continuous from 5s", "occasional", "never"]
+)
 def test_only_continuous_movement_triggers_abort(period_s, first_trip):
-    watch, trips = start_watch(["moving > 20 s"], None), []
+    watch = start_watch(["moving > 20 s"], baseline_ops=None)
+    trips = []
     for t in range(60):
-        watch, tripped = watch.check_cluster(build_cluster(t, t // period_s))
+        watch, tripped = watch.check_cluster(build_cluster(t, leaders=t // period_s))
         trips += [t] if tripped else []
     assert trips[:1] == first_trip

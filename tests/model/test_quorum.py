@@ -43,7 +43,8 @@ def observe_members(*lists: list[dict[str, object]], containers: int = 3, down: 
     return fold_all(observations, Cluster(instances=instances, probes=probes))
 
 
-def explain(quorums: Quorums, servers: str) -> list[str]:
+def explain_losses(quorums: Quorums, servers: str) -> list[str]:
+    """Describe each quorum that is lost without these space-separated servers."""
     return [loss.describe("it") for loss in quorums.find_losses(servers.split())]
 
 
@@ -75,7 +76,7 @@ def explain(quorums: Quorums, servers: str) -> list[str]:
     ],
 )  # fmt: skip
 def test_pd_members_are_counted_as_etcd_counts_them(members: list, containers: int, lost: str, reasons: list) -> None:
-    assert explain(build_quorums(observe_members(members, containers=containers), Placement()), lost) == reasons
+    assert explain_losses(build_quorums(observe_members(members, containers=containers), Placement()), lost) == reasons
 
 
 @pytest.mark.parametrize(
@@ -119,10 +120,11 @@ def build_stores(**paths: str) -> dict[str, PlacedStore]:
 
 
 def restrict_to(stores: Mapping[str, PlacedStore], allowed: str) -> frozenset[str]:
+    """Return the stores that a rule must exclude to use only the space-separated `allowed` ones."""
     return frozenset(stores.keys() - allowed.split())
 
 
-SIX = build_stores(a1="a", a2="a", b1="b", b2="b", c1="c", c2="c")
+SIX = build_stores(a1="a", a2="a", b1="b", b2="b", c1="c", c2="c")  # two stores in each of three zones
 BY_ZONE = VoterRule(3, location_labels=("zone",))
 ISOLATED = replace(BY_ZONE, isolation_level="zone")
 ONE_DOWN = {**SIX, "a2": replace(SIX["a2"], is_up=False)}
@@ -157,7 +159,9 @@ ONE_DOWN = {**SIX, "a2": replace(SIX["a2"], is_up=False)}
     ],
 )  # fmt: skip
 def test_rules_give_the_worst_case(rules: list[VoterRule], stores: dict, lost: str, reason: str | None) -> None:
-    assert explain(build_quorums(Cluster(), Placement((tuple(rules),), stores)), lost) == ([reason] if reason else [])
+    assert explain_losses(build_quorums(Cluster(), Placement((tuple(rules),), stores)), lost) == (
+        [reason] if reason else []
+    )
 
 
 def build_region(number: int, voters: str, lagging: str = "", witnesses: str = "") -> RegionVoters:
@@ -181,7 +185,7 @@ def build_region(number: int, voters: str, lagging: str = "", witnesses: str = "
 def test_actual_voters_take_precedence_over_rules(region: RegionVoters, lost: str, reason: str | None) -> None:
     placement = Placement(((BY_ZONE,),), SIX, doubt="failed to read the rules")
     quorums = build_quorums(Cluster(), placement, RegionPeers((region,), is_complete=True))
-    assert (explain(quorums, lost), quorums.doubt) == ([reason] if reason else [], "")
+    assert (explain_losses(quorums, lost), quorums.doubt) == ([reason] if reason else [], "")
 
 
 def test_one_fault_can_lose_both_quorums() -> None:
@@ -197,8 +201,8 @@ def test_instance_that_pd_lists_under_another_address_still_votes() -> None:
     placement = Placement(stores=build_stores(x="", y="", z=""))
     peers = RegionPeers((build_region(7, "x y z"),), is_complete=True)
     quorums = build_quorums(Cluster(instances=instances), placement, peers)
-    assert explain(quorums, "tikv0") == []
-    assert explain(quorums, "tikv0 tikv1") == ["it holds 2 of 3 voters of region 7"]
+    assert explain_losses(quorums, "tikv0") == []
+    assert explain_losses(quorums, "tikv0 tikv1") == ["it holds 2 of 3 voters of region 7"]
     assert quorums.count_remaining(Role.STORE, ["tikv0"]) == 2
 
 
@@ -207,8 +211,8 @@ def test_stale_state_from_a_new_pd_leader_does_not_override_observed_health() ->
         stores={"a2": Store("a2", build_pd_store(2, "a2:20160", last_heartbeat_ns=1, leaders=1, regions=1))}
     )
     peers = RegionPeers((build_region(7, "a1 a2 b1"),), is_complete=True)
-    assert explain(build_quorums(cluster, Placement(stores=ONE_DOWN), peers), "a1") == []
-    assert explain(build_quorums(Cluster(), Placement(stores=ONE_DOWN), peers), "a1") != []
+    assert explain_losses(build_quorums(cluster, Placement(stores=ONE_DOWN), peers), "a1") == []
+    assert explain_losses(build_quorums(Cluster(), Placement(stores=ONE_DOWN), peers), "a1") != []
 
 
 def list_best_placements(rule: VoterRule, stores: Mapping[str, PlacedStore]) -> Iterator[set[str]]:
@@ -252,4 +256,4 @@ def test_worst_case_never_misses_a_placement_that_pd_could_choose(labels: tuple[
         if len(labels) == 1 and not has_unlabeled:
             assert is_predicted == can_lose, (paths, rule, lost)
         outcomes[is_predicted] += 1
-    assert min(outcomes[True], outcomes[False]) > 200
+    assert min(outcomes[True], outcomes[False]) > 200  # both outcomes are well covered

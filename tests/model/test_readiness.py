@@ -9,15 +9,15 @@ from console.model.observation import Observation
 
 from ..detect.builders import Stream
 
-FIGURES = "OPS: 1.0, Avg(us): 900, Min(us): 1, Max(us): 1, 99th(us): 1, 99.9th(us): 1, 99.99th(us): 1"
+LATENCY_FIELDS = "OPS: 1.0, Avg(us): 900, Min(us): 1, Max(us): 1, 99th(us): 1, 99.9th(us): 1, 99.99th(us): 1"
 
 
-def report(cluster: Cluster, operation: str, *counts: int) -> Cluster:
-    lines = (f"{operation} - Takes(s): {n}.0, Count: {count}, {FIGURES}" for n, count in enumerate(counts, 1))
+def add_ycsb_reports(cluster: Cluster, operation: str, *counts: int) -> Cluster:
+    lines = (f"{operation} - Takes(s): {n}.0, Count: {count}, {LATENCY_FIELDS}" for n, count in enumerate(counts, 1))
     return fold_all((Observation(cluster.t + n, "ycsb", "line", line) for n, line in enumerate(lines)), cluster)
 
 
-def count_regions(cluster: Cluster, count: int) -> Cluster:
+def set_region_count(cluster: Cluster, count: int) -> Cluster:
     answer = {"status": 200, "body": {"count": count, "leaders": {"1": count}}}
     return fold_all([Observation(cluster.t, "pd0", "regions", answer)], cluster)
 
@@ -25,16 +25,17 @@ def count_regions(cluster: Cluster, count: int) -> Cluster:
 def test_readiness_names_the_pending_step() -> None:
     assert find_wait(Cluster()).stage is LabStage.PD_LEADER
     stream = Stream()
-    stream.broken["ycsb", "line"] = None
+    stream.broken["ycsb", "line"] = None  # the client prints nothing
     started = fold_all(stream.run(0, 12))
     assert find_wait(started).stage is LabStage.CLIENT
-    assert find_wait(report(started, "INSERT", 900, 1800, 2700)) == (
+    assert find_wait(add_ycsb_reports(started, "INSERT", 900, 1800, 2700)) == (
         LabStage.LOADING,
         "Loading data: 2,700 records",
         2700,
     )
-    assert find_wait(report(started, "READ", 50, 50, 50)).stage is LabStage.WARM_UP
-    working = report(started, "READ", 50, 100, 150, 200)
+    assert find_wait(add_ycsb_reports(started, "READ", 50, 50, 50)).stage is LabStage.WARM_UP
+    working = add_ycsb_reports(started, "READ", 50, 100, 150, 200)
     assert find_wait(working).text == "Waiting for region heartbeats"
-    assert find_wait(count_regions(working, 14)) == (LabStage.REPLICAS, "Waiting for replicas: 36/42", 36)
-    assert find_wait(count_regions(working, 12)) is None
+    # The stores hold 36 replicas, which is enough for 12 regions but not for 14.
+    assert find_wait(set_region_count(working, 14)) == (LabStage.REPLICAS, "Waiting for replicas: 36/42", 36)
+    assert find_wait(set_region_count(working, 12)) is None

@@ -10,7 +10,9 @@ from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
 
 
 def test_server_settings_override_role_settings() -> None:
-    spec = ScratchSpec(2, settings=("tikv0:raftstore.a=50s", "raftstore.a=7", 'pd:x.y=["a", 1]', "pd1:lease=true"))
+    spec = ScratchSpec(
+        stores=2, settings=("tikv0:raftstore.a=50s", "raftstore.a=7", 'pd:x.y=["a", 1]', "pd1:lease=true")
+    )
     spec.check()
     configs = {name: tomllib.loads(spec.format_config(name)) for name in spec.server_names}
     assert [configs[name]["raftstore"]["a"] for name in spec.store_names] == ["50s", 7]
@@ -49,7 +51,7 @@ def test_zones_are_assigned_in_turn_unless_a_setting_overrides_them() -> None:
     spec = parse_lab_block({"stores": 4, "tidb": 2, "zones": 3, "set": ["pd1:labels.zone=a"]})
     configs = {name: tomllib.loads(spec.format_config(name)) for name in spec.server_names}
     zones = [config.get("server", config)["labels"]["zone"] for config in configs.values()]
-    assert zones == list(map(spec.find_zone, spec.server_names)) == [*"aac", *"abca", *"ab"]
+    assert zones == list(map(spec.find_zone, spec.server_names)) == [*"aac", *"abca", *"ab"]  # PD, TiKV, TiDB
     assert configs["pd1"]["replication"]["location-labels"] == ["zone"]
     assert configs["tidb0"]["enable-telemetry"] is False
     assert parse_lab_block({"zones": 5}).stores == 5

@@ -6,11 +6,12 @@ import pytest
 
 from console.model.sql_activity import ProbeTables, SqlActivity, StatementGroup, find_probe_server, find_probe_tables
 
-PROBES = 36
+PROBES = 36  # 4 per second, for three periods of 3s
 Rates = dict[tuple[str, ...], float]  # executions per second, by digest and tables
 
 
 def build_activity(seconds: float, *clients: Rates) -> SqlActivity:
+    """Return `seconds` of activity, with the first client on tidb0, the second on tidb1, and so on."""
     counts = {
         StatementGroup(f"tidb{number}", "window", digest, tuple(tables)): round(rate * seconds)
         for number, rates in enumerate(clients)

@@ -12,7 +12,7 @@ from tests.support.builders import build_pd_store
 
 
 @pytest.mark.parametrize(
-    ("state", "running_since", "heard_at", "missing"),
+    ("state", "running_since", "heartbeat_at", "missing"),
     [
         ("Up", 100.0, 101.0, ""),
         ("Up", 100.0, 92.0, "no heartbeat to PD since it started"),
@@ -22,9 +22,9 @@ from tests.support.builders import build_pd_store
     ],
 )
 def test_up_state_requires_heartbeat_since_start(
-    state: str, running_since: float | None, heard_at: float | None, missing: str
+    state: str, running_since: float | None, heartbeat_at: float | None, missing: str
 ) -> None:
-    assert find_missing_sign(StoreSigns(state, running_since, heard_at)) == missing
+    assert find_missing_sign(StoreSigns(state, running_since, heartbeat_at)) == missing
 
 
 def test_store_health_waits_for_a_new_heartbeat() -> None:
@@ -38,5 +38,5 @@ def test_store_health_waits_for_a_new_heartbeat() -> None:
         health = evaluate_store(Cluster(instances={"tikv0": container}, stores={"tikv0": store}), "tikv0")
         return health.failing, health.why
 
-    assert evaluate(92.0) == (True, "no heartbeat to PD since it started")
-    assert evaluate(101.0) == (False, "PD reports it as Up")
+    assert evaluate(beat_at=92.0) == (True, "no heartbeat to PD since it started")
+    assert evaluate(beat_at=101.0) == (False, "PD reports it as Up")

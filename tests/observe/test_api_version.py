@@ -14,7 +14,7 @@ from tests.support.marks import parametrize_first_quick
 
 
 @pytest.mark.parametrize(
-    ("api", "least", "spoken"),
+    ("engine_max", "engine_min", "negotiated"),
     [
         ("1.41", "1.12", "1.41"),
         ("1.40", "1.12", "1.40"),
@@ -26,8 +26,8 @@ from tests.support.marks import parametrize_first_quick
         ("1.44", None, "1.44"),
     ],
 )
-def test_api_version_is_negotiated(api: str, least: str | None, spoken: str) -> None:
-    assert choose_version({"ApiVersion": api, "MinAPIVersion": least, "Version": "x"}) == spoken
+def test_api_version_is_negotiated(engine_max: str, engine_min: str | None, negotiated: str) -> None:
+    assert choose_version({"ApiVersion": engine_max, "MinAPIVersion": engine_min, "Version": "x"}) == negotiated
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ async def test_every_engine_can_be_used(name: str) -> None:
         assert store.running
         assert "tikv1" in store.addresses
         assert store.id[:12] in store.addresses
-        assert list(await engine.read_stats([store.id, "0" * 64])) == [store.id]
+        assert list(await engine.read_stats([store.id, "0" * 64])) == [store.id]  # the unknown ID is skipped
         assert await engine.read_log_tail(store.id, 5) is not None
         await engine.kill(store.id)
         assert parse_container(await engine.inspect(store.id), engine.where).state == "exited"

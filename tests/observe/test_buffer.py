@@ -11,25 +11,25 @@ ANSWERED = Observation(1.0, "tikv0", "status", {"status": 200})
 
 
 async def test_repeated_failure_is_buffered_until_it_changes():
-    passed = []
-    buffer = ObservationBuffer(passed.append)
+    emitted = []
+    buffer = ObservationBuffer(emitted.append)
     sent = [REFUSED] * (URGENT_FAILURES + 2)
     for obs in sent:
         buffer.add(obs)
-    assert passed == sent[:URGENT_FAILURES]
+    assert emitted == sent[:URGENT_FAILURES]
     buffer.add(SILENT)
-    assert passed == [*sent, SILENT]
+    assert emitted == [*sent, SILENT]
 
 
 async def test_long_queue_is_flushed_in_ordered_batches():
-    passed = []
-    buffer = ObservationBuffer(passed.append)
+    emitted = []
+    buffer = ObservationBuffer(emitted.append)
     sent = [*[ANSWERED] * MAX_GROUP, REFUSED]
     for obs in sent:
         buffer.add(obs)
-    assert len(passed) == MAX_GROUP
+    assert len(emitted) == MAX_GROUP
     await asyncio.sleep(0)
-    assert passed == sent
+    assert emitted == sent
 
 
 async def test_keypress_defers_urgent_observation_for_limited_time(monkeypatch):
@@ -37,13 +37,14 @@ async def test_keypress_defers_urgent_observation_for_limited_time(monkeypatch):
     loop = asyncio.get_running_loop()
     now = loop.time()
     monkeypatch.setattr(loop, "time", lambda: now)
-    passed = []
-    buffer = ObservationBuffer(passed.append)
+    emitted = []
+    buffer = ObservationBuffer(emitted.append)
     counts = []
     for _ in range(10):
         buffer.defer_for_key()
         buffer.add(Observation(now, "docker", "event", {}))
-        counts.append(len(passed))
+        counts.append(len(emitted))
         now += 0.03
+    # The eighth key press, at 0.21s, is the first after the maximum delay of 0.2s.
     assert counts[:7] == [0] * 7
     assert counts[7] == 8

@@ -17,11 +17,12 @@ from console.util.structs import replace
 from tests.faults.containers import build_container
 
 
-class Logs:
+class MockLogs:
     """The log of one container cannot be read, every other one has a line."""
 
     def __init__(self, unreadable: str) -> None:
-        self.unreadable, self.requested = unreadable, list[str]()
+        self.unreadable = unreadable
+        self.requested = list[str]()
 
     async def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         del tail
@@ -35,23 +36,26 @@ class Logs:
 async def test_log_failure_is_reported_once_and_the_next_container_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ycsb, "HEALTH_REPEAT_S", 0.01)
     client = replace(build_container("ycsb"), id="first", log_driver="none")
-    logs, reported, seen, said = Logs("first"), asyncio.Event(), asyncio.Event(), list[tuple[bool, str]]()
+    logs = MockLogs(unreadable="first")
+    reported = asyncio.Event()
+    line_seen = asyncio.Event()
+    health_reports = list[tuple[bool, str]]()
 
     def emit(observation: Observation) -> None:
         if observation.kind == "source/ycsb":
-            said.append((observation.data["ok"], observation.data.get("error", "")))
+            health_reports.append((observation.data["ok"], observation.data.get("error", "")))
             reported.set()
         elif observation.kind == "line":
-            seen.set()
+            line_seen.set()
 
     source = asyncio.create_task(YcsbSource(logs, lambda: client, Clock(), emit).run())
     async with asyncio.timeout(10):
         await reported.wait()
     reason = "its log driver is none (configured logging driver does not support reading)"
-    assert said == [(False, f"failed to read the workload log: {reason}")]
+    assert health_reports == [(False, f"failed to read the workload log: {reason}")]
     client = replace(client, id="second")
     async with asyncio.timeout(10):
-        await seen.wait()
+        await line_seen.wait()
     assert logs.requested == ["first", "second"]
     source.cancel()
 
@@ -76,7 +80,7 @@ def test_a_flood_of_summaries_is_dropped_and_counted() -> None:
     line = "READ   - Takes(s): 1.0, Count: 9, OPS: 9.0, Avg(us): 1, Min(us): 1, Max(us): 1, 99th(us): 1"
     thinner = ycsb.LogThinner()
     assert sum(len(thinner.filter_line(0.5, line)) for _ in range(600)) == ycsb.MAX_SUMMARY_LINES_PER_S
-    assert [observation.data for observation in thinner.filter_line(1.5, line)] == [100, line]
+    assert [observation.data for observation in thinner.filter_line(1.5, line)] == [100, line]  # 100 were dropped
 
 
 async def test_a_flood_leaves_a_bounded_backlog_and_loses_nothing() -> None:

@@ -18,6 +18,7 @@ from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import NO_TLS, SPEAKS_TLS, TlsAccess, TlsError, load_tls
 from tests.support.pki import OPENSSL, build_server_context, create_certificates
 
+TIMEOUT_S = 3.0
 needs_openssl = pytest.mark.skipif(shutil.which(OPENSSL) is None, reason="no openssl on this machine")
 
 
@@ -40,18 +41,18 @@ async def serve_tls(pki: Path, *, mutual: bool = False) -> AsyncIterator[int]:
         server.close()
 
 
-def load_test_tls(pki: Path, *, pair: bool = False) -> TlsAccess:
-    cert, key = (str(pki / "cert.pem"), str(pki / "key.pem")) if pair else (None, None)
-    return load_tls(str(pki / "ca.pem"), cert, key, None)
+def load_test_tls(pki: Path, *, with_client_cert: bool = False) -> TlsAccess:
+    cert, key = (str(pki / "cert.pem"), str(pki / "key.pem")) if with_client_cert else (None, None)
+    return load_tls(str(pki / "ca.pem"), cert=cert, key=key, server_name=None)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("mutual", [False, True])
 async def test_request_succeeds_with_the_right_certificates(pki: Path, mutual: bool) -> None:
-    tls = load_test_tls(pki, pair=mutual)
+    tls = load_test_tls(pki, with_client_cert=mutual)
     async with serve_tls(pki, mutual=mutual) as port:
         url = f"https://127.0.0.1:{port}"
-        assert (await probe.get(url, "/x", 3.0, tls))["status"] == 200
+        assert (await probe.get(url, "/x", TIMEOUT_S, tls))["status"] == 200
         client = PdClient(use_fixed_members({"pd0": url}), tls=tls)
         assert (await client.request_any("GET", "/x")).body == {}
         await client.close()
@@ -59,7 +60,7 @@ async def test_request_succeeds_with_the_right_certificates(pki: Path, mutual: b
 
 async def test_missing_ca_is_a_tls_error(pki: Path) -> None:
     async with serve_tls(pki) as port:
-        answer = await probe.get(f"https://127.0.0.1:{port}", "/x", 3.0)
+        answer = await probe.get(f"https://127.0.0.1:{port}", "/x", TIMEOUT_S)
     assert answer["error"] == probe.BAD_TLS
     assert "verification failed" in answer["msg"]
 
@@ -67,14 +68,15 @@ async def test_missing_ca_is_a_tls_error(pki: Path) -> None:
 async def test_configured_server_name_is_verified(pki: Path) -> None:
     tls = TlsAccess(load_test_tls(pki).context, "elsewhere.example")
     async with serve_tls(pki) as port:
-        answer = await probe.get(f"https://127.0.0.1:{port}", "/x", 3.0, tls)
+        answer = await probe.get(f"https://127.0.0.1:{port}", "/x", TIMEOUT_S, tls)
     assert "Hostname mismatch" in answer["msg"]
 
 
 async def test_plain_request_to_a_tls_port_is_explained(pki: Path) -> None:
     """A handshake identifies the port as TLS, so the process is not reported as down."""
     async with serve_tls(pki) as port:
-        url, check = f"http://127.0.0.1:{port}", TlsCheck()
+        url = f"http://127.0.0.1:{port}"
+        check = TlsCheck()
         assert await is_tls_port(url)
         answer = await check.explain(url, {"error": "RemoteProtocolError", "msg": "", "rtt_ms": 1.0})
     assert answer["error"] == SPEAKS_TLS
@@ -84,19 +86,20 @@ async def test_plain_request_to_a_tls_port_is_explained(pki: Path) -> None:
 
 async def test_port_that_once_answered_times_out_when_silent(pki: Path) -> None:
     async with serve_tls(pki) as port:
-        url, check = f"http://127.0.0.1:{port}", TlsCheck()
+        url = f"http://127.0.0.1:{port}"
+        check = TlsCheck()
         await check.explain(url, {"status": 200, "body": ""})
         answer = await check.explain(url, {"error": "ReadTimeout", "msg": ""})
     assert answer["error"] == "ReadTimeout"
 
 
 async def test_plain_port_is_not_taken_for_tls() -> None:
-    async def answer_in_clear(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond_without_tls(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(100)
         writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         writer.close()
 
-    server = await asyncio.start_server(answer_in_clear, "127.0.0.1", 0)
+    server = await asyncio.start_server(respond_without_tls, "127.0.0.1", 0)
     assert not await is_tls_port(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
     server.close()
     assert not await is_tls_port("http://127.0.0.1:9")
@@ -107,26 +110,26 @@ def test_invalid_certificate_files_are_refused(tmp_path: Path, pki: Path) -> Non
     (tmp_path / "no.pem").write_text("x")
     for ca in (tmp_path / "missing.pem", tmp_path / "no.pem"):
         with pytest.raises(TlsError, match=ca.name):
-            load_tls(str(ca), None, None, None)
+            load_tls(str(ca), cert=None, key=None, server_name=None)
     with pytest.raises(TlsError, match="cert"):
-        load_tls(str(pki / "ca.pem"), str(pki / "cert.pem"), str(pki / "ca.key"), None)
+        load_tls(str(pki / "ca.pem"), cert=str(pki / "cert.pem"), key=str(pki / "ca.key"), server_name=None)
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("made_out_to", ["DNS:tikv1.lab", "IP:172.30.0.12"])
+@pytest.mark.parametrize("subject_alt_name", ["DNS:tikv1.lab", "IP:172.30.0.12"])
 @needs_openssl
-async def test_certificate_for_the_container_name_is_accepted(tmp_path: Path, made_out_to: str) -> None:
+async def test_certificate_for_the_container_name_is_accepted(tmp_path: Path, subject_alt_name: str) -> None:
     """The certificate names the container, while the console reaches the store through a port of this machine."""
-    create_certificates(tmp_path, made_out_to)
+    create_certificates(tmp_path, subject_alt_name)
     tls = load_test_tls(tmp_path)
     async with serve_tls(tmp_path) as port:
         url = f"https://127.0.0.1:{port}"
-        refused = await probe.get(url, "/x", 3.0, tls)
+        refused = await probe.get(url, "/x", TIMEOUT_S, tls)
         assert "mismatch" in refused["msg"]
         assert "server_name" in refused["msg"]
         tls.add_names(url, ("tikv1", "172.30.0.12:20160", "tikv1.lab:20160"))
         for _ in range(2):  # the second request already knows the name
-            assert (await probe.get(url, "/x", 3.0, tls))["status"] == 200
+            assert (await probe.get(url, "/x", TIMEOUT_S, tls))["status"] == 200
         client = PdClient(use_fixed_members({"pd0": url}), tls=tls)
         assert (await client.request_any("GET", "/x")).ok
         await client.close()
@@ -140,7 +143,7 @@ async def test_certificate_for_another_name_stays_refused(tmp_path: Path) -> Non
     async with serve_tls(tmp_path) as port:
         url = f"https://127.0.0.1:{port}"
         tls.add_names(url, ("tikv1", "172.30.0.12:20160"))
-        assert (await probe.get(url, "/x", 3.0, tls))["error"] == probe.BAD_TLS
+        assert (await probe.get(url, "/x", TIMEOUT_S, tls))["error"] == probe.BAD_TLS
         client = PdClient(use_fixed_members({"pd0": url}), tls=tls)
         assert "mismatch" in (await client.request_any("GET", "/x")).message
         await client.close()
@@ -154,6 +157,6 @@ async def test_recreated_container_is_known_by_its_new_names(tmp_path: Path) -> 
     async with serve_tls(tmp_path) as port:
         url = f"https://127.0.0.1:{port}"
         tls.add_names(url, ("tikv1", "172.30.0.12:20160"))
-        assert (await probe.get(url, "/x", 3.0, tls))["error"] == probe.BAD_TLS
+        assert (await probe.get(url, "/x", TIMEOUT_S, tls))["error"] == probe.BAD_TLS
         tls.add_names(url, ("tikv1", "172.30.0.13:20160"))
-        assert (await probe.get(url, "/x", 3.0, tls))["status"] == 200
+        assert (await probe.get(url, "/x", TIMEOUT_S, tls))["status"] == 200

@@ -38,4 +38,4 @@ NEW_OUTPUT = [
     ],
 )
 def test_compose_failure_cause_is_reported_once(tail: list[str], cause: str | None) -> None:
-    assert _describe_cause(tail) == (cause or tail[-1])
+    assert _describe_cause(tail) == (cause or tail[-1])  # None expects the last line unchanged

@@ -16,6 +16,7 @@ from console.observe import direct_probe
 from console.observe.clock import Clock
 from console.observe.direct_probe import DirectProbe, HeldConnection
 
+CLOSED_PORT_URL = "http://127.0.0.1:1"
 HTTP_ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}"
 
 
@@ -38,16 +39,16 @@ async def test_address_that_was_never_reached_is_not_reported() -> None:
     """A remote engine's container addresses are not routable from here, so a failure proves nothing."""
     seen: list[Observation] = []
     async with serve_answer() as (url, _):
-        there: list[str | None] = [None]
-        reach = DirectProbe("pd0", "/pd/api/v1/ping", lambda: url, lambda: there[0], Clock(), seen.append)
-        await reach.request_directly()
-        there[0] = "http://127.0.0.1:1"
-        await reach.request_directly()
+        direct_url: list[str | None] = [None]
+        probe = DirectProbe("pd0", "/pd/api/v1/ping", lambda: url, lambda: direct_url[0], Clock(), seen.append)
+        await probe.request_directly()
+        direct_url[0] = CLOSED_PORT_URL
+        await probe.request_directly()
         assert seen == []
-        there[0] = url
-        await reach.request_directly()
-        there[0] = "http://127.0.0.1:1"
-        await reach.request_directly()
+        direct_url[0] = url
+        await probe.request_directly()
+        direct_url[0] = CLOSED_PORT_URL
+        await probe.request_directly()
     assert [(o.kind, "status" in o.data) for o in seen] == [("direct", True), ("direct", False)]
 
 
@@ -61,18 +62,18 @@ async def test_closed_idle_connection_is_reported_immediately(name: str) -> None
         reported.set()
 
     held: list[asyncio.StreamWriter] = []
-    open_ = asyncio.Event()
+    connected = asyncio.Event()
 
     async def hold(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         held.append(writer)
-        open_.set()
+        connected.set()
         await reader.read()
 
     server = await asyncio.start_server(hold, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    reach = DirectProbe(name, "/x", lambda: url, lambda: None, Clock(), emit)
-    task = asyncio.create_task(reach.watch_idle_connection())
-    await asyncio.wait_for(open_.wait(), 5)
+    probe = DirectProbe(name, "/x", lambda: url, lambda: None, Clock(), emit)
+    task = asyncio.create_task(probe.watch_idle_connection())
+    await asyncio.wait_for(connected.wait(), 5)
     server.close()
     for writer in held:
         writer.transport.abort()
@@ -85,6 +86,7 @@ def test_hung_pd_member_is_distinguished_from_an_isolated_one() -> None:
     """The member's own address accepts connections and stays silent, or cannot be reached at all."""
     for error, symptom in (("ReadTimeout", "hangs"), ("ConnectTimeout", "out-of-reach")):
         detection = Detection(blind=True)
+        # 20s of healthy responses, then 8 failed polls.
         stream = [Observation(t / 4, "pd1", kind, {"status": 200, "rtt_ms": 1.0})
                   for t in range(80) for kind in ("ping", "direct")]  # fmt: skip
         silent = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}
@@ -97,44 +99,46 @@ def test_hung_pd_member_is_distinguished_from_an_isolated_one() -> None:
         assert fold_all(stream).get_probe("pd1", "direct").misses == 8
 
 
-async def keeps(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, requested: list[int]) -> None:
+async def serve_keep_alive(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, connection_numbers: list[int]
+) -> None:
     """Serve and keep connections open, as TiKV and PD do; note the connection of each poll."""
-    number = len({*requested}) + 1
+    number = len({*connection_numbers}) + 1
     while await reader.readline():
         while (await reader.readline()).strip():
             continue
-        requested.append(number)
+        connection_numbers.append(number)
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
     writer.close()
 
 
 async def test_probe_reuses_connection_and_reads_kernel_rtt() -> None:
     """Network latency is measured separately from the server's response time."""
-    requested: list[int] = []
-    server = await asyncio.start_server(lambda r, w: keeps(r, w, requested), "127.0.0.1", 0)
+    connection_numbers: list[int] = []
+    server = await asyncio.start_server(lambda r, w: serve_keep_alive(r, w, connection_numbers), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    path = HeldConnection("/status")
-    answers = [await path.send_request(url, 1.0) for _ in range(3)]
+    connection = HeldConnection("/status")
+    answers = [await connection.send_request(url, 1.0) for _ in range(3)]
     assert [a["status"] for a in answers] == [200, 200, 200]
-    assert requested == [1, 1, 1]
+    assert connection_numbers == [1, 1, 1]
     if direct_probe.read_tcp_info(socket.socket()) is not None:  # Linux
         assert all(a["resent"] == 0 and a["path_ms"] < 50 for a in answers)
     server.close()
 
 
 async def test_fresh_connection_finds_the_failing_step_after_a_timeout() -> None:
-    requested: list[int] = []
-    server = await asyncio.start_server(lambda r, w: keeps(r, w, requested), "127.0.0.1", 0)
+    connection_numbers: list[int] = []
+    server = await asyncio.start_server(lambda r, w: serve_keep_alive(r, w, connection_numbers), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    path = HeldConnection("/status")
-    assert (await path.send_request(url, 1.0))["status"] == 200
+    connection = HeldConnection("/status")
+    assert (await connection.send_request(url, 1.0))["status"] == 200
     server.close()
     server.close_clients() if hasattr(server, "close_clients") else None
     for task in asyncio.all_tasks():
-        if "keeps" in repr(task.get_coro()):
+        if "serve_keep_alive" in repr(task.get_coro()):
             task.cancel()
     await asyncio.sleep(0.05)
-    assert (await path.send_request(url, 1.0))["error"] == "ConnectError"
+    assert (await connection.send_request(url, 1.0))["error"] == "ConnectError"
 
 
 async def test_reconnect_clears_earlier_reset() -> None:
@@ -150,10 +154,10 @@ async def test_reconnect_clears_earlier_reset() -> None:
 
     server = await asyncio.start_server(hold, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    reach = DirectProbe(
+    probe = DirectProbe(
         "tikv0", "/status", lambda: f"http://127.0.0.1:{port}", lambda: None, Clock(), reported.put_nowait
     )
-    task = asyncio.create_task(reach.watch_idle_connection())
+    task = asyncio.create_task(probe.watch_idle_connection())
     first = await asyncio.wait_for(held.get(), 10)
     server.close()
     first.transport.abort()

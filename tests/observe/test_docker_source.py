@@ -24,14 +24,14 @@ class CountingEngine(Engine):
     """An engine that counts the inspections, and can be without events."""
 
     inspected = 0
-    deaf = False
+    fails_events = False
 
     async def inspect(self, container: str, *, urgent: bool = False) -> dict[str, Any]:
         self.inspected += 1
         return await super().inspect(container, urgent=urgent)
 
     def follow_events(self) -> AsyncIterator[dict[str, Any]]:
-        if self.deaf:
+        if self.fails_events:
             raise EngineError("no events")
         return super().follow_events()
 
@@ -55,13 +55,13 @@ class WatchedSource:
 
     def __init__(self, engine: Engine, project: str) -> None:
         self.lists: list[dict[str, str]] = []
-        self._news = asyncio.Event()
+        self._list_received = asyncio.Event()
         self._source = DockerSource(ComposeProject(project, [engine]), ComponentAddresses(), Clock(), self._take)
 
     def _take(self, obs: Observation) -> None:
         if obs.kind == "containers":
             self.lists.append({row["service"]: row["state"] for row in obs.data})
-            self._news.set()
+            self._list_received.set()
 
     async def __aenter__(self) -> WatchedSource:
         self._task = asyncio.create_task(self._source.run())
@@ -71,12 +71,12 @@ class WatchedSource:
         self._task.cancel()
         await asyncio.wait({self._task})
 
-    async def wait_until(self, true: Callable[[], bool]) -> None:
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Check the condition at every new list until it holds."""
         async with asyncio.timeout(20):
-            while not true():
-                self._news.clear()
-                await self._news.wait()
+            while not condition():
+                self._list_received.clear()
+                await self._list_received.wait()
 
     async def wait_for_lists(self, number: int) -> None:
         """Wait for the given number of additional container listings."""
@@ -101,7 +101,7 @@ async def test_every_container_is_inspected_each_time_without_events(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
-    engine.deaf = True
+    engine.fails_events = True
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(3)
         assert engine.inspected >= 3 * len(SERVICES)
@@ -127,9 +127,9 @@ class CollectingEngine(Engine):
         return await super().read_stats(containers)
 
 
-@pytest.mark.parametrize(("version", "in_one_call"), [("20.10", 1), ("24.0", 1), ("25.0", len(SERVICES))])
+@pytest.mark.parametrize(("version", "batch_size"), [("20.10", 1), ("24.0", 1), ("25.0", len(SERVICES))])
 async def test_stats_batch_size_depends_on_engine_version(
-    version: str, in_one_call: int, monkeypatch: pytest.MonkeyPatch
+    version: str, batch_size: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On Docker 20.10, seven sequential samples take 7s, and all would get the last one's timestamp."""
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
@@ -139,7 +139,7 @@ async def test_stats_batch_size_depends_on_engine_version(
     try:
         async with WatchedSource(engine, bed.project) as watching:
             await watching.wait_until(lambda: engine.calls > 2 * len(SERVICES))
-        assert engine.largest_call == in_one_call
+        assert engine.largest_call == batch_size
     finally:
         await engine.close()
         bed.close()

@@ -11,7 +11,9 @@ from console.platforms.docker.engine import Engine, EngineEndpoint, EngineError
 from console.platforms.docker.engine.output_streams import FrameDecoder
 
 
-async def read_answer(status, body):
+async def read_stats_from_response(status, body):
+    """Read container stats from a mock engine that sends this response. Status 0 closes without responding."""
+
     async def answer(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body) if status else b"")
@@ -27,8 +29,8 @@ async def read_answer(status, body):
 
 
 async def test_removed_container_has_no_sample():
-    assert await read_answer(200, b'{"pids_stats": {}}') == {"pids_stats": {}}
-    assert await read_answer(404, b"gone") is None
+    assert await read_stats_from_response(200, b'{"pids_stats": {}}') == {"pids_stats": {}}
+    assert await read_stats_from_response(404, b"gone") is None
 
 
 @pytest.mark.parametrize(
@@ -44,9 +46,10 @@ async def test_removed_container_has_no_sample():
 )
 async def test_bad_response_raises_engine_error(status, body, message):
     with pytest.raises(EngineError, match=message):
-        await read_answer(status, body)
+        await read_stats_from_response(status, body)
 
 
+# A frame has a stream byte (1 stdout, 2 stderr), three zero bytes, a 4-byte big-endian length, and the payload.
 @pytest.mark.parametrize("size", [1, 5, 100])
 @pytest.mark.parametrize(
     "stream", [b"\1\0\0\0\0\0\0\2a\n\2\0\0\0\0\0\0\0\2\0\0\0\0\0\0\1b", b"a\nb"], ids=["frames", "tty"]

@@ -36,8 +36,8 @@ async def run_tls_proxy(pki: Path, upstream: str) -> AsyncIterator[int]:
         writer.close()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        theirs = await asyncio.open_unix_connection(upstream)
-        await asyncio.gather(copy_stream(reader, theirs[1]), copy_stream(theirs[0], writer))
+        upstream_streams = await asyncio.open_unix_connection(upstream)
+        await asyncio.gather(copy_stream(reader, upstream_streams[1]), copy_stream(upstream_streams[0], writer))
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context)
     try:
@@ -73,12 +73,12 @@ async def test_context_ca_overrides_the_environment(
         monkeypatch.setenv(bundle, str(other))
     async with run_tls_proxy(pki, socket_path) as port:
         choose_context(pki, tmp_path, port, monkeypatch)
-        where = find_endpoint()
-        assert where.source == "context lab"
-        engine = Engine(where)
+        endpoint = find_endpoint()
+        assert endpoint.source == "context lab"
+        engine = Engine(endpoint)
         try:
             assert (await engine.read_version())["ApiVersion"] == "1.52"
-            assert len(await engine.list_containers()) == 7
+            assert len(await engine.list_containers()) == 7  # 3 PD members, 3 stores and the load generator
             await engine.remove("nothing")  # a command of the SDK
         finally:
             await engine.close()
@@ -113,12 +113,12 @@ async def test_wrong_ca_is_reported(
 async def test_plain_engine_is_refused_where_tls_is_expected(
     pki: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def answer_in_clear(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond_without_tls(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(100)
         writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         writer.close()
 
-    server = await asyncio.start_server(answer_in_clear, "127.0.0.1", 0)
+    server = await asyncio.start_server(respond_without_tls, "127.0.0.1", 0)
     choose_context(pki, tmp_path, server.sockets[0].getsockname()[1], monkeypatch)
     engine = Engine(find_endpoint())
     try:

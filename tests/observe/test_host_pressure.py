@@ -33,9 +33,12 @@ async def read_pressure(
 
 
 async def test_pressure_and_stolen_time_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    some = "some avg10=37.25 avg60=1.00 avg300=0.10 total=123\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=0\n"
+    pressure_text = (
+        "some avg10=37.25 avg60=1.00 avg300=0.10 total=123\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=0\n"
+    )
+    # The eighth number is steal time: 20 of the 100 ticks between the two readings.
     first, second = "cpu  100 0 0 900 0 0 0 0 0 0\n", "cpu  150 0 0 930 0 0 0 20 0 0\n"
-    seen = await read_pressure(tmp_path, monkeypatch, some, first, second)
+    seen = await read_pressure(tmp_path, monkeypatch, pressure_text, first, second)
     assert seen[-1].data["pressure"] == 37.2
     assert seen[-1].data["stolen"] == 20.0
     assert fold_all(seen).observer.pressure == 37.2

@@ -33,7 +33,7 @@ async def scrape_page(megabytes: int) -> tuple[float, float]:
         try:
             await reader.readuntil(b"\r\n\r\n")
             writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (10 * megabytes * len(BLOCK)))
-            for _ in range(10 * megabytes):
+            for _ in range(10 * megabytes):  # a block is about 100 kB
                 writer.write(BLOCK)
                 await writer.drain()
         finally:
@@ -43,7 +43,9 @@ async def scrape_page(megabytes: int) -> tuple[float, float]:
     connections = HttpConnections(NO_TLS)
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        source = StoreMetricsSource("tidb0", lambda: url, Clock(), seen.append, pace=Pace(lambda: 1), role=Role.TIDB)
+        source = StoreMetricsSource(
+            "tidb0", lambda: url, Clock(), seen.append, pace=Pace(count_processes=lambda: 1), role=Role.TIDB
+        )
         try:
             await source._observe_once(connections)
         finally:
@@ -77,7 +79,11 @@ async def test_oversized_line_or_page_is_rejected(unit: bytes, limit: str) -> No
         await read_blocks(unit * 1_500_000)
 
 
-@pytest.mark.parametrize(("regions", "polls"), [(500, 24), (250_000, 8), (10**8, 2), (-1, 24), (None, 24)])
+@pytest.mark.parametrize(
+    ("regions", "polls"),
+    [(500, 24), (250_000, 8), (10**8, 2), (-1, 24), (None, 24)],
+    ids=["small: every round", "large: every 3rd", "huge: every 12th", "invalid count", "no count"],
+)
 async def test_region_statistics_are_polled_less_often_as_they_grow(regions: int | None, polls: int) -> None:
     async def respond(*_: object, **__: object) -> PdResponse:
         return PdResponse("pd0", 200, {"count": regions})
@@ -85,7 +91,15 @@ async def test_region_statistics_are_polled_less_often_as_they_grow(regions: int
     seen = []
     client = SimpleNamespace(tls=NO_TLS, request_member=respond)
     probe = PdMemberProbe(
-        "pd0", client, lambda: "mock", lambda: None, Clock(), seen.append, 1, lambda: "pd0", Pace(lambda: 1)
+        "pd0",
+        client,
+        get_published_url=lambda: "mock",
+        get_direct_url=lambda: None,
+        clock=Clock(),
+        emit=seen.append,
+        poll_s=1,
+        get_leader=lambda: "pd0",
+        pace=Pace(count_processes=lambda: 1),
     )
     for _ in range(24):
         await probe._request_leader_only()
@@ -93,7 +107,7 @@ async def test_region_statistics_are_polled_less_often_as_they_grow(regions: int
 
 
 def test_sql_evidence_lasts_between_slow_scrapes() -> None:
-    scrapes = [StoreMetrics(t, {"sql_errors": t}, {"sql_errors": 1}, 10) for t in (0, 10, 20, 30)]
+    scrapes = [StoreMetrics(t, values={"sql_errors": t}, rates={"sql_errors": 1}, seconds=10) for t in (0, 10, 20, 30)]
     evidence = SqlEvidence()
     for before, after in pairwise(scrapes):
         evidence = add_sample(evidence, "tidb0", before, after)

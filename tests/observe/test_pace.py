@@ -1,4 +1,8 @@
-"""Test how the poll rate adapts to cluster size, failures and operator activity."""
+"""Test how the poll rate adapts to cluster size, failures and operator activity.
+
+A "share" multiplies the poll period: 1 is the full rate (every 0.25s), and 1,000 processes give about 42.
+`LEARNING_ANSWERS` responses per process establish the baseline, after which polling may slow down.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +27,11 @@ PORT = Poll.PUBLISHED_PORT
 
 
 @pytest.mark.parametrize(
-    ("number", "share"),
+    ("process_count", "share"),
     [(1, 1), (FULL_PACE_PROCESSES, 1), (10 * FULL_PACE_PROCESSES, 10), (1000, 1000 / FULL_PACE_PROCESSES)],
 )
-def test_poll_rate_is_bounded(number: int, share: float) -> None:
-    pace = Pace(lambda: number)
+def test_poll_rate_is_bounded(process_count: int, share: float) -> None:
+    pace = Pace(count_processes=lambda: process_count)
     assert pace.get_share() == pytest.approx(share)
     assert pace.get_period(PORT, share=pace.get_share()) == pytest.approx(0.25 * share)
     assert 0 <= pace.choose_first_delay(PORT) <= 0.25 * (share - 1)
@@ -37,7 +41,7 @@ HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadT
 
 
 def test_silent_store_is_polled_at_full_rate_unless_many_are_silent() -> None:
-    pace = Pace(lambda: 1000)
+    pace = Pace(count_processes=lambda: 1000)
     pace.note_response("tikv1", SILENT_ANSWER)
     assert (pace.get_share("tikv1"), pace.get_share("tikv2") > 40) == (1, True)
     for n in range(4 * FULL_PACE_PROCESSES):
@@ -48,17 +52,17 @@ def test_silent_store_is_polled_at_full_rate_unless_many_are_silent() -> None:
 
 
 @pytest.mark.parametrize(
-    "sign", [SILENT_ANSWER, {"status": 503, "rtt_ms": 1.0}, {"status": 200, "rtt_ms": SLOW_ANSWER_MS}]
+    "bad_response", [SILENT_ANSWER, {"status": 503, "rtt_ms": 1.0}, {"status": 200, "rtt_ms": SLOW_ANSWER_MS}]
 )
-def test_two_probes_alternate_until_a_response_is_missing_or_slow(sign: dict[str, object]) -> None:
-    pace = Pace(lambda: 3)
+def test_two_probes_alternate_until_a_response_is_missing_or_slow(bad_response: dict[str, object]) -> None:
+    pace = Pace(count_processes=lambda: 3)
     assert pace.poll_rate is PollRate.FULL  # nothing is known yet
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.get_period(PORT) == PERIODS[PORT].calm == 1.0
     assert pace.get_period(Poll.PD_STORES, unit_s=2.0) == 4.0
     assert pace.get_period(PORT, share=40) == 10.0, "many share the limit, so it is longer than that anyway"
-    pace.note_response("tikv1", sign)
+    pace.note_response("tikv1", bad_response)
     assert pace.get_period(PORT) == PERIODS[PORT].full == 0.25
     for n in range(CALM_AFTER_ANSWERS + 2):  # tikv1's recovery also counts as a change
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
@@ -66,7 +70,7 @@ def test_two_probes_alternate_until_a_response_is_missing_or_slow(sign: dict[str
 
 
 def test_known_failure_halves_the_polls() -> None:
-    pace = Pace(lambda: 3)
+    pace = Pace(count_processes=lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", SILENT_ANSWER if n % 3 == 1 else HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.STEADY
@@ -76,7 +80,7 @@ def test_known_failure_halves_the_polls() -> None:
 
 
 def test_consistently_slow_responses_become_baseline() -> None:
-    pace = Pace(lambda: 3)
+    pace = Pace(count_processes=lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 80.0 + n % 7})
     assert pace.poll_rate is PollRate.CALM
@@ -85,7 +89,7 @@ def test_consistently_slow_responses_become_baseline() -> None:
 
 
 def test_healthy_cluster_is_polled_less_while_operator_is_idle() -> None:
-    pace = Pace(lambda: 3)
+    pace = Pace(count_processes=lambda: 3)
     pace.set_operator_idle(idle=True)
     assert pace.poll_rate is PollRate.FULL, "it is not calm yet"
     for n in range(3 * LEARNING_ANSWERS):
@@ -101,7 +105,7 @@ def test_healthy_cluster_is_polled_less_while_operator_is_idle() -> None:
 
 def test_slow_first_response_does_not_inflate_baseline() -> None:
     """Console startup delays the first response."""
-    pace = Pace(lambda: 3)
+    pace = Pace(count_processes=lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 150.0 if n < 3 else 2.0})
     assert pace.poll_rate is PollRate.CALM
@@ -110,7 +114,9 @@ def test_slow_first_response_does_not_inflate_baseline() -> None:
 
 
 async def test_operator_input_wakes_idle_pollers() -> None:
-    pace, clock, requested = Pace(lambda: 3), Clock(), asyncio.Event()
+    pace = Pace(count_processes=lambda: 3)
+    clock = Clock()
+    requested = asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     pace.set_operator_idle(idle=True)
@@ -118,7 +124,7 @@ async def test_operator_input_wakes_idle_pollers() -> None:
     async def note_poll() -> None:
         requested.set()
 
-    beat = asyncio.create_task(
+    poller = asyncio.create_task(
         pace.repeat(clock, lambda: 3600.0 if pace.poll_rate is PollRate.IDLE else 0.25, note_poll)
     )
     await requested.wait()
@@ -127,7 +133,7 @@ async def test_operator_input_wakes_idle_pollers() -> None:
     pace.set_operator_idle(idle=False)
     async with asyncio.timeout(30):
         await requested.wait()
-    beat.cancel()
+    poller.cancel()
 
 
 def test_fixed_pace_has_full_share_and_no_delay() -> None:
@@ -145,7 +151,7 @@ def test_fixed_pace_has_full_share_and_no_delay() -> None:
 def test_response_delayed_by_a_scrape_does_not_raise_the_rate(
     name: str, answer: dict[str, object], poll_rate: PollRate
 ) -> None:
-    pace = Pace(lambda: 3)
+    pace = Pace(count_processes=lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     with pace.expect_delay("tikv1"):
@@ -154,7 +160,7 @@ def test_response_delayed_by_a_scrape_does_not_raise_the_rate(
 
 
 def test_large_cluster_raises_the_rate_only_for_a_missing_response() -> None:
-    pace = Pace(lambda: 3, lambda: True)
+    pace = Pace(count_processes=lambda: 3, is_crowded=lambda: True)
     for answer in [*[HEALTHY_ANSWER] * 3 * LEARNING_ANSWERS, {"status": 200, "rtt_ms": 300.0}]:
         pace.note_response("pd0", answer)
     assert pace.poll_rate is PollRate.CALM

@@ -6,7 +6,7 @@ import pytest
 
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 
-GIVEN_UP = "Cannot pause container c: OCI runtime pause failed: unable to freeze: unknown"
+FREEZE_TIMEOUT_ERROR = "Cannot pause container c: OCI runtime pause failed: unable to freeze: unknown"
 
 
 def build_engine(refusals: list[str], calls: list[str]) -> Engine:
@@ -24,11 +24,11 @@ def build_engine(refusals: list[str], calls: list[str]) -> Engine:
 
 async def test_abandoned_pause_is_retried() -> None:
     calls: list[str] = []
-    await build_engine([GIVEN_UP, GIVEN_UP], calls).pause("c")
+    await build_engine([FREEZE_TIMEOUT_ERROR, FREEZE_TIMEOUT_ERROR], calls).pause("c")
     assert calls == ["pause c"] * 3
 
 
-@pytest.mark.parametrize(("refusals", "tries"), [([GIVEN_UP] * 9, 3), (["No such container: c"], 1)])
+@pytest.mark.parametrize(("refusals", "tries"), [([FREEZE_TIMEOUT_ERROR] * 9, 3), (["No such container: c"], 1)])
 async def test_pause_retries_are_bounded_and_stop_at_other_refusals(refusals: list[str], tries: int) -> None:
     calls: list[str] = []
     with pytest.raises(EngineError, match=refusals[0][:20]):

@@ -13,27 +13,30 @@ from console.observe.pd import LONG_LIST_FACTOR, LONG_LIST_ITEMS, PdMemberProbe
 from console.tikv.pd_client import PdClient, use_fixed_members
 from tests.tikv.http_server import build_http_response, serve_handler
 
+POLL_S = 0.001
 
-@pytest.mark.parametrize(("listed", "expected"), [(LONG_LIST_ITEMS, 2), (12, LONG_LIST_FACTOR + 1)])
-async def test_long_list_is_polled_seldom(listed: int, expected: int) -> None:
+
+@pytest.mark.parametrize(("region_count", "expected_polls"), [(LONG_LIST_ITEMS, 2), (12, LONG_LIST_FACTOR + 1)])
+async def test_long_list_is_polled_seldom(region_count: int, expected_polls: int) -> None:
     """PD builds the whole list to count it, which is expensive with a million regions."""
     requested: Counter[str] = Counter()
-    enough = asyncio.Event()
+    rounds_finished = asyncio.Event()
 
     async def answer_request(method: str, path: str) -> bytes:
+        # `/stats/region` is polled once per round. Hang after LONG_LIST_FACTOR + 1 rounds to freeze the counts.
         if path.endswith("/stats/region") and requested[path] == LONG_LIST_FACTOR:
-            enough.set()
+            rounds_finished.set()
             await asyncio.sleep(60)
         requested[path] += 1
-        return build_http_response(200, b'{"count":%d,"regions":[]}' % listed if "/check/" in path else b"{}")
+        return build_http_response(200, b'{"count":%d,"regions":[]}' % region_count if "/check/" in path else b"{}")
 
     async with serve_handler(answer_request) as url:
         client = PdClient(use_fixed_members({"pd0": url}), deadline_s=10)
-        where = (lambda: url, lambda: None)
-        member = PdMemberProbe("pd0", client, *where, Clock(), lambda o: None, 0.001, lambda: "pd0", FIXED_PACE)
+        url_getters = (lambda: url, lambda: None)
+        member = PdMemberProbe("pd0", client, *url_getters, Clock(), lambda o: None, POLL_S, lambda: "pd0", FIXED_PACE)
         polls = asyncio.create_task(member.run())
-        await asyncio.wait_for(enough.wait(), 30)
+        await asyncio.wait_for(rounds_finished.wait(), 30)
         polls.cancel()
         await asyncio.wait((polls,))
         await client.close()
-    assert requested["/pd/api/v1/regions/check/pending-peer"] == expected
+    assert requested["/pd/api/v1/regions/check/pending-peer"] == expected_polls

@@ -32,8 +32,8 @@ def build_container(
     return parse_container(inspected, LOCAL_ENGINE)
 
 
-def list_names(*boxes: InstanceFacts, mapping: ComponentMap = NO_MAP) -> list[tuple[str, Role]]:
-    return [(b.service, b.role) for b in name_components(boxes, mapping)]
+def list_names(*containers: InstanceFacts, mapping: ComponentMap = NO_MAP) -> list[tuple[str, Role]]:
+    return [(b.service, b.role) for b in name_components(containers, mapping)]
 
 
 def test_single_container_is_named_after_its_service() -> None:
@@ -46,14 +46,14 @@ def test_single_container_is_named_after_its_service() -> None:
 async def test_compose_run_leftover_is_no_component() -> None:
     """It has the labels of its service, and must not take its name."""
 
-    class Listed:
+    class MockEngine:
         async def list_containers(self, _: object = None) -> list[dict[str, Any]]:
             return [
                 {"Id": "1", "Labels": {PROJECT_LABEL: "lab", SERVICE_LABEL: "kv-a", ONE_OFF_LABEL: once}}
                 for once in ("False", "True")
             ]
 
-    assert len(await list_project_containers(cast("Engine", Listed()), "lab")) == 1
+    assert len(await list_project_containers(cast("Engine", MockEngine()), "lab")) == 1
 
 
 def test_scaled_service_has_one_component_per_replica() -> None:
@@ -98,9 +98,9 @@ def test_settings_override_role_and_address() -> None:
 
 def test_container_addresses_include_names_and_ips() -> None:
     command = ["--advertise-addr=db.local:20160", "--status-addr=0.0.0.0:20180"]
-    reached = build_container("lab-tikv0-1", "tikv0", Cmd=["/tikv-server", *command]).addresses
-    assert {"tikv0", "lab-tikv0-1", "172.18.0.9", "db.local:20160"} <= set(reached)
-    assert "0.0.0.0:20180" not in reached
+    addresses = build_container("lab-tikv0-1", "tikv0", Cmd=["/tikv-server", *command]).addresses
+    assert {"tikv0", "lab-tikv0-1", "172.18.0.9", "db.local:20160"} <= set(addresses)
+    assert "0.0.0.0:20180" not in addresses
 
 
 def test_host_network_container_uses_its_command_line_addresses() -> None:
@@ -123,9 +123,9 @@ def test_invalid_address_is_ignored(address: object) -> None:
 
 
 def test_names_are_kept_when_nothing_changes() -> None:
-    boxes = [build_container(f"lab-tikv-{n}", "tikv", number=str(n)) for n in (1, 2)]
-    once = name_components(boxes)
-    assert [replace(b) for b in name_components(boxes)] == once
+    containers = [build_container(f"lab-tikv-{n}", "tikv", number=str(n)) for n in (1, 2)]
+    once = name_components(containers)
+    assert [replace(b) for b in name_components(containers)] == once
 
 
 def test_while_compose_recreates_a_container_there_is_one_component() -> None:
@@ -145,10 +145,10 @@ def test_while_compose_recreates_a_container_there_is_one_component() -> None:
 
 def test_a_service_on_several_hosts_is_named_by_its_host() -> None:
     """Compose gives the same names on each of them; what runs on one host only keeps its plain name."""
-    boxes = [
+    containers = [
         replace(build_container("lab-tikv-1", "tikv", number="1"), host="a", id="1"),
         replace(build_container("lab-tikv-1", "tikv", number="1"), host="b", id="2"),
         replace(build_container("lab-tikv-2", "tikv", number="2"), host="b", id="3"),
         replace(build_container("lab-pd-1", "pd", number="1"), host="b", id="4"),
     ]
-    assert [name for name, _ in list_names(*boxes)] == ["a/tikv", "b/tikv-1", "b/tikv-2", "pd"]
+    assert [name for name, _ in list_names(*containers)] == ["a/tikv", "b/tikv-1", "b/tikv-2", "pd"]

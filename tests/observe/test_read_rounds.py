@@ -8,7 +8,7 @@ from console.model.reads import MAX_SAMPLED_REGIONS, ReadRound
 from console.observe.read_rounds import MAX_READS_PER_ROUND, ReadRequest, ReadRounds, choose_sample
 
 
-class Stores:
+class MockStores:
     """Stores that hold every region, and respond immediately or never."""
 
     def __init__(self, count: int = 3, regions: int = 9) -> None:
@@ -20,7 +20,7 @@ class Stores:
         self.rounds = ReadRounds(lambda key: self.ids, self.sent.append, lambda: 0.0)
         self.rounds.set_sample(dict(self.leaders))
 
-    def play_round(self) -> ReadRound:
+    def run_round(self) -> ReadRound:
         self.rounds.begin_round()
         self._answer()
         self.rounds.repeat_open_reads()
@@ -41,30 +41,31 @@ class Stores:
 
 
 def test_healthy_round_reads_each_store_once_and_rotates_regions() -> None:
-    stores = Stores()
-    results = [stores.play_round() for _ in range(3)]
+    stores = MockStores()
+    results = [stores.run_round() for _ in range(3)]
     assert [sorted(read.store for read in result.served) for result in results] == [[1, 2, 3]] * 3
     assert all(result.serving_percent == 100 and not result.waited_s for result in results)
     assert Counter(request.key for request in stores.sent) == dict.fromkeys(stores.leaders, 1)
 
 
 def test_unresponsive_store_stalls_its_regions_until_election() -> None:
-    stores = Stores()
+    stores = MockStores()
     stores.silent = {1}
-    results = [stores.play_round() for _ in range(4)]
+    results = [stores.run_round() for _ in range(4)]
+    # `stalled` has a store ID per stalled region: first one region of store 1, then all three.
     assert [(r.stalled, r.waited_s) for r in results] == [((1,), 1), *(((1, 1, 1), n) for n in (2, 3, 4))]
     assert [r.is_stall for r in results] == [False, True, True, True]
-    stores.elect(1, 2)
-    assert [stores.play_round().stalled for _ in range(5)] == [()] * 5
+    stores.elect(old=1, new=2)
+    assert [stores.run_round().stalled for _ in range(5)] == [()] * 5
     stores.sent.clear()
-    stores.play_round()
+    stores.run_round()
     assert len({request.key for request in stores.sent}) == 2, "only the two leaders are read"
 
 
 def test_a_moved_leader_is_found_within_the_round_and_remembered() -> None:
-    stores = Stores(regions=1)
-    stores.elect(1, 3)
-    assert [read.store for read in stores.play_round().served] == [3]
+    stores = MockStores(regions=1)
+    stores.elect(old=1, new=3)
+    assert [read.store for read in stores.run_round().served] == [3]
     stores.sent.clear()
     stores.rounds.begin_round()
     assert [request.store for request in stores.sent] == [3]
@@ -78,7 +79,7 @@ def test_the_sample_is_bounded_and_has_every_store() -> None:
 
 
 def test_large_cluster_is_read_round_robin() -> None:
-    stores = Stores(count=2 * MAX_READS_PER_ROUND, regions=2 * MAX_READS_PER_ROUND)
-    first, second = ({read.store for read in stores.play_round().served} for _ in range(2))
+    stores = MockStores(count=2 * MAX_READS_PER_ROUND, regions=2 * MAX_READS_PER_ROUND)
+    first, second = ({read.store for read in stores.run_round().served} for _ in range(2))
     assert len(first) == MAX_READS_PER_ROUND
     assert first | second == set(stores.ids)

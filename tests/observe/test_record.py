@@ -38,13 +38,13 @@ json_data = st.recursive(
 @given(st.lists(st.tuples(st.integers(0, 10**6), json_data), min_size=1, max_size=20))
 def test_record_survives_the_round_trip(tmp_path_factory: pytest.TempPathFactory, rows: list[tuple[int, Any]]) -> None:
     path = tmp_path_factory.mktemp("r") / "a.jsonl"
-    given_ = sorted((observe(t / 1000, d) for t, d in rows), key=lambda o: o.t)
+    written = sorted((observe(t / 1000, d) for t, d in rows), key=lambda o: o.t)
     writer = RecordWriter(path, {"started_at": "2026-01-01T00:00:00Z"})
-    for o in given_:
+    for o in written:
         writer.write(o)
     writer.close()
     record = read_record(path)
-    assert record.observations == [observe(o.t, clean_structure(o.data)) for o in given_]
+    assert record.observations == [observe(o.t, clean_structure(o.data)) for o in written]
     assert record.header["started_at"] == "2026-01-01T00:00:00Z"
 
 
@@ -136,8 +136,8 @@ def test_damaged_compressed_record_is_read_up_to_the_damage(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("name", "value", "message"),
     [
-        ("RECORD_PART", Cap(2000), "a recording of more than 2,000 bytes"),
-        ("RECORD_PART", Cap(10**6, 10), "a recording of more than 10 lines"),
+        ("RECORD_PART", Cap(most_bytes=2000), "a recording of more than 2,000 bytes"),
+        ("RECORD_PART", Cap(most_bytes=10**6, most_items=10), "a recording of more than 10 lines"),
         ("MAX_SOURCES", 5, "more than 5 sources"),
     ],
 )

@@ -22,6 +22,7 @@ from tests.fuzz.targets import read_region_answers
 
 
 def build_list(t: float, **row: Any) -> Observation:
+    """Return a list of one region with voters on stores 1 to 3, led by store 1, unless `row` overrides that."""
     body = {"count": 1, "regions": [{"id": 7, "leader": 1, "voters": [1, 2, 3], **row}]}
     return Observation(t, "pd0", REGION_LIST_KIND, {"status": 200, "body": body})
 
@@ -100,19 +101,19 @@ async def test_unhealthy_regions_are_listed_among_thousands() -> None:
 @pytest.mark.thorough
 def test_regions_are_polled_during_elections_and_on_demand() -> None:
     async def watch_kill() -> None:
-        async with open_virtual_session(1) as session:
+        async with open_virtual_session(seed=1) as session:
             await asyncio.sleep(15)
-            at_rest = session.view().cluster.region_list.at
-            assert at_rest < 10, "a calm cluster is asked once"
+            idle_poll_at = session.view().cluster.region_list.at
+            assert idle_poll_at < 10, "a calm cluster is asked once"
             await session.operations.inject(InjectionRequest("kill", "tikv1"))
             await asyncio.sleep(3)
-            orphans = {
+            leaderless = {
                 h.region.id for h in evaluate_regions(session.view().cluster) if h.state is RegionState.NO_LEADER
             }
-            assert len(orphans) == 4
+            assert len(leaderless) == 4  # tikv1 led a third of the 12 regions
             await asyncio.sleep(25)
             evaluated = evaluate_regions(session.view().cluster)
-            assert all(h.leader and h.region.change for h in evaluated if h.region.id in orphans)
+            assert all(h.leader and h.region.change for h in evaluated if h.region.id in leaderless)
             await session.operations.revert_all("enough", disarm=False)
             await asyncio.sleep(90)
             last = session.view().cluster.region_list.at

@@ -16,52 +16,57 @@ HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadT
 
 
 async def test_next_poll_waits_for_the_previous_response() -> None:
-    turns, under_way, most = RequestQueue(), 0, 0
+    queue = RequestQueue()
+    in_flight = 0
+    max_in_flight = 0
 
     async def send_request() -> None:
-        nonlocal under_way, most
-        turn = await turns.wait_for_turn(0.0)
+        nonlocal in_flight, max_in_flight
+        turn = await queue.wait_for_turn(0.0)
         assert turn is not None
-        under_way += 1
-        most = max(most, under_way)
+        in_flight += 1
+        max_in_flight = max(max_in_flight, in_flight)
         await asyncio.sleep(0)
-        under_way -= 1
-        turns.end_turn(turn)
+        in_flight -= 1
+        queue.end_turn(turn)
 
     await asyncio.gather(*(send_request() for _ in range(9)))
-    assert (under_way, most) == (0, 1)
+    assert (in_flight, max_in_flight) == (0, 1)
 
 
 def test_polls_run_in_due_order_and_never_early() -> None:
-    queue, asked_at_ms = RequestQueue(), list[int]()
+    queue = RequestQueue()
+    asked_at_ms = list[int]()
 
-    async def send_request(start: float, late_ms: int) -> None:
-        turn = await queue.wait_for_turn(start + late_ms / 1000)
+    async def send_request(start: float, due_ms: int) -> None:
+        turn = await queue.wait_for_turn(start + due_ms / 1000)
         assert turn is not None
         asked_at_ms.append(round(1000 * (asyncio.get_running_loop().time() - start)))
         queue.end_turn(turn)
 
     async def ask_all() -> None:
         start = asyncio.get_running_loop().time()
-        await asyncio.gather(*(send_request(start, late_ms) for late_ms in (40, 20, 60, 5)))
+        await asyncio.gather(*(send_request(start, due_ms) for due_ms in (40, 20, 60, 5)))
 
     run_in_virtual_time(ask_all())
     assert asked_at_ms == [5, 20, 40, 60]
 
 
 async def test_silent_or_cancelled_poll_blocks_no_other() -> None:
-    turns = RequestQueue()
-    assert await turns.wait_for_turn(0.0) is not None  # this turn never ends
-    given_up = asyncio.create_task(turns.wait_for_turn(0.0))
-    last = asyncio.create_task(turns.wait_for_turn(0.0))
+    queue = RequestQueue()
+    assert await queue.wait_for_turn(0.0) is not None  # this turn never ends
+    canceled = asyncio.create_task(queue.wait_for_turn(0.0))
+    last = asyncio.create_task(queue.wait_for_turn(0.0))
     await asyncio.sleep(0)
-    given_up.cancel()
+    canceled.cancel()
     async with asyncio.timeout(30):
         assert await last is not None
 
 
 async def test_failed_poll_does_not_block_queue() -> None:
-    pace, order, enough = Pace(lambda: 3), asyncio.Queue[str](), asyncio.Event()
+    pace = Pace(count_processes=lambda: 3)
+    order = asyncio.Queue[str]()
+    polling_continued = asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
 
@@ -73,32 +78,33 @@ async def test_failed_poll_does_not_block_queue() -> None:
     async def count_answer() -> None:
         order.put_nowait("answers")
         if order.qsize() > 8:
-            enough.set()
+            polling_continued.set()
 
     failing = asyncio.create_task(pace.repeat(Clock(), lambda: 0.02, raise_error))
     answering = asyncio.create_task(pace.repeat(Clock(), lambda: 0.02, count_answer))
     async with asyncio.timeout(30):
         await asyncio.wait((failing,))
-        await enough.wait()
+        await polling_continued.wait()
     assert isinstance(failing.exception(), ValueError)
     answering.cancel()
 
 
-@pytest.mark.parametrize("sign", [lambda pace: pace.note_response("tikv1", SILENT_ANSWER), Pace.resume_full_pace])
-async def test_first_bad_response_and_events_wake_idle_pollers(sign: Callable[[Pace], None]) -> None:
-    pace, requested = Pace(lambda: 3), asyncio.Queue[None]()
+@pytest.mark.parametrize("wake", [lambda pace: pace.note_response("tikv1", SILENT_ANSWER), Pace.resume_full_pace])
+async def test_first_bad_response_and_events_wake_idle_pollers(wake: Callable[[Pace], None]) -> None:
+    pace = Pace(count_processes=lambda: 3)
+    requested = asyncio.Queue[None]()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
 
     async def send_request() -> None:
         requested.put_nowait(None)
 
-    resting = asyncio.create_task(
+    poller = asyncio.create_task(
         pace.repeat(Clock(), lambda: 0.25 if pace.poll_rate is PollRate.FULL else 3600.0, send_request)
     )
     async with asyncio.timeout(30):
         await requested.get()  # the next poll would come in an hour
         await asyncio.sleep(0.01)
-        sign(pace)
+        wake(pace)
         await requested.get()
-    resting.cancel()
+    poller.cancel()

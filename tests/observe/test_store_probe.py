@@ -14,7 +14,8 @@ from .servers import answer_ok, run_server
 async def test_relaxed_probe_reports_its_period() -> None:
     """Judged by the default 250ms interval, the probe would look stale and every fault would be refused."""
     reported: list[Observation] = []
-    clock, pace = Clock(), Pace(lambda: 3)
+    clock = Clock()
+    pace = Pace(count_processes=lambda: 3)
     async with run_server(answer_ok) as url:
         health = HealthReporter("probes", reported.append, clock, PERIODS[Poll.PUBLISHED_PORT].full)
         probe = ServerProbe("tikv0", lambda: url, lambda: url, clock, reported.append, health, pace=pace)
@@ -22,5 +23,5 @@ async def test_relaxed_probe_reports_its_period() -> None:
         for _ in range(3 * LEARNING_ANSWERS):
             pace.note_response("tikv0", {"status": 200, "rtt_ms": 1.0})
         await probe.request_status()
-    said = next(o for o in reported if o.kind == "source/probes")
-    assert said.data == {"ok": True, "period_s": PERIODS[Poll.PUBLISHED_PORT].calm}
+    health_report = next(o for o in reported if o.kind == "source/probes")
+    assert health_report.data == {"ok": True, "period_s": PERIODS[Poll.PUBLISHED_PORT].calm}

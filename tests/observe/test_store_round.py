@@ -15,7 +15,7 @@ from console.observe.tikv import ServerProbe
 
 
 @dataclass
-class NotedProbe:
+class RecordingProbe:
     """A probe that only notes its requests."""
 
     name: str
@@ -29,27 +29,30 @@ class NotedProbe:
 
 
 async def test_suspects_are_polled_every_tick_and_others_once_per_round() -> None:
-    beats, queue, pace = 10, asyncio.Queue[str](), Pace(lambda: 3)
-    urls = {f"tikv{n}": "" for n in range(beats * STORES_PER_BEAT)}
+    ticks = 10
+    queue = asyncio.Queue[str]()
+    pace = Pace(count_processes=lambda: 3)
+    urls = {f"tikv{n}": "" for n in range(ticks * STORES_PER_BEAT)}
     pace.note_response("tikv7", {"error": "ReadTimeout"})
+    # There are two suspect stores: tikv7 timed out, and tikv8 is on the suspect list.
     stores = RoundRobinProbe(
-        urls, lambda n: cast(ServerProbe, NotedProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(50), pace
+        urls, lambda n: cast(ServerProbe, RecordingProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(speed=50), pace
     )
     requested: list[str] = []
     async with run_meanwhile("round", stores.run()):
         while not urls.keys() <= set(requested):
             requested.append(await queue.get())
     assert {name: requested.count(name) for name in requested if requested.count(name) > 1} == {
-        "tikv7": beats,
-        "tikv8": beats,
+        "tikv7": ticks,
+        "tikv8": ticks,
     }
     assert set(requested) - urls.keys() == {"tikv7 metrics", "tikv8 metrics"}
 
 
 def test_large_store_list_is_read_from_one_responsive_member() -> None:
-    turn = StoreListTurn(lambda: 1000)
+    turn = StoreListTurn(count_stores=lambda: 1000)  # listed every 4s, or every 20s while idle
     assert not turn.take_turn(0.0, has_answered=False)
     assert [turn.take_turn(t, has_answered=True) for t in (0.0, 0.0, 2.0, 4.0)] == [True, False, False, True]
     assert [turn.take_turn(t, has_answered=True, is_idle=True) for t in (8.0, 24.0)] == [False, True]
     assert turn.take_turn(28.0, has_answered=True), "the first failure restores the normal period"
-    assert StoreListTurn(lambda: 3).take_turn(0.0, has_answered=False)
+    assert StoreListTurn(count_stores=lambda: 3).take_turn(0.0, has_answered=False)

@@ -7,7 +7,7 @@ from console.observe.timestamp_rounds import UNMEASURED_PERIOD_ROUNDS, Timestamp
 MEMBERS = ["pd0", "pd1", "pd2"]
 
 
-class Members:
+class MockMembers:
     """PD members that respond immediately, fail immediately or hang."""
 
     def __init__(self) -> None:
@@ -18,11 +18,12 @@ class Members:
         self._open: list[str] = []
         self.rounds = TimestampRounds(lambda: MEMBERS, lambda: self.leader, self._send)
 
-    def play(self, count: int) -> list[float | None]:
+    def run_rounds(self, count: int) -> list[float | None]:
+        """Reset `sent`, run 1s rounds, and return each one's TSO wait in seconds: 0 if served, None if unmeasured."""
         self.sent.clear()
-        return [self._play_round() for _ in range(count)]
+        return [self._run_round() for _ in range(count)]
 
-    def _play_round(self) -> float | None:
+    def _run_round(self) -> float | None:
         self.rounds.begin_round()
         self._answer()
         self.rounds.repeat_open_request()
@@ -41,53 +42,53 @@ class Members:
 
 
 def test_healthy_round_queries_only_leader() -> None:
-    members = Members()
-    assert members.play(1) == [0.0]
-    assert members.play(3) == [0.0] * 3
+    members = MockMembers()
+    assert members.run_rounds(1) == [0.0]
+    assert members.run_rounds(3) == [0.0] * 3
     assert members.sent == ["pd0"] * 3
 
 
 def test_paused_leader_does_not_delay_other_members() -> None:
-    members = Members()
-    members.play(1)
+    members = MockMembers()
+    members.run_rounds(1)
     members.frozen = {"pd0"}
-    assert members.play(3) == [1.0, 2.0, 3.0]
+    assert members.run_rounds(3) == [1.0, 2.0, 3.0]
     assert members.sent == ["pd0", *["pd1", "pd2"] * 3]
     members.leader = "pd2"
-    assert members.play(1) == [0.0]
-    assert members.play(1) == [0.0]
+    assert members.run_rounds(1) == [0.0]
+    assert members.run_rounds(1) == [0.0]
     assert members.sent == ["pd2"]
 
 
 def test_a_moved_leader_is_found_within_the_round() -> None:
-    members = Members()
-    members.play(1)
+    members = MockMembers()
+    members.run_rounds(1)
     members.leader = "pd1"
-    assert members.play(2) == [0.0, 0.0]
+    assert members.run_rounds(2) == [0.0, 0.0]
 
 
 def test_failures_are_retried_twice_per_round() -> None:
-    members = Members()
-    members.play(1)
+    members = MockMembers()
+    members.run_rounds(1)
     members.unreachable = {"pd0"}
-    assert members.play(1) == [1.0]
+    assert members.run_rounds(1) == [1.0]
     assert members.sent == ["pd0", *MEMBERS, *MEMBERS]
 
 
 def test_never_reachable_tso_is_unmeasured_and_polled_rarely() -> None:
-    members = Members()
+    members = MockMembers()
     members.unreachable = set(MEMBERS)
-    assert set(members.play(UNMEASURED_PERIOD_ROUNDS)) == {None}
+    assert set(members.run_rounds(UNMEASURED_PERIOD_ROUNDS)) == {None}
     assert members.sent == MEMBERS
     members.unreachable.clear()
-    assert members.play(1) == [0.0]
+    assert members.run_rounds(1) == [0.0]
 
 
 def test_never_reachable_leader_is_not_a_stall() -> None:
-    members = Members()
+    members = MockMembers()
     members.unreachable = {"pd2"}
-    members.play(1)
+    members.run_rounds(1)
     members.leader = "pd2"
-    assert set(members.play(2 * UNMEASURED_PERIOD_ROUNDS)) == {None}
+    assert set(members.run_rounds(2 * UNMEASURED_PERIOD_ROUNDS)) == {None}
     members.leader = "pd1"
-    assert members.play(1) == [0.0]
+    assert members.run_rounds(1) == [0.0]

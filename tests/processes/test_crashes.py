@@ -22,13 +22,14 @@ from tests.tikv.crash_logs import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_W
 from .conftest import DEADLINE_S, StandIns, inject, open_console, revert, wait_for_name
 
 
-def crash(servers: StandIns, name: str, file: str, words: str) -> None:
+def crash(servers: StandIns, name: str, file: str, output_text: str) -> None:
+    """Append text to one of the server's output files, then kill the server."""
     with (servers.folder[name] / file).open("a") as output:
-        output.write(words)
+        output.write(output_text)
     servers.find(name).kill()
 
 
-async def wait_for_marks(session: Session) -> None:
+async def wait_for_log_offsets(session: Session) -> None:
     """Wait until the console knows where the output of each running process begins."""
     files = session.resources.actor.lab.log_files
     running = lambda: [c for c in session.sources.directory.instances.values() if c.pid]  # noqa: E731
@@ -45,7 +46,7 @@ async def list_summaries(session: Session) -> list[str]:
 async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
-        await wait_for_marks(session)
+        await wait_for_log_offsets(session)
         crash(servers, "tikv0", "tikv.log", SNAPSHOT_PANIC)
         await wait_for_name(session, "crash", "tikv0")
         assert session.diagnosed[0].diagnosis.narrative.startswith(f"tikv0 crashed: {SNAPSHOT_WORDS}.")
@@ -86,7 +87,7 @@ async def test_crash_before_the_session_is_reported(servers: StandIns) -> None:
 @pytest.mark.thorough
 async def test_systemd_unit_panic_is_read_from_its_host(hosts: StandIns) -> None:
     async with open_console("tiup://lab") as session:
-        await wait_for_marks(session)
+        await wait_for_log_offsets(session)
         crash(hosts, "tikv1", "tikv_stderr.log", GO_PANIC)
         await wait_for_name(session, "crash", "tikv1")
         assert await list_summaries(session) == [f"tikv1 crashed: {GO_WORDS}"]
@@ -109,7 +110,7 @@ async def test_process_watch_detects_pause_and_exit() -> None:
         process = psutil.Process(sleeper.pid)
         watch = ProcessWatch()
         watch.watch([identify_process(process)])
-        assert watch.poll() == (False, set())
+        assert watch.poll() == (False, set())  # (has_exit, paused_pids)
         process.suspend()
         os.waitpid(sleeper.pid, os.WUNTRACED)
         assert watch.poll() == (False, {sleeper.pid})
@@ -120,15 +121,16 @@ async def test_process_watch_detects_pause_and_exit() -> None:
 
 
 @pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
-@pytest.mark.parametrize("is_collected", [False, True])
-def test_exit_signal_is_read_without_reaping_process(is_collected: bool) -> None:
+@pytest.mark.parametrize("is_reaped", [False, True])
+def test_exit_signal_is_read_without_reaping_process(is_reaped: bool) -> None:
     with subprocess.Popen(["sleep", "600"]) as sleeper:
         status = ExitStatus(identify_process(psutil.Process(sleeper.pid)), os.geteuid())
         assert status.read_code() is None
         sleeper.terminate()
-        os.waitid(os.P_PID, sleeper.pid, os.WEXITED | (0 if is_collected else os.WNOWAIT))
+        os.waitid(os.P_PID, sleeper.pid, os.WEXITED | (0 if is_reaped else os.WNOWAIT))
         kernel = tuple(int(number) for number in re.findall(r"\d+", os.uname().release)[:2])
-        assert status.read_code() == (None if is_collected and kernel < (6, 15) else 128 + signal.SIGTERM)
+        # Only Linux 6.15 and later keep the exit status of a reaped process.
+        assert status.read_code() == (None if is_reaped and kernel < (6, 15) else 128 + signal.SIGTERM)
         status.close()
 
 
@@ -147,4 +149,6 @@ async def test_sigabrt_is_reported_as_crash(servers: StandIns) -> None:
 async def test_long_remote_log_is_read_in_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_files, "PAGE_BYTES", 4)
     (tmp_path / "log").write_text("0123456789\nabc")
-    assert (await log_files.read_remote_tail(Shell(), str(tmp_path / "log"), 1, 99)).text == "123456789\nabc"
+    assert (
+        await log_files.read_remote_tail(Shell(), str(tmp_path / "log"), offset=1, max_bytes=99)
+    ).text == "123456789\nabc"

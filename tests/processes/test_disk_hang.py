@@ -34,7 +34,7 @@ async def test_disk_hang_blocks_syncs_and_revert_restarts_dead_store(servers: St
         await inject(session, "disk-hang", "tikv1")
         sync = asyncio.create_task(client.get(f"{url}/sync", timeout=60))
         assert (await client.get(f"{url}/status", timeout=30)).status_code == 200
-        assert not (await asyncio.wait({sync}, timeout=0.5))[0]
+        assert not (await asyncio.wait({sync}, timeout=0.5))[0]  # the sync is still blocked
         await revert(session)
         assert (await sync).status_code == 200
 
@@ -52,6 +52,7 @@ async def test_disk_hang_ends_without_the_console(servers: StandIns, monkeypatch
     lab = await find_local_lab(servers.id, NO_TLS)
     listed = await lab.list_instances()
     kind = load_platform("processes").kinds["disk-hang"]
+    # A 3s fault on pd0, with a unique ID.
     await kind.apply(lab, await kind.plan(lab, listed[0], InjectionSpec(f"{time.time_ns():x}"[-8:], {}, 3, listed)))
     await lab.disconnect()
     wait_until(lambda: is_traced(servers, "pd0"))

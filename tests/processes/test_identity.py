@@ -1,4 +1,8 @@
-"""Test matching local processes to cluster members and their status ports."""
+"""Test matching local processes to cluster members and their status ports.
+
+The `servers` fixture runs mock processes for pd0 and tikv0 to tikv2. `start()` without names starts all of them.
+`update_pd()` makes the mock PD report the fixture's current `id`, `pd_name`, `states` and `advertised` addresses.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ from .conftest import DEADLINE_S, STORES, StandIns, is_listening, open_console, 
 pytestmark = pytest.mark.thorough
 
 
-async def list_servers(servers: StandIns) -> dict[str, InstanceFacts]:
+async def discover_servers(servers: StandIns) -> dict[str, InstanceFacts]:
     lab = await find_local_lab(servers.id, NO_TLS)
     listed = await lab.list_instances()
     await lab.disconnect()
@@ -35,26 +39,28 @@ async def list_servers(servers: StandIns) -> dict[str, InstanceFacts]:
 
 
 @contextmanager
-def run_idle_program(servers: StandIns, line: str) -> Iterator[None]:
-    program, *options = line.split()
+def run_idle_program(servers: StandIns, command_line: str) -> Iterator[None]:
+    """Run a process that has this command line and does nothing, for discovery to find."""
+    program, *options = command_line.split()
     (servers.bin.parent / program).write_text("print(flush=True); input()")
     command = [sys.executable, "-S", program, *options]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=servers.bin.parent, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as idle:
-        idle.stdout.readline()
+        idle.stdout.readline()  # wait until it has started
         yield
 
 
 @pytest.mark.parametrize(
-    ("options", "is_ours"),
+    ("options", "is_member"),
     [("--store=tikv --path={pd}", True), ("--store=unistore --path={pd}", False), ("--store=tikv --path=db9", False)],
+    ids=["this PD", "embedded storage", "another PD"],
 )
 async def test_a_tidb_belongs_to_the_cluster_whose_data_it_serves(
-    servers: StandIns, options: str, is_ours: bool
+    servers: StandIns, options: str, is_member: bool
 ) -> None:
     servers.start("pd0")
     with run_idle_program(servers, f"tidb-server {options.format(pd=servers.address['pd0'])}"):
-        assert ("tidb0" in await list_servers(servers)) == is_ours
+        assert ("tidb0" in await discover_servers(servers)) == is_member
 
 
 async def test_pd_microservice_is_reported_as_unmonitored(servers: StandIns) -> None:
@@ -70,7 +76,7 @@ async def test_member_number_comes_from_pd_name(servers: StandIns) -> None:
     servers.pd_name = "pd-2"
     servers.update_pd()
     servers.start("pd0")
-    assert list(await list_servers(servers)) == ["pd2"]
+    assert list(await discover_servers(servers)) == ["pd2"]
 
 
 async def test_listen_and_advertised_addresses_may_differ(servers: StandIns) -> None:
@@ -79,17 +85,17 @@ async def test_listen_and_advertised_addresses_may_differ(servers: StandIns) -> 
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
 
-        def list_well() -> list[str]:
+        def list_healthy() -> list[str]:
             evaluated = (h for role in (Role.PD, Role.STORE) for h in evaluate_components(session.view().cluster, role))
             return [health.name if health.well else "" for health in evaluated]
 
-        assert await session.wait_until(lambda: list_well() == ["pd0", *STORES], DEADLINE_S), list_well()
+        assert await session.wait_until(lambda: list_healthy() == ["pd0", *STORES], DEADLINE_S), list_healthy()
 
 
 async def test_shared_status_port_does_not_affect_other_store(servers: StandIns) -> None:
     servers.status["tikv1"] = servers.status["tikv0"]
     servers.start("pd0", "tikv0", "tikv2")
-    servers.start("tikv1")
+    servers.start("tikv1")  # starts last, so tikv0 owns the status port
     wait_until(lambda: is_listening(servers.address["tikv1"]))
     async with open_console(f"local://{servers.id}") as session:
         servers.find("tikv0").kill()
@@ -111,7 +117,7 @@ async def test_tombstone_store_is_removed_from_view(servers: StandIns, monkeypat
         servers.find("tikv2").kill()
         assert await session.wait_until(lambda: "tikv2" not in session.view().cluster.instances, DEADLINE_S)
         assert not [f for i in session.view().incidents for f in i.findings if f.active and f.component == "tikv2"]
-    assert list(await list_servers(servers)) == ["pd0", "tikv0", "tikv1"]
+    assert list(await discover_servers(servers)) == ["pd0", "tikv0", "tikv1"]
 
 
 async def test_tombstone_address_is_ignored_until_store_is_up(
@@ -132,10 +138,11 @@ async def test_tombstone_address_is_ignored_until_store_is_up(
 async def test_store_with_deleted_config_is_identified_by_port(servers: StandIns) -> None:
     servers.start("pd0")
     command = [word for word in servers.build_command("tikv1") if not word.startswith(("--addr", "--advertise-addr"))]
+    # The mock listens on STANDIN_ADDR, so neither its command line nor a config file reveals the address.
     with subprocess.Popen([*command, "--config=gone.toml"], env={"STANDIN_ADDR": servers.address["tikv1"]}) as store:
         try:
             servers.wait("tikv1")
-            listed = await list_servers(servers)
+            listed = await discover_servers(servers)
         finally:
             store.kill()
     assert [facts.id for facts in listed.values() if facts.pid == store.pid] == [f"store@{servers.address['tikv1']}"]
@@ -147,24 +154,25 @@ async def test_member_is_probed_at_its_bound_address(servers: StandIns) -> None:
     servers.update_pd()
     servers.start("pd0")
     (found,) = (s for s in discovery.find_servers() if s.process.pid == servers.find("pd0").pid)
-    by_default = replace(found, instance=replace(found.instance, status=f"127.0.0.1:{port}"))
-    assert locate_instance(by_default).status == f"127.0.0.7:{port}"
+    with_default_address = replace(found, instance=replace(found.instance, status=f"127.0.0.1:{port}"))
+    assert locate_instance(with_default_address).status == f"127.0.0.7:{port}"
 
 
 @pytest.mark.parametrize(
-    ("here", "state", "reason"),
+    ("local_stores", "remote_state", "reason"),
     [
         (["tikv0"], "Up", "1 of the 4 stores that PD lists: --local sees only this host"),
         (STORES, "Down", "127.0.0.9:7 is already down"),
     ],
+    ids=["most stores are remote", "a remote store is down"],
 )
 async def test_quorum_guard_counts_stores_on_other_hosts(
-    servers: StandIns, here: list[str], state: str, reason: str
+    servers: StandIns, local_stores: list[str], remote_state: str, reason: str
 ) -> None:
-    servers.advertised["far"] = "127.0.0.9:7"
-    servers.states["far"] = state
+    servers.advertised["remote"] = "127.0.0.9:7"
+    servers.states["remote"] = remote_state
     servers.update_pd()
-    servers.start("pd0", *here)
+    servers.start("pd0", *local_stores)
     async with open_console(f"local://{servers.id}", store_count=4) as session:
         refusal = await session.operations.inject(InjectionRequest("pause", "tikv0"))
     assert refusal.code == "QUORUM"
@@ -173,7 +181,7 @@ async def test_quorum_guard_counts_stores_on_other_hosts(
 
 async def test_discovery_waits_for_starting_pd(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster_id = servers.id
-    servers.id = ""
+    servers.id = ""  # the mock PD acts as if it were still starting
     servers.update_pd()
     servers.start("pd0")
     monkeypatch.setattr(membership, "ID_TIMEOUT_S", 0)
@@ -181,5 +189,5 @@ async def test_discovery_waits_for_starting_pd(servers: StandIns, monkeypatch: p
         await find_local_lab(cluster_id, NO_TLS)
     monkeypatch.setattr(membership, "ID_TIMEOUT_S", DEADLINE_S)
     servers.id = cluster_id
-    asyncio.get_running_loop().call_later(0.3, servers.update_pd)
-    assert list(await list_servers(servers)) == ["pd0"]
+    asyncio.get_running_loop().call_later(0.3, servers.update_pd)  # PD becomes ready during discovery
+    assert list(await discover_servers(servers)) == ["pd0"]

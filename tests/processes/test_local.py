@@ -14,6 +14,7 @@ import psutil
 import pytest
 
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError
 from console.platforms.processes import discovery
 from console.platforms.processes.lab import get_cluster_folder
@@ -33,8 +34,8 @@ async def test_killed_store_is_diagnosed_and_restarted_without_secrets(servers: 
         await revert(session)
     started = servers.find("tikv1")
     assert (started.cwd(), started.environ()["TZ"]) == (str(servers.folder["tikv1"]), "UTC")
-    kept = json.dumps(dict(injection.undo)) + (get_cluster_folder() / f"{servers.id}.json").read_text()
-    assert "hunter2" not in kept + repr(started.environ())
+    stored = json.dumps(dict(injection.undo)) + (get_cluster_folder() / f"{servers.id}.json").read_text()
+    assert "hunter2" not in stored + repr(started.environ())  # the fixture puts this secret in the environment
 
 
 @pytest.mark.thorough
@@ -68,12 +69,13 @@ async def test_consent_applies_to_one_cluster_id(servers: StandIns) -> None:
 @pytest.mark.thorough
 def test_allow_requires_confirmation_and_is_audited(servers: StandIns, capsys: pytest.CaptureFixture[str]) -> None:
     servers.start()
-    consent, words = get_cluster_folder() / f"{servers.id}.allowed", ["allow", "--local", servers.id]
-    assert (run(words), consent.exists()) == (2, False)
-    assert (run([*words, "--yes"]), consent.exists()) == (0, True)
-    assert (run([*words, "--revoke"]), consent.exists()) == (0, False)
+    consent = get_cluster_folder() / f"{servers.id}.allowed"
+    args = ["allow", "--local", servers.id]
+    assert (run(args), consent.exists()) == (ExitCode.USAGE, False)
+    assert (run([*args, "--yes"]), consent.exists()) == (ExitCode.OK, True)
+    assert (run([*args, "--revoke"]), consent.exists()) == (ExitCode.OK, False)
     capsys.readouterr()
-    assert run(["audit", "list", "--json"]) == 0
+    assert run(["audit", "list", "--json"]) == ExitCode.OK
     printed = capsys.readouterr().out
     assert all(word in printed for word in ('"allow"', '"revoke"', servers.id))
 
@@ -124,23 +126,23 @@ async def test_faults_that_would_end_playground_are_refused(servers: StandIns) -
 def test_documented_quick_start_is_repeatable(servers: StandIns) -> None:
     page = (Path(__file__).parents[2] / "docs/connect.md").read_text().partition("## TiUP and bare processes")[2]
     lines = [shlex.split(line, comments=True) for line in page.split("```")[1].strip().splitlines()]
-    allow, kill, status, revert_all = (words[1:] for words in lines if words[0] == "chaos-console")
+    allow, kill, status, revert_all = (args[1:] for args in lines if args[0] == "chaos-console")
     servers.start_playground("tiup-playground")
-    assert run([*allow, "--yes"]) == 0
+    assert run([*allow, "--yes"]) == ExitCode.OK
     for _ in range(2):
-        assert run(kill) == 0
+        assert run(kill) == ExitCode.OK
         assert servers.find("tikv1") is None
-        assert run(status) == 1
-        assert run(revert_all) == 0
+        assert run(status) == ExitCode.CHECK_FAILED
+        assert run(revert_all) == ExitCode.OK
         assert is_listening(servers.status["tikv1"])
 
 
 @pytest.mark.thorough
 def test_watchdog_restarts_server_after_console_is_killed(servers: StandIns) -> None:
     servers.start()
-    assert run(["allow", "--local", servers.id, "--yes"]) == 0
-    words = ("inject", "kill", "tikv2", "--local", servers.id, "--watch", "--allow-quorum-loss")
-    console = subprocess.Popen([sys.executable, "-m", "console", *words], stdout=subprocess.DEVNULL)
+    assert run(["allow", "--local", servers.id, "--yes"]) == ExitCode.OK
+    args = ("inject", "kill", "tikv2", "--local", servers.id, "--watch", "--allow-quorum-loss")
+    console = subprocess.Popen([sys.executable, "-m", "console", *args], stdout=subprocess.DEVNULL)
     wait_until(lambda: servers.find("tikv2") is None or console.poll() is not None)
     assert console.poll() is None
     children = psutil.Process(console.pid).children()
@@ -189,7 +191,7 @@ async def test_multiple_clusters_require_a_choice(servers: StandIns, tmp_path: P
 
 
 @pytest.mark.parametrize(
-    ("words", "config", "dialled", "status"),
+    ("args", "config", "dialled", "status"),
     [
         ("tikv-server", "", ["127.0.0.1:20160"], "127.0.0.1:20180"),
         ("tikv-server -A 0.0.0.0:7 --advertise-addr db1:7 --status-addr=[::]:8", "", ["db1:7"], "127.0.0.1:8"),
@@ -203,12 +205,13 @@ async def test_multiple_clusters_require_a_choice(servers: StandIns, tmp_path: P
     ],
 )
 def test_addresses_come_from_options_files_and_defaults(
-    tmp_path: Path, words: str, config: str, dialled: list[str], status: str
+    tmp_path: Path, args: str, config: str, dialled: list[str], status: str
 ) -> None:
-    program, *options = words.split()
+    program, *options = args.split()
     (tmp_path / program).write_text("print(flush=True); input()")
     (tmp_path / "own.toml").write_text(config)
-    command, pipe = [sys.executable, program, *options], subprocess.PIPE
+    command = [sys.executable, program, *options]
+    pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as process:
         process.stdout.readline()
         (found,) = (s for s in discovery.find_servers() if s.process.pid == process.pid)

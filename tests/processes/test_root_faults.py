@@ -20,7 +20,8 @@ from console.tikv.tls import NO_TLS
 from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
 pytestmark = pytest.mark.usefixtures("nftables")
-LINKED, CUT = [True, True], [False, False]  # over the old connection, and over a new one
+CONNECTED, BLOCKED = [True, True], [False, False]  # over the old connection, and over a new one
+# Each link is (source, destination).
 LINKS = (("tikv0", "tikv1"), ("tikv1", "tikv0"), ("tikv0", "tikv2"), ("tikv0", "pd0"), ("tikv2", "tikv1"))
 
 
@@ -28,19 +29,19 @@ def read_ruleset() -> str:
     return subprocess.run(["nft", "list", "ruleset"], capture_output=True, text=True, check=True).stdout
 
 
-def read_groups(servers: StandIns) -> list[str]:
+def read_cgroups(servers: StandIns) -> list[str]:
     return [Path(f"/proc/{servers.find(name).pid}/cgroup").read_text() for name in servers.address]
 
 
-async def list_cut_links(servers: StandIns, links: tuple[tuple[str, str], ...] = LINKS) -> set[tuple[str, str]]:
+async def list_blocked_links(servers: StandIns, links: tuple[tuple[str, str], ...] = LINKS) -> set[tuple[str, str]]:
     found = await asyncio.gather(*(asyncio.to_thread(servers.probe_link, a, servers.address[b]) for a, b in links))
-    assert all(answers in (LINKED, CUT) for answers in found), found
-    return {link for link, answers in zip(links, found, strict=True) if answers == CUT}
+    assert all(answers in (CONNECTED, BLOCKED) for answers in found), found
+    return {link for link, answers in zip(links, found, strict=True) if answers == BLOCKED}
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("kind", "target", "cut"),
+    ("kind", "target", "blocked"),
     [
         ("isolate-peers", "tikv0", {("tikv0", "tikv1"), ("tikv1", "tikv0"), ("tikv0", "tikv2")}),
         ("isolate-pd", "tikv0", {("tikv0", "pd0")}),
@@ -48,27 +49,30 @@ async def list_cut_links(servers: StandIns, links: tuple[tuple[str, str], ...] =
         ("cut-between", "tikv0~tikv1", {("tikv0", "tikv1"), ("tikv1", "tikv0")}),
     ],
 )
-async def test_partition_isolates_only_its_servers(servers: StandIns, kind: str, target: str, cut: set) -> None:
+async def test_partition_isolates_only_its_servers(servers: StandIns, kind: str, target: str, blocked: set) -> None:
     servers.start()
-    groups, urls = read_groups(servers), [f"http://{address}/status" for address in servers.address.values()]
+    original_cgroups = read_cgroups(servers)
+    urls = [f"http://{address}/status" for address in servers.address.values()]
     with httpx.Client(trust_env=False, timeout=30) as bystander:
         assert [bystander.get(url).status_code for url in urls] == [200] * 4
         async with open_console(f"local://{servers.id}") as session:
-            assert await list_cut_links(servers) == set()
+            assert await list_blocked_links(servers) == set()
             await inject(session, kind, target)
-            assert await list_cut_links(servers) == cut
+            assert await list_blocked_links(servers) == blocked
             assert [bystander.get(url).status_code for url in urls] == [200] * 4
             assert all(map(is_listening, servers.address.values()))
             await revert(session)
-    assert (await list_cut_links(servers), read_ruleset(), read_groups(servers)) == (set(), "", groups)
+    assert (await list_blocked_links(servers), read_ruleset(), read_cgroups(servers)) == (set(), "", original_cgroups)
 
 
 @pytest.mark.thorough
 async def test_partitioned_zone_stays_connected_internally(servers: StandIns) -> None:
     servers.start()
-    assert await list_cut_links(servers) == set()
-    groups, lab = read_groups(servers), await find_local_lab(servers.id, NO_TLS)
-    listed, kind = await lab.list_instances(), load_platform("processes").kinds["partition"]
+    assert await list_blocked_links(servers) == set()
+    original_cgroups = read_cgroups(servers)
+    lab = await find_local_lab(servers.id, NO_TLS)
+    listed = await lab.list_instances()
+    kind = load_platform("processes").kinds["partition"]
     zone = [each for each in listed if each.service in ("tikv0", "tikv1")]
     specs = [InjectionSpec(f"0a0b0c0{n}", {}, 60, listed, targets=zone, domain="zone:a") for n in range(2)]
     undos = [await kind.plan(lab, target, spec) for target, spec in zip(zone, specs, strict=True)]
@@ -80,13 +84,13 @@ async def test_partitioned_zone_stays_connected_internally(servers: StandIns) ->
         rule = f"tcp dport {{ {ports} }} ct mark set {undos[0]['internal']['mark']}"
         table = f"table inet test {{ chain out {{ type filter hook output priority -7; {rule}; }}; }}"
         subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
-        assert await list_cut_links(servers) == {("tikv0", "tikv2"), ("tikv0", "pd0"), ("tikv2", "tikv1")}
+        assert await list_blocked_links(servers) == {("tikv0", "tikv2"), ("tikv0", "pd0"), ("tikv2", "tikv1")}
     finally:
         subprocess.run(["nft", "delete table inet test"], check=False)
         for undo in undos:
             await kind.revert(lab, undo)
         await lab.disconnect()
-    assert (await list_cut_links(servers), read_ruleset(), read_groups(servers)) == (set(), "", groups)
+    assert (await list_blocked_links(servers), read_ruleset(), read_cgroups(servers)) == (set(), "", original_cgroups)
 
 
 @pytest.mark.thorough
@@ -95,7 +99,7 @@ async def test_delay_affects_one_process(servers: StandIns) -> None:
     async with open_console(f"local://{servers.id}") as session:
         await inject(session, "latency", "tikv0", delay=1500)  # longer than the mock server's timeout
         links = (("tikv1", "tikv0"), ("tikv1", "tikv2"), ("tikv2", "pd0"))
-        assert await list_cut_links(servers, links) == {("tikv1", "tikv0")}
+        assert await list_blocked_links(servers, links) == {("tikv1", "tikv0")}
         await revert(session)
     assert read_ruleset() == ""
 
@@ -103,13 +107,13 @@ async def test_delay_affects_one_process(servers: StandIns) -> None:
 @pytest.mark.thorough
 async def test_cpu_limit_is_diagnosed_and_reverted(servers: StandIns) -> None:
     servers.start()
-    groups = read_groups(servers)
+    original_cgroups = read_cgroups(servers)
     async with open_console(f"local://{servers.id}") as session:
         assert await session.wait_until(lambda: bool(session.view().cluster.instances["tikv1"].limits), 60)
         await inject(session, "cpu", "tikv1", percent=50)
         await wait_for_name(session, "cpu", "tikv1")
         await revert(session)
-    assert read_groups(servers) == groups
+    assert read_cgroups(servers) == original_cgroups
 
 
 @pytest.mark.thorough
@@ -120,8 +124,11 @@ async def test_a_partition_ends_without_the_console(
     """The timer removes the rules. If it is killed too, they expire in the kernel."""
     monkeypatch.setattr(host_fault, "TIMER_MARGIN_S", 0)
     servers.start()
-    groups, lab = read_groups(servers), await find_local_lab(servers.id, NO_TLS)
-    listed, kind = await lab.list_instances(), load_platform("processes").kinds["partition"]
+    original_cgroups = read_cgroups(servers)
+    lab = await find_local_lab(servers.id, NO_TLS)
+    listed = await lab.list_instances()
+    kind = load_platform("processes").kinds["partition"]
+    # A 4s partition of tikv0, with a unique ID.
     undo = await kind.plan(lab, listed[1], InjectionSpec(f"{time.time_ns():x}"[-8:], {}, 4, listed))
     await kind.apply(lab, undo)
     assert not is_listening(servers.address["tikv0"])
@@ -130,17 +137,19 @@ async def test_a_partition_ends_without_the_console(
     wait_until(lambda: is_listening(servers.address["tikv0"]))
     if not has_timer:
         await kind.revert(lab, undo)
-    wait_until(lambda: (read_ruleset(), read_groups(servers)) == ("", groups))
+    wait_until(lambda: (read_ruleset(), read_cgroups(servers)) == ("", original_cgroups))
     await lab.disconnect()
 
 
 @pytest.mark.thorough
 async def test_memory_limit_requires_dedicated_cgroup(servers: StandIns) -> None:
     servers.start()
-    own = Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text().partition(":memory:")[2].partition("\n")[0]
-    if not own:
+    current_cgroup = (
+        Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text().partition(":memory:")[2].partition("\n")[0]
+    )
+    if not current_cgroup:
         pytest.skip("the test makes a control group of version 1")
-    group = Path(f"/sys/fs/cgroup/memory{own}/test-{servers.id}")
+    group = Path(f"/sys/fs/cgroup/memory{current_cgroup}/test-{servers.id}")
     group.mkdir()
     try:
         (group / "cgroup.procs").write_text(str(servers.find("tikv1").pid))

@@ -32,6 +32,7 @@ from console.faults.scratch.record import (
     read_record,
     use_lab,
 )
+from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
@@ -47,9 +48,11 @@ from console.settings import get_state_dir
 
 from .conftest import StandIns, inject, open_console, refuse, revert, wait_until
 
+OWNER_UID = 4001
+OTHER_UID = 4002
 HERE = Path(__file__).parent
 # It starts a temporary lab as `experiment run` does, and says when that is ready.
-OWNER = """import asyncio, sys
+LAB_OWNER_SCRIPT = """import asyncio, sys
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.scratch import ScratchSpec
 from console.session.scratch_labs import run_temporary_lab
@@ -78,6 +81,7 @@ def list_lab_processes() -> list[psutil.Process]:
 
 @pytest.fixture
 def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """A directory of mock binaries. They fail at startup if their config sets `refuse` or `killed`."""
     monkeypatch.setattr(lifecycle, "POLL_S", 0.05)
     yield write_programs(tmp_path / "programs", "pd-server", "tikv-server", "tidb-server")
     for process in list_lab_processes():
@@ -95,6 +99,7 @@ async def open_scratch(programs: Path) -> AsyncIterator[tuple[Session, ScratchRe
 
 
 def write_file(record: ScratchRecord, name: str) -> Path:
+    """Make the mock tikv0 create a data file, as a client write would, and return its path."""
     httpx.get(f"http://127.0.0.1:{record.ports['tikv0'].second}/write/{name}", trust_env=False).raise_for_status()
     return get_data_folder(record, "tikv0") / name
 
@@ -102,19 +107,22 @@ def write_file(record: ScratchRecord, name: str) -> Path:
 @pytest.mark.thorough
 def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     settings = ["--set", "tikv1:raftstore.lease=50s", "--set", "pd:lease=3", "--set", "log-level=info"]
-    assert run(["up", "--scratch", "--programs", str(programs), "--stores", "4", "--version", "8.5.7", *settings]) == 0
+    assert (
+        run(["up", "--scratch", "--programs", str(programs), "--stores", "4", "--version", "8.5.7", *settings])
+        == ExitCode.OK
+    )
     record = find_running_record()
     regions = httpx.get(f"{record.pd_urls['pd0']}/pd/api/v1/regions", trust_env=False).json()["regions"]
     assert sorted(region["leader"]["store_id"] for region in regions) == [1, 1, 2, 2, 3, 3, 4, 4]
     assert "(renamed or deprecated): tikv0:log-level\n" in capsys.readouterr().out
     assert all(MONITOR_NAME not in process.parent().cmdline() for process in list_lab_processes())
     assert [("50s" in (record.folder / f"tikv{n}.toml").read_text()) for n in range(2)] == [False, True]
-    assert run(["up", "--scratch", "--programs", str(programs)]) == 3
+    assert run(["up", "--scratch", "--programs", str(programs)]) == ExitCode.REFUSED
     capsys.readouterr()
     run(["status", "--json"])
     assert json.loads(capsys.readouterr().out)["project"] == record.name
-    assert run(["allow", "--local", record.name, "--revoke"]) == 2
-    assert run(["down"]) == 0
+    assert run(["allow", "--local", record.name, "--revoke"]) == ExitCode.USAGE
+    assert run(["down"]) == ExitCode.OK
     assert (list_lab_processes(), record.folder.exists()) == ([], False)
 
 
@@ -123,22 +131,33 @@ def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.Captu
     [
         (
             "--set=tikv0:refuse=x",
-            6,
+            ExitCode.NOT_RUN,
             "tikv0 failed to start (exit code 1, no OOM kill reported): invalid configuration: x",
         ),
-        pytest.param("--set=refuse=memory_usage_limit", 6, "is the lab's default", marks=pytest.mark.thorough),
-        pytest.param("--set=killed=true", 6, "tikv0 failed to start (exit code 137", marks=pytest.mark.thorough),
-        pytest.param("--set=raftstor.x=1", 6, "unknown setting tikv0:raftstor.x", marks=pytest.mark.thorough),
-        ("--version=7.1.0", 6, "is 8.5.7, but the lab requires 7.1.0"),
-        ("--set=storage.data-dir=/srv", 2, "manages its own paths"),
-        ("--tidb=10", 2, "0 to 9 TiDB servers"),
-        ("--zones=2", 2, "every zone needs a store"),
-        ("--set=tidb:token-limit=5", 2, "unknown server 'tidb'"),
         pytest.param(
-            "--tidb=1 --set=tidb:refuse=x", 6, "tidb0 failed to start (exit code 1", marks=pytest.mark.thorough
+            "--set=refuse=memory_usage_limit", ExitCode.NOT_RUN, "is the lab's default", marks=pytest.mark.thorough
         ),
-        pytest.param("--tidb=1 --set=tidb:tokens=5", 6, "unknown setting tidb0:tokens", marks=pytest.mark.thorough),
-        ("--docker", 2, "mutually exclusive"),
+        pytest.param(
+            "--set=killed=true", ExitCode.NOT_RUN, "tikv0 failed to start (exit code 137", marks=pytest.mark.thorough
+        ),
+        pytest.param(
+            "--set=raftstor.x=1", ExitCode.NOT_RUN, "unknown setting tikv0:raftstor.x", marks=pytest.mark.thorough
+        ),
+        ("--version=7.1.0", ExitCode.NOT_RUN, "is 8.5.7, but the lab requires 7.1.0"),
+        ("--set=storage.data-dir=/srv", ExitCode.USAGE, "manages its own paths"),
+        ("--tidb=10", ExitCode.USAGE, "0 to 9 TiDB servers"),
+        ("--zones=2", ExitCode.USAGE, "every zone needs a store"),
+        ("--set=tidb:token-limit=5", ExitCode.USAGE, "unknown server 'tidb'"),
+        pytest.param(
+            "--tidb=1 --set=tidb:refuse=x",
+            ExitCode.NOT_RUN,
+            "tidb0 failed to start (exit code 1",
+            marks=pytest.mark.thorough,
+        ),
+        pytest.param(
+            "--tidb=1 --set=tidb:tokens=5", ExitCode.NOT_RUN, "unknown setting tidb0:tokens", marks=pytest.mark.thorough
+        ),
+        ("--docker", ExitCode.USAGE, "mutually exclusive"),
     ],
 )
 def test_a_lab_that_cannot_start_leaves_nothing(
@@ -150,6 +169,7 @@ def test_a_lab_that_cannot_start_leaves_nothing(
 
 
 def find_backend(record: ScratchRecord) -> str:
+    """Connect to the SQL endpoint, and return the server name that the mock TiDB sends in its greeting."""
     host, _, port = record.sql_endpoint.partition(":")
     with socket.create_connection((host, int(port)), timeout=30) as connection:
         return connection.makefile("rb").read()[5:].decode()
@@ -159,7 +179,7 @@ def find_backend(record: ScratchRecord) -> str:
 @pytest.mark.skipif(not shutil.which("haproxy", path=scratch_programs.SYSTEM_PATH), reason="it needs haproxy")
 def test_sql_lab_balances_through_haproxy_and_labels_zones(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     options = ["--tidb", "2", "--zones", "3", "--set", "pd1:labels.zone=a", "--set", "tidb1:token-limit=5"]
-    assert run(["up", "--scratch", "--programs", str(programs), *options]) == 0
+    assert run(["up", "--scratch", "--programs", str(programs), *options]) == ExitCode.OK
     record = find_running_record()
     assert f"mysql --host 127.0.0.1 --port {record.ports['haproxy'].client} --user root" in capsys.readouterr().out
     assert {find_backend(record) for _ in range(10)} == {"tidb0", "tidb1"}
@@ -173,12 +193,13 @@ def test_sql_lab_balances_through_haproxy_and_labels_zones(programs: Path, capsy
         finally:
             await lab.disconnect()
 
+    # The zones of 3 PD, 3 TiKV and 2 TiDB servers.
     expected = dict(zip(record.spec.server_names, "aacabcab", strict=True))
     assert asyncio.run(list_zones()) == expected
     rebuilt = asyncio.run(lifecycle.build_lab(record))
     assert (rebuilt.sql_endpoint, find_backend(rebuilt)[:4]) == (record.sql_endpoint, "tidb")
-    assert len(list_lab_processes()) == len(expected) + 1
-    assert run(["down"]) == 0
+    assert len(list_lab_processes()) == len(expected) + 1  # plus HAProxy
+    assert run(["down"]) == ExitCode.OK
     assert list_lab_processes() == []
 
 
@@ -197,7 +218,7 @@ def test_record_without_tidb_fields_still_loads() -> None:
     stored |= {"spec": {"stores": 4, "version": "", "settings": []}, "memory": {"store_bytes": 1, "host_bytes": 2}}
     (make_lab_folder("scratch-000000") / "lab.json").write_text(json.dumps(stored))
     record = read_record("scratch-000000")
-    assert (record.spec, record.sql_endpoint) == (ScratchSpec(4), "")
+    assert (record.spec, record.sql_endpoint) == (ScratchSpec(stores=4), "")
 
 
 async def test_tiup_binaries_are_newest_or_requested_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -233,7 +254,7 @@ async def test_releases_are_preferred_and_nightly_dates_may_differ(
 
 
 def start_small_lab(programs: Path) -> ScratchRecord:
-    assert run(["up", "--scratch", "--programs", str(programs), "--stores", "1"]) == 0
+    assert run(["up", "--scratch", "--programs", str(programs), "--stores", "1"]) == ExitCode.OK
     return find_running_record()
 
 
@@ -253,7 +274,7 @@ def test_down_stops_servers_started_through_symlink(
         link.unlink()
     tool = [sys.executable, "-c", "input()", f"--data-dir={get_data_folder(record, 'tikv0')}"]
     with subprocess.Popen(tool, stdin=subprocess.PIPE) as bystander:
-        assert (len(servers), run(["down"]), bystander.poll()) == (4, 0, None)
+        assert (len(servers), run(["down"]), bystander.poll()) == (4, ExitCode.OK, None)
         bystander.communicate(b"\n")
     assert all(not p.is_running() or p.status() == psutil.STATUS_ZOMBIE for p in servers)
 
@@ -263,22 +284,22 @@ def test_down_stops_servers_started_through_symlink(
 def test_down_as_root_kills_only_lab_owner_processes(programs: Path) -> None:
     record = start_small_lab(programs)
     for path in (get_state_dir(), *get_state_dir().rglob("*")):
-        os.chown(path, 4001, 4001)
-    roots_own = programs / "pd-server"
-    (get_state_dir() / "soft").symlink_to(roots_own)
-    (get_state_dir() / "hard").hardlink_to(roots_own)
+        os.chown(path, OWNER_UID, OWNER_UID)
+    root_file = programs / "pd-server"
+    (get_state_dir() / "soft").symlink_to(root_file)
+    (get_state_dir() / "hard").hardlink_to(root_file)
     command = ["/bin/sh", "-c", "read line", *build_command(record, "tikv0")]
     with (
-        subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=4001) as server,
-        subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=4002) as imitator,
+        subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=OWNER_UID) as server,
+        subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=OTHER_UID) as imitator,
     ):
-        assert (run(["down"]), server.poll(), imitator.poll()) == (0, -signal.SIGKILL, None)
-    assert ((get_state_dir() / "audit.head").stat().st_uid, roots_own.stat().st_uid) == (4001, 0)
+        assert (run(["down"]), server.poll(), imitator.poll()) == (ExitCode.OK, -signal.SIGKILL, None)
+    assert ((get_state_dir() / "audit.head").stat().st_uid, root_file.stat().st_uid) == (OWNER_UID, 0)
 
 
 def test_down_fails_on_corrupt_lab_record(capsys: pytest.CaptureFixture[str]) -> None:
     (make_lab_folder("scratch-000000") / "lab.json").write_text("{")
-    assert run(["down"]) == 6
+    assert run(["down"]) == ExitCode.NOT_RUN
     assert "lab.json is corrupt" in capsys.readouterr().err
 
 
@@ -313,7 +334,7 @@ async def test_symlink_targets_are_not_changed(programs: Path, tmp_path: Path) -
 
 @pytest.mark.thorough
 def test_temporary_lab_is_removed_when_console_is_killed(programs: Path) -> None:
-    with subprocess.Popen([sys.executable, "-c", OWNER, programs], stdout=subprocess.PIPE) as owner:
+    with subprocess.Popen([sys.executable, "-c", LAB_OWNER_SCRIPT, programs], stdout=subprocess.PIPE) as owner:
         assert owner.stdout.readline() == b"ready\n"
         assert asyncio.run(scratch_labs.remove_abandoned_labs()) == []
         assert find_running_record() is None
@@ -328,16 +349,16 @@ async def test_destructive_faults_take_effect_and_revert_rebuilds_lab(programs: 
         preview = await session.operations.preview(InjectionRequest("lying-disk", "tikv0"))
         assert "ALL DATA IS LOST" in preview.undo
         kept = write_file(record, "kept")
-        lying = asyncio.create_task(inject(session, "lying-disk", "tikv0", seconds=2))
+        injecting = asyncio.create_task(inject(session, "lying-disk", "tikv0", seconds=2))
         await asyncio.to_thread(wait_until, kept.parent.with_name("tikv0.earlier").joinpath("kept").exists)
         lost = await asyncio.to_thread(write_file, record, "lost")
-        await lying
+        await injecting
         assert (kept.exists(), lost.exists()) == (True, False)
         await revert(session)
         assert not kept.exists()
 
-        of_table = InjectionRequest("damaged-file", "tikv1", {"table": 1}, allow_quorum_loss=True)
-        assert "has no SST file yet" in (await session.operations.preview(of_table)).refusal.reason
+        sst_request = InjectionRequest("damaged-file", "tikv1", {"table": 1}, allow_quorum_loss=True)
+        assert "has no SST file yet" in (await session.operations.preview(sst_request)).refusal.reason
         await inject(session, "damaged-file", "tikv1")
         assert await session.wait_until(lambda: bool(session.view().cluster.crashes), 60)
         await revert(session)

@@ -32,7 +32,7 @@ pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not all(map(shutil.which, ("useradd", "setpriv", "prlimit", SYSTEM_PYTHON))),
     reason="it needs root on Linux, util-linux and the system's Python",
 )
-ROOT_TEXT = '[server]\naddr = "only-root-knows:7"\n'
+ROOT_ONLY_CONFIG = '[server]\naddr = "only-root-knows:7"\n'
 
 
 @pytest.fixture(scope="module")
@@ -56,15 +56,16 @@ class SharedHost(StandIns):
         subprocess.run(["chown", "-R", f"{owner.uid}:{owner.gid}", folder / "data"], check=True)
         self.private = folder / "private"
         self.private.mkdir(0o700)
-        (self.private / "secret").write_text(ROOT_TEXT)
+        (self.private / "secret").write_text(ROOT_ONLY_CONFIG)
 
     def build_command(self, name: str) -> list[str]:
         return [SYSTEM_PYTHON, *super().build_command(name)[1:]]
 
     def start_as(self, user: User, name: str, *wrapper: str, **options: object) -> psutil.Process:
-        becoming = ["setpriv", f"--reuid={user.uid}", f"--regid={user.gid}", "--clear-groups"]
+        """Start a server as `user`. A `wrapper` command replaces the user switch, and must make its own."""
+        switch_user = ["setpriv", f"--reuid={user.uid}", f"--regid={user.gid}", "--clear-groups"]
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-        command = [*(wrapper or becoming), *self.build_command(name)]
+        command = [*(wrapper or switch_user), *self.build_command(name)]
         started = subprocess.Popen(command, cwd=self.folder[name], **quiet | options)
         self.wait(name)
         return psutil.Process(started.pid)
@@ -87,11 +88,12 @@ class SharedHost(StandIns):
 
 @pytest.fixture
 def host(own_network: bool, users: list[User]) -> Iterator[SharedHost]:
+    """A host on which every server except tikv0 is running."""
     with tempfile.TemporaryDirectory() as folder:
-        made = SharedHost(Path(folder), *users)
-        made.start_others()
-        yield made
-        made.close()
+        shared_host = SharedHost(Path(folder), *users)
+        shared_host.start_others()
+        yield shared_host
+        shared_host.close()
 
 
 async def kill_store(lab: LocalLab) -> dict:
@@ -227,12 +229,12 @@ async def test_foreign_process_does_not_replace_a_killed_server(host: SharedHost
 
 @pytest.mark.thorough
 def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.CaptureFixture[str]) -> None:
-    words = ["allow", "--local", host.id, "--yes", "--json"]
-    assert run(words) == 0
+    args = ["allow", "--local", host.id, "--yes", "--json"]
+    assert run(args) == 0
     assert host.stranger.name not in capsys.readouterr().out
     host.folder["tikv0"].chmod(0o777)
     host.start_as(host.stranger, "tikv0")
-    assert run(words) == 0
+    assert run(args) == 0
     assert f"(user {host.stranger.name})" in capsys.readouterr().out
     assert LocalLab(host.id, "local", NO_TLS).read_allowed_users() == {host.owner.uid, host.stranger.uid}
 
@@ -242,10 +244,10 @@ def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.C
 async def test_cgroup_name_is_never_executed(host: SharedHost, name: str) -> None:
     store = host.start_as(host.owner, "tikv0")
     groups = process_settings.read_settings(store).control_groups
-    home = next((group for group in groups if os.access(f"{group}/cpu.cfs_quota_us", os.W_OK)), None)
-    if home is None:
+    parent_cgroup = next((group for group in groups if os.access(f"{group}/cpu.cfs_quota_us", os.W_OK)), None)
+    if parent_cgroup is None:
         pytest.skip("the test makes a control group of version 1")
-    group = Path(home, f"{host.id}{name}")
+    group = Path(parent_cgroup, f"{host.id}{name}")
     group.mkdir()
     try:
         (group / "cgroup.procs").write_text(str(store.pid))
@@ -253,5 +255,5 @@ async def test_cgroup_name_is_never_executed(host: SharedHost, name: str) -> Non
             with pytest.raises(PlatformError, match="has an unexpected name"):
                 await plan_fault(lab, "cpu", percent=50)
     finally:
-        Path(home, "cgroup.procs").write_text(str(store.pid))
+        Path(parent_cgroup, "cgroup.procs").write_text(str(store.pid))
         group.rmdir()

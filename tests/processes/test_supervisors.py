@@ -55,17 +55,17 @@ def unit(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     (root / name).rmdir()
 
 
-async def end_and_revert(servers: StandIns, word: str) -> psutil.Process:
+async def end_and_revert(servers: StandIns, fault_type: str) -> psutil.Process:
     """Return the process of tikv0 after a fault and its revert."""
     lab = await find_local_lab(servers.id, NO_TLS)
-    kind = load_platform("processes").kinds[word]
+    kind = load_platform("processes").kinds[fault_type]
     before = servers.find("tikv0")
     try:
-        undo = await plan_fault(lab, word, grace=20)
+        undo = await plan_fault(lab, fault_type, grace=20)
         await kind.apply(lab, undo)
-        assert word == "restart" or servers.find("tikv0") is None
-        was_asked = "receive signal" in (servers.folder["tikv0"] / "tikv.log").read_text()
-        assert was_asked == (word != "kill")
+        assert fault_type == "restart" or servers.find("tikv0") is None
+        was_graceful = "receive signal" in (servers.folder["tikv0"] / "tikv.log").read_text()
+        assert was_graceful == (fault_type != "kill")
         await kind.revert(lab, undo)
     finally:
         await lab.disconnect()
@@ -75,9 +75,9 @@ async def end_and_revert(servers: StandIns, word: str) -> psutil.Process:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("word", ["kill", "restart"])
-async def test_restarted_unit_stays_under_systemd(servers: StandIns, unit: Path, word: str) -> None:
-    after = await end_and_revert(servers, word)
+@pytest.mark.parametrize("fault_type", ["kill", "restart"])
+async def test_restarted_unit_stays_under_systemd(servers: StandIns, unit: Path, fault_type: str) -> None:
+    after = await end_and_revert(servers, fault_type)
     assert f"pid={after.pid} " in unit.read_text()
 
 
@@ -88,9 +88,9 @@ async def test_fault_is_refused_if_systemctl_fails(servers: StandIns, unit: Path
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("word", ["kill", "stop"])
+@pytest.mark.parametrize("fault_type", ["kill", "stop"])
 @pytest.mark.parametrize("program", ["runsv", "supervisord"])
-async def test_restarted_server_stays_under_its_supervisor(servers: StandIns, program: str, word: str) -> None:
+async def test_restarted_server_stays_under_its_supervisor(servers: StandIns, program: str, fault_type: str) -> None:
     if not shutil.which(program):
         pytest.skip(f"it needs {program}")
     folder = servers.folder["tikv0"]
@@ -104,12 +104,12 @@ async def test_restarted_server_stays_under_its_supervisor(servers: StandIns, pr
         f"[program:store]\ncommand={folder}/run\nautorestart=true\nstartsecs=0\n"
         "stdout_logfile=NONE\nstderr_logfile=NONE\n"
     )
-    words = [program, "."] if program == "runsv" else [program, "-c", "own.conf"]
-    with subprocess.Popen(words, cwd=folder) as supervisor:
+    args = [program, "."] if program == "runsv" else [program, "-c", "own.conf"]
+    with subprocess.Popen(args, cwd=folder) as supervisor:
         try:
             servers.start("pd0", "tikv1", "tikv2")
             servers.wait()
-            assert (await end_and_revert(servers, word)).ppid() == supervisor.pid
+            assert (await end_and_revert(servers, fault_type)).ppid() == supervisor.pid
         finally:
             supervisor.kill()
 
@@ -150,11 +150,11 @@ async def test_kill_without_a_revert_is_refused(servers: StandIns, script: str, 
 
 @pytest.mark.thorough
 async def test_command_line_secret_is_stored_only_until_revert(servers: StandIns) -> None:
-    plain = servers.build_command
-    servers.build_command = lambda name: [*plain(name), "--storage.s3.secret_access_key=hunter2"]
+    build_plain_command = servers.build_command
+    servers.build_command = lambda name: [*build_plain_command(name), "--storage.s3.secret_access_key=hunter2"]
     servers.start()
 
-    def find_secret() -> bool:
+    def is_secret_in_cluster_files() -> bool:
         files = (get_state_dir() / "clusters").iterdir()
         return any("hunter2" in file.read_text() for file in files)
 
@@ -162,15 +162,15 @@ async def test_command_line_secret_is_stored_only_until_revert(servers: StandIns
         journal = session.resources.actor.registry.journal
         injection = await inject(session, "kill", "tikv1")
         assert "hunter2" in json.dumps((await journal.get(injection.id)).undo)
-        assert not find_secret()
+        assert not is_secret_in_cluster_files()
         await revert(session)
         assert servers.find("tikv1")
         assert "hunter2" not in json.dumps((await journal.get(injection.id)).undo)
-    assert not find_secret()
+    assert not is_secret_in_cluster_files()
 
 
 @pytest.mark.parametrize(
-    ("group", "found"),
+    ("group", "unit_and_uid"),
     [
         ("system.slice/tikv-20160.service/chaos-console-net-7", ("tikv-20160.service", None)),
         ("user.slice/user-1000.slice/user@1000.service/app.slice/ssh.service", ("ssh.service", 1000)),
@@ -179,35 +179,36 @@ async def test_command_line_secret_is_stored_only_until_revert(servers: StandIns
         ("user.slice/user-1000.slice/session-3.scope", None),
     ],
 )
-def test_user_cgroup_cannot_impersonate_system_unit(group: str, found: tuple | None) -> None:
-    assert control_groups.find_unit(f"/sys/fs/cgroup/{group}") == found
+def test_user_cgroup_cannot_impersonate_system_unit(group: str, unit_and_uid: tuple | None) -> None:
+    assert control_groups.find_unit(f"/sys/fs/cgroup/{group}") == unit_and_uid
 
 
 @pytest.mark.parametrize(
-    ("shown", "expected"),
+    ("cgroup_facts", "expected"),
     [
         ({"systemd": "yes", "known": "yes"}, "systemctl set-property --runtime tikv.service CPUQuota=50%"),
         ({"known": "yes", "giver": "/sys/fs/cgroup/system.slice"}, "mkdir /sys/fs/cgroup/system.slice/chaos-console-"),
         ({"known": "yes"}, "the controller cpu is not enabled"),
         ({}, "has no cpu cgroup controller"),
     ],
+    ids=["systemd unit", "ancestor has the controller", "controller disabled", "no controller"],
 )
 async def test_cpu_limit_without_cgroup_v2_delegation(
-    monkeypatch: pytest.MonkeyPatch, shown: dict, expected: str
+    monkeypatch: pytest.MonkeyPatch, cgroup_facts: dict, expected: str
 ) -> None:
     class Recorder:
         async def run(self, script: str, *, as_root: bool) -> None:
-            results.append(script)
+            scripts_or_errors.append(script)
 
     async def read_group(*_: object) -> dict:
-        return {"version": "2", "group": "/sys/fs/cgroup/system.slice/tikv.service", "processes": "1", **shown}
+        return {"version": "2", "group": "/sys/fs/cgroup/system.slice/tikv.service", "processes": "1", **cgroup_facts}
 
-    results: list[str] = []
+    scripts_or_errors: list[str] = []
     monkeypatch.setattr(limits, "_read_group", read_group)
     kind = load_platform("processes").kinds["cpu"]
     target = InstanceFacts("store@db1:20160", "tikv0", "tikv0", Role.STORE, "lab", pid=7)
     try:
         await kind.apply_on(Recorder(), await kind.plan(None, target, InjectionSpec("0a", {"percent": 50}, 30)))
     except PlatformError as error:
-        results.append(str(error))
-    assert expected in results[0]
+        scripts_or_errors.append(str(error))
+    assert expected in scripts_or_errors[0]

@@ -130,7 +130,7 @@ async def test_server_is_probed_at_the_address_that_this_machine_reaches(hosts: 
 
 
 @pytest.mark.parametrize(
-    ("in_pd", "names"),
+    ("pd_names", "names"),
     [
         (["pd1", "pd2", "pd3"], ["pd1", "pd2", "pd3"]),
         (["pd-2", "pd-0", "pd-1"], ["pd2", "pd0", "pd1"]),
@@ -139,9 +139,9 @@ async def test_server_is_probed_at_the_address_that_this_machine_reaches(hosts: 
     ],
 )
 def test_member_names_never_conflict_with_those_of_pd(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, in_pd: list[str], names: list[str]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pd_names: list[str], names: list[str]
 ) -> None:
-    rows = [{"host": f"db{number}", "name": name} for number, name in enumerate(in_pd)]
+    rows = [{"host": f"db{number}", "name": name} for number, name in enumerate(pd_names)]
     deployment = read_topology(write_meta(tmp_path, monkeypatch, {"pd_servers": rows}))
     assert [(s.instance.id, s.instance.name) for s in deployment.servers.values()] == [
         (f"pd@db{number}:2379", name) for number, name in enumerate(names)
@@ -169,12 +169,13 @@ async def test_corrupt_topology_and_unknown_roles_are_reported(tmp_path: Path, m
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("word", ["pause", "stop"])
-async def test_remote_timer_reverts_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, word: str) -> None:
+@pytest.mark.parametrize("fault_type", ["pause", "stop"])
+async def test_remote_timer_reverts_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, fault_type: str) -> None:
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
-    lab, kind = tiup.TiupLab(find_cluster_folder("lab"), Settings()), load_platform("processes").kinds[word]
+    lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
+    kind = load_platform("processes").kinds[fault_type]
     listed = await lab.list_instances()
-    undo = await kind.plan(lab, listed[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, 4, listed))
+    undo = await kind.plan(lab, listed[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=4, others=listed))
     await kind.apply(lab, undo)
     await kind.check_effect(lab, undo)
     await lab.disconnect()
@@ -187,7 +188,7 @@ async def test_unfinished_stop_keeps_timer_until_revert(hosts: StandIns, monkeyp
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds["stop"]
     listed = await lab.list_instances()
-    undo = await kind.plan(lab, listed[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, 60, listed))
+    undo = await kind.plan(lab, listed[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=60, others=listed))
     slow = hosts.find("tikv2")
     slow.suspend()
     await lab.begin_signal(undo)
@@ -201,15 +202,15 @@ async def test_unfinished_stop_keeps_timer_until_revert(hosts: StandIns, monkeyp
     assert timer.name not in os.listdir(timer.parent)
 
 
-@pytest.mark.parametrize(("flags", "memory"), [(0x400100, 1500), (0x400104, None)])
+@pytest.mark.parametrize(("flags", "memory"), [(0x400100, 1500), (0x400104, None)], ids=["running", "PF_EXITING set"])
 def test_exiting_process_reports_no_limits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: int, memory: int | None
 ) -> None:
     """The kernel reports an exiting process in the root cgroup, which has the whole host's limit."""
     lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, {"pd_servers": [{"host": "db1"}]}), Settings())
-    shown = {"MainPID": "7", "memory.max": "1500", "stat": f"R 1 7 7 0 -1 {flags} 0 0"}
+    unit_properties = {"MainPID": "7", "memory.max": "1500", "stat": f"R 1 7 7 0 -1 {flags} 0 0"}
     facts = lab.build_facts(lab.get_instance("pd@db1:2379"))
-    assert units.add_unit_state(facts, "pd-2379.service", shown).limits.get("Memory") == memory
+    assert units.add_unit_state(facts, "pd-2379.service", unit_properties).limits.get("Memory") == memory
 
 
 def test_ssh_directory_is_removed_when_console_is_killed() -> None:
@@ -227,12 +228,12 @@ async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: Stand
     async with open_console("tiup://lab") as session:
         await inject(session, "cut-between", "tikv1~tikv2")
         links = [hosts.probe_link("tikv2", hosts.address[name]) for name in ("tikv1", "tikv0")]
-        assert links == [[False, False], [True, True]]
+        assert links == [[False, False], [True, True]]  # per link: [existing connection works, new connection works]
         await revert(session)
-        silence = (
+        drop_rule = (
             f"table ip away {{ chain in {{ type filter hook input priority 0; ip daddr {HOST_ADDRESSES[2]} drop; }}; }}"
         )
-        subprocess.run(["nft", silence], check=True)
+        subprocess.run(["nft", drop_rule], check=True)
         assert await session.wait_until(
             lambda: session.view().cluster.instances["tikv2"].state == "unobservable", DEADLINE_S
         )
@@ -288,8 +289,8 @@ def test_each_client_gets_separate_tls_context(tmp_path: Path, monkeypatch: pyte
     with pytest.raises(TlsError, match=r"tls/ca\.crt"):
         tiup.TiupLab(folder, Settings())
     (folder / "tls").mkdir()
-    making = "openssl req -x509 -newkey ed25519 -nodes -keyout client.pem -out client.crt -subj /CN=client"
-    subprocess.run(making.split(), cwd=folder / "tls", check=True, capture_output=True)
+    openssl_command = "openssl req -x509 -newkey ed25519 -nodes -keyout client.pem -out client.crt -subj /CN=client"
+    subprocess.run(openssl_command.split(), cwd=folder / "tls", check=True, capture_output=True)
     shutil.copy(folder / "tls/client.crt", folder / "tls/ca.crt")
     lab = tiup.TiupLab(folder, Settings())
     assert lab.pd.tls.scheme == "https"

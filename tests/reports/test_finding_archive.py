@@ -21,7 +21,7 @@ LOG = f"""[INFO] [server.rs:1] ["listening"] [addr=10.1.2.3:20160] [pd=db-7.exam
 
 
 async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) -> None:
-    run = replace(await run_experiment(FakeWorld(loss=0.9)), versions={"tikv0": "8.5.7"})
+    run = replace(await run_experiment(FakeWorld(loss=0.9)), versions={"tikv0": "8.5.7"})  # loses 90% of its throughput
     (tmp_path / "report.md").write_text(f"see {tmp_path}/plot.svg")
     (tmp_path / "history-set.jsonl").write_text("{}\n")
     settings = {"../tikv0": {"s3": {"secret-access-key": "hunter2hunter2"}, "lease": "9s"}}
@@ -46,13 +46,13 @@ async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) 
         assert private not in everything
     assert "[local=127.0.0.1:2379]" in files["logs/tikv0.log"]
     assert json.loads(files["settings/___tikv0.json"])["lease"] == "9s"
-    for words in (
+    for expected in (
         "| tikv0 | 8.5.7 |",
         "injected: kill on",
         "    chaos-console experiment run",
         "Missing: the log of pd0",
     ):
-        assert words in files["README.md"]
+        assert expected in files["README.md"]
     repeated = check_experiment(parse_document(files["experiment.yaml"].encode(), "experiment.yaml", "an experiment"))
     assert repeated.raw == run.experiment.raw
 

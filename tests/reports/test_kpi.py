@@ -29,14 +29,14 @@ def build_ticket(
     component: str = "tikv1", symptom: str = "exited", state: TicketState = TicketState.RESOLVED
 ) -> Ticket:
     return Ticket(
-        "T1",
-        "lab",
-        "lab",
-        "LIVE",
-        component,
-        symptom,
-        "critical",
-        state,
+        id="T1",
+        lab="lab",
+        project="lab",
+        mode="LIVE",
+        component=component,
+        symptom=symptom,
+        severity="critical",
+        state=state,
         count=1,
         first_wall=0.0,
         last_wall=0.0,
@@ -64,7 +64,7 @@ def map_by_name(rows: list[Kpi]) -> dict[str, Kpi]:
 
 
 def test_kpis_without_data_neither_pass_nor_fail() -> None:
-    rows = calculate_kpis(0.0, DAY_S, [], [], [])
+    rows = calculate_kpis(0.0, DAY_S, runs=[], histories=[], watched_times=[])
     assert {r.result for r in rows} == {KpiResult.NO_DATA}
     assert len(rows) == 7
 
@@ -72,7 +72,7 @@ def test_kpis_without_data_neither_pass_nor_fail() -> None:
 @pytest.mark.parametrize(
     ("entries", "uptime"),
     [
-        ([("opened", DAY_S), ("over", DAY_S + HOUR_S)], 100 * 47 / 48),
+        ([("opened", DAY_S), ("over", DAY_S + HOUR_S)], 100 * 47 / 48),  # down for 1 of the 48 watched hours
         (
             [
                 ("opened", DAY_S),
@@ -89,9 +89,9 @@ def test_kpis_without_data_neither_pass_nor_fail() -> None:
     ids=["once", "twice", "injected", "injected once, and lasts", "from before the window"],
 )
 def test_uptime_covers_watched_time_and_excludes_injections(entries: list[tuple[str, float]], uptime: float) -> None:
-    kept = [(build_ticket(), build_history(*entries))]
+    histories = [(build_ticket(), build_history(*entries))]
     two_consoles = [build_watched_time(), build_watched_time(HOUR_S, DAY_S)]
-    rows = map_by_name(calculate_kpis(0.0, 2 * DAY_S, [], kept, two_consoles))
+    rows = map_by_name(calculate_kpis(0.0, 2 * DAY_S, [], histories, two_consoles))
     assert rows["uptime tikv1"].value == pytest.approx(uptime)
     assert rows["uptime tikv2"].value == 100.0
 
@@ -99,7 +99,10 @@ def test_uptime_covers_watched_time_and_excludes_injections(entries: list[tuple[
 def test_injection_of_another_process_is_no_incident() -> None:
     """Its ticket may have been written by a console that knew nothing of the injection."""
     fault = FaultTime("f1", "kill", "lab", frozenset({"tikv1"}), DAY_S, DAY_S + 60)
-    entries = [*build_history(("opened", DAY_S + 2)), TicketEntry(DAY_S + 70, "ann", "over", format_end(68.0, 1234.0))]
+    entries = [
+        *build_history(("opened", DAY_S + 2)),
+        TicketEntry(DAY_S + 70, "ann", "over", format_end(lasted_s=68.0, missed_operations=1234.0)),
+    ]
     histories = [(build_ticket(), entries)]
     assert list_outages(histories, 2 * DAY_S, [fault]) == []
     other = replace(fault, components=frozenset({"tikv2"}))
@@ -126,7 +129,7 @@ def test_slowness_is_not_downtime() -> None:
 
 def test_percentiles_are_values_that_were_measured() -> None:
     runs = [build_run(detection=float(n), recovery=None) for n in range(1, 41)]
-    rows = map_by_name(calculate_kpis(0.0, DAY_S, runs, [], []))
+    rows = map_by_name(calculate_kpis(0.0, DAY_S, runs, histories=[], watched_times=[]))
     assert (rows["detection p50"].value, rows["detection p95"].value) == (20.0, 38.0)
     assert (rows["detection p50"].result, rows["detection p95"].result) == (KpiResult.PASS, KpiResult.FAIL)
     assert rows["recovery p95"].result is KpiResult.NO_DATA
@@ -134,13 +137,13 @@ def test_percentiles_are_values_that_were_measured() -> None:
 
 def test_inconclusive_hypotheses_are_not_counted() -> None:
     runs = [build_run(), build_run(), build_run("HYPOTHESIS_REJECTED"), build_run("EXPERIMENT_FAILED")]
-    rows = map_by_name(calculate_kpis(0.0, DAY_S, runs, [], []))
+    rows = map_by_name(calculate_kpis(0.0, DAY_S, runs, histories=[], watched_times=[]))
     assert rows["hypotheses confirmed"].value == pytest.approx(200 / 3)
 
 
 def test_an_open_critical_ticket_fails() -> None:
-    kept = [(build_ticket(state=TicketState.HELD), build_history(("opened", 1.0), ("over", 2.0)))]
-    assert map_by_name(calculate_kpis(0.0, DAY_S, [], kept, []))["open critical tickets"].result is KpiResult.FAIL
+    histories = [(build_ticket(state=TicketState.HELD), build_history(("opened", 1.0), ("over", 2.0)))]
+    assert map_by_name(calculate_kpis(0.0, DAY_S, [], histories, []))["open critical tickets"].result is KpiResult.FAIL
 
 
 def test_unwatched_time_does_not_count_as_free_of_incidents() -> None:

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from console.cli.main import run as command
+from console.cli.main import run as run_cli
+from console.model.exit_codes import ExitCode
 from console.reports.kpi import UnplannedOutage
 from console.reports.period_report import ReportPeriod, build_period_report
 from console.storage import tickets
@@ -17,10 +18,13 @@ from console.storage.runs import StoredRun
 from console.util.structs import replace
 from tests.support.builders import build_exit_incident
 
+DAY_S = 86400.0
+
 
 def build_run(n: int, status: str, rollback: str = "COMPLETE", why: str = "so it was") -> StoredRun:
+    """Return a 60s run on day `n`, with detection after 0.5 * n seconds and recovery after 10s."""
     values = (f"r{n}", "N-1 | x", "n1.yaml", "Infrastructure", "db-failure", 1, status, rollback, why, "lab", "LIVE")
-    return StoredRun(*values, 86400.0 * n, 86400.0 * n + 60, 0.5 * n, 10.0, "/tmp/x", {})
+    return StoredRun(*values, DAY_S * n, DAY_S * n + 60, 0.5 * n, 10.0, "/tmp/x", {})
 
 
 def test_report_has_counts_findings_and_actions() -> None:
@@ -29,7 +33,7 @@ def test_report_has_counts_findings_and_actions() -> None:
         build_run(2, "HYPOTHESIS_REJECTED", why="errors <= 1% did not hold: 7%"),
         build_run(3, "EXPERIMENT_FAILED", "PARTIAL", "tikv1 <did> not come back"),
     ]
-    text = build_period_report(runs, ReportPeriod(86400.0, 4 * 86400.0))
+    text = build_period_report(runs, ReportPeriod(DAY_S, 4 * DAY_S))
     assert "Experiments run: 3" in text
     assert "Hypotheses confirmed: 1" in text
     assert "Vulnerabilities found: 2" in text
@@ -53,12 +57,10 @@ def test_report_lists_incident_impact_cause_and_lessons() -> None:
         notes=("raise it",),
     )
     slow = [
-        UnplannedOutage("tikv2", "disk-slow", 100_000.0 + n, 100_300.0 + n, "T2", 10.0, "disk-slow")
+        UnplannedOutage("tikv2", "disk-slow", 100_000.0 + n, 100_300.0 + n, ticket="T2", lost=10.0, fault="disk-slow")
         for n in (0.0, 900.0)
     ]
-    text = build_period_report(
-        [], ReportPeriod(86400.0, 4 * 86400.0), [*slow, crash], previous_outages=[], demo_count=2
-    )
+    text = build_period_report([], ReportPeriod(DAY_S, 4 * DAY_S), [*slow, crash], previous_outages=[], demo_count=2)
     assert "3 incidents, 11min total, about 41,300 missed operations. Previous period: no incidents." in text
     assert "- **kill of tikv1**: Fri 02 Jan 01:00 UTC, 43s, about 41,200 missed operations, ticket T1" in text
     assert "  - cause: it was &lt;b>killed" in text
@@ -73,15 +75,15 @@ def test_empty_period_reports_zero_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
-    assert command(["report", "--from", "2026-01-01", "--to", "2026-01-31"]) == 0
+    assert run_cli(["report", "--from", "2026-01-01", "--to", "2026-01-31"]) == ExitCode.OK
     assert "Experiments run: 0" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
-    "words", [("--from", "x", "--to", "2026-01-01"), ("--from", "2026-02-01", "--to", "2026-01-01")]
+    "args", [("--from", "x", "--to", "2026-01-01"), ("--from", "2026-02-01", "--to", "2026-01-01")]
 )
-def test_invalid_dates_are_refused(words: tuple[str, ...]) -> None:
-    assert command(["report", *words]) == 2
+def test_invalid_dates_are_refused(args: tuple[str, ...]) -> None:
+    assert run_cli(["report", *args]) == ExitCode.USAGE
 
 
 def test_report_has_time_to_acknowledge_and_resolve() -> None:
@@ -107,7 +109,7 @@ def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, caps
             await tickets.record_end(db, "ann", "T1", 90_043, "over")
 
     asyncio.run(store_incidents())
-    assert command(["report", "--from", "1970-01-01", "--to", "1970-01-02"]) == 0
+    assert run_cli(["report", "--from", "1970-01-01", "--to", "1970-01-02"]) == ExitCode.OK
     text = capsys.readouterr().out
     assert "43s, ticket T1" in text
     assert "still open, ticket T2" in text
@@ -115,7 +117,7 @@ def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, caps
 
 def test_report_flags_simulated_runs_and_low_coverage() -> None:
     runs = [build_run(1, "HYPOTHESIS_CONFIRMED"), replace(build_run(2, "HYPOTHESIS_CONFIRMED"), mode="SIMULATED")]
-    text = build_period_report(runs, ReportPeriod(0.0, 7 * 86400.0, watched_s=60.0))
+    text = build_period_report(runs, ReportPeriod(0.0, 7 * DAY_S, watched_s=60.0))
     assert "Experiments run: 2 (1 on simulated clusters)" in text
     assert "(less than 1% of the period)" in text
 
@@ -133,7 +135,7 @@ def test_weekly_report_is_text_on_terminal_and_email_on_pipe(
 ) -> None:
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     monkeypatch.setattr("console.cli.period_report._has_terminal", lambda: has_terminal)
-    assert command(["report", "weekly", *options]) == 0
+    assert run_cli(["report", "weekly", *options]) == ExitCode.OK
     printed = capsys.readouterr().out
     assert "# Resilience report" in printed
     assert ("MIME-Version" in printed) == is_mail

@@ -14,19 +14,19 @@ from console.util.structs import replace
 
 INCIDENT_START = 1_800_000_000.0
 TICKET = Ticket(
-    "T3",
-    "lab",
-    "lab",
-    "LIVE",
-    "tikv1",
-    "exited",
-    "critical",
-    TicketState.RESOLVED,
-    1,
-    INCIDENT_START,
-    INCIDENT_START + 30,
-    INCIDENT_START,
-    INCIDENT_START + 30,
+    id="T3",
+    lab="lab",
+    project="lab",
+    mode="LIVE",
+    component="tikv1",
+    symptom="exited",
+    severity="critical",
+    state=TicketState.RESOLVED,
+    count=1,
+    first_wall=INCIDENT_START,
+    last_wall=INCIDENT_START + 30,
+    began_wall=INCIDENT_START,
+    over_wall=INCIDENT_START + 30,
     diagnosis={"author": "rules", "narrative": "tikv1 was killed"},
     record="/r/a.jsonl",
 )
@@ -37,22 +37,22 @@ HISTORY = [
 ]
 KILL_HYPOTHESIS = Hypothesis("kill", "tikv1", 0.9, ("exited",), (), "docker inspect")
 OOM_HYPOTHESIS = Hypothesis("memory", "tikv1", 0.05, (), ("OOMKilled is false",))
-STALL = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, 0.0, 12.345, baseline_ops=1000.0)
+STALL = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, began=0.0, ended=12.345, baseline_ops=1000.0)
 INCIDENT_REPORT = IncidentReport(
-    INCIDENT_START, 30.0, (("docker", 0.0), ("workload", 1.0)),
-    ((0.0, Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 0, 0, "container tikv1 exited")),),
-    Diagnosis("kill", "tikv1", 0.9, "killed", (KILL_HYPOTHESIS, OOM_HYPOTHESIS), "Start it again."),
-    ImpactSummary(Source.CLIENT, (STALL,)), ((-0.1, "kill on tikv1: injected"),),
+    began_wall=INCIDENT_START, lasted_s=30.0, detected=(("docker", 0.0), ("workload", 1.0)),
+    findings=((0.0, Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 0, 0, "container tikv1 exited")),),
+    diagnosis=Diagnosis("kill", "tikv1", 0.9, "killed", (KILL_HYPOTHESIS, OOM_HYPOTHESIS), "Start it again."),
+    impact=ImpactSummary(Source.CLIENT, (STALL,)), injector=((-0.1, "kill on tikv1: injected"),),
 )  # fmt: skip
 
 
 def test_postmortem_has_the_facts_and_names_no_person() -> None:
     text = build_postmortem(PostmortemCase(TICKET, HISTORY, INCIDENT_REPORT))
-    for words in (
+    for expected in (
         "Missed operations: 12,345", "full outage of 12s", "| pd | never |", "PD never detected it",
         "**memory** on tikv1, confidence 0.05", "against: OOMKilled is false", "What was the root cause?",
     ):  # fmt: skip
-        assert words in text, words
+        assert expected in text, expected
     assert not {"ann@box", "bob@box"} & set(text.split())
     assert "<b>" not in text, "a note is untrusted text"
     assert "restarted it \\|" in text
@@ -70,5 +70,5 @@ def test_postmortem_without_recording_marks_unknowns() -> None:
     text = build_postmortem(
         PostmortemCase(replace(TICKET, over_wall=None), HISTORY[:1], None, "there is no flight record of it")
     )
-    for words in ("Not measured", "Unknown: there is no flight record", "still open", "No throughput was recorded"):
-        assert words in text, words
+    for expected in ("Not measured", "Unknown: there is no flight record", "still open", "No throughput was recorded"):
+        assert expected in text, expected

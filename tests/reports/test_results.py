@@ -15,6 +15,7 @@ from console.cli.common import CommandError
 from console.cli.main import run as run_command
 from console.cli.result_output import UNFINISHED, collect_results
 from console.experiments.chaoslib_journal import build_journal
+from console.model.exit_codes import ExitCode
 from console.model.experiment import CriterionVerdict, Run, RunMark
 from console.model.fault import Outcome, Refusal
 from console.reports.campaign_report import build_report, to_data
@@ -41,7 +42,8 @@ class Page(HTMLParser):
 
     def __init__(self, html: str) -> None:
         super().__init__()
-        self.tags, self.texts = set[str](), list[str]()
+        self.tags = set[str]()
+        self.texts = list[str]()
         self.feed(html)
 
     def handle_starttag(self, tag: str, attrs: Any) -> None:
@@ -71,7 +73,7 @@ def report_run(run: Run, folder: Path, without: tuple[str, ...] = ()) -> tuple[E
 
 
 @pytest.mark.parametrize(
-    ("world", "problem", "status"),
+    ("world_options", "junit_tag", "status"),
     [
         ({}, None, "Hypothesis confirmed"),
         ({"loss": 1.0}, "failure", "Hypothesis rejected"),
@@ -81,12 +83,12 @@ def report_run(run: Run, folder: Path, without: tuple[str, ...] = ()) -> tuple[E
     ],
 )
 def test_each_run_outcome_has_its_junit_element(
-    world: dict[str, Any], problem: str | None, status: str, tmp_path: Path
+    world_options: dict[str, Any], junit_tag: str | None, status: str, tmp_path: Path
 ) -> None:
-    run = asyncio.run(run_experiment(FakeWorld(**world)))
+    run = asyncio.run(run_experiment(FakeWorld(**world_options)))
     root, page = report_run(run, tmp_path)
     (verdict,) = root.findall(".//testcase[@name='verdict']")
-    assert [child.tag for child in verdict] == [*filter(None, [problem]), "system-out"]
+    assert [child.tag for child in verdict] == [*filter(None, [junit_tag]), "system-out"]
     assert run.outage in verdict.findtext("system-out", "")
     for count, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error")):
         assert root.get(count) == str(len(root.findall(f".//{tag}")))
@@ -95,7 +97,8 @@ def test_each_run_outcome_has_its_junit_element(
 
 
 def test_markup_is_escaped_in_junit(tmp_path: Path) -> None:
-    run, text = asyncio.run(run_experiment(FakeWorld())), f"\x1b[31m\x00\uffff{MARKUP}"
+    run = asyncio.run(run_experiment(FakeWorld()))
+    text = f"\x1b[31m\x00\uffff{MARKUP}"
     run = replace(
         run,
         experiment=replace(run.experiment, title=text, hypothesis=text),
@@ -123,7 +126,7 @@ def test_run_from_older_version_shows_no_outage_value(tmp_path: Path) -> None:
 def test_invalid_experiment_is_junit_error(command: str, tmp_path: Path) -> None:
     (tmp_path / "bad.json").write_text(json.dumps({"title": 1}))
     line = ["experiment", *command.split(), str(tmp_path / "bad.json"), "--junit", str(tmp_path / "junit.xml")]
-    assert run_command(line) == 2
+    assert run_command(line) == ExitCode.USAGE
     assert [e.get("type") for e in parse_junit(tmp_path / "junit.xml").iter("error")] == ["exit 2"]
 
 
@@ -153,9 +156,11 @@ async def test_stopped_campaign_reports_outage_and_skipped_runs(stage: CampaignS
     }
     await begin_campaign(stage, build_campaign(budget={"time": 120}))
     await create_runner(stage).run()
-    record, results = await read_campaign_record(stage), Results("")
+    record = await read_campaign_record(stage)
+    results = Results("")
     results.add_campaign(record)
-    root, outage = fromstring(build_junit(results)), "Nothing was served for 10 s (domain-n-1)"
+    root = fromstring(build_junit(results))
+    outage = "Nothing was served for 10 s (domain-n-1)"
     assert [suite.get("name") for suite in root if suite.get("skipped") == "1"] == ["tier-storage"]
     assert "time budget" in root.findtext(".//failure", "")
     assert outage in Page(build_page(results)).texts

@@ -8,9 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from console.cli.main import run as command
+from console.cli.main import run as run_cli
 from console.experiments.chaoslib_journal import build_journal
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignState
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.session_api import UnavailableError
 from console.reports import run_comparison
@@ -24,16 +25,16 @@ from tests.experiments.fake_world import FakeWorld, run_experiment
 
 async def store_two_runs(tmp_path: Path) -> tuple[Database, Run, Run]:
     """Store a confirmed run and a rejected one."""
-    good, bad = await run_experiment(FakeWorld(loss=0.2)), await run_experiment(FakeWorld(loss=0.9))
-    bad = replace(bad, id="r2", began_wall=200.0, ended_wall=260.0)
+    confirmed, rejected = await run_experiment(FakeWorld(loss=0.2)), await run_experiment(FakeWorld(loss=0.9))
+    rejected = replace(rejected, id="r2", began_wall=200.0, ended_wall=260.0)
     db = await Database.open(tmp_path / "console.db")
-    for n, one in enumerate((good, bad)):
+    for n, one in enumerate((confirmed, rejected)):
         folder = tmp_path / f"run{n}"
         if n == 0:
             folder.mkdir()
             (folder / "report.md").write_text("# A report\n\x1b[31mred\x1b[0m\n")
         await runs.add_run(db, one, str(folder), build_journal(one))
-    return db, good, bad
+    return db, confirmed, rejected
 
 
 async def store_series(home: Path, name: str, version: str, recoveries: list[float], loss: float = 0.2) -> None:
@@ -49,8 +50,8 @@ async def store_series(home: Path, name: str, version: str, recoveries: list[flo
 
 
 async def test_single_runs_are_compared_by_outcome_only(tmp_path: Path) -> None:
-    db, good, bad = await store_two_runs(tmp_path)
-    found = await Reports(db).compare(bad.id, good.id)
+    db, confirmed, rejected = await store_two_runs(tmp_path)
+    found = await Reports(db).compare(rejected.id, confirmed.id)
     rows = {r.name: r for r in found.rows}
     assert (rows["status"].first, rows["status"].second, rows["status"].better) == ("CONFIRMED", "REJECTED", False)
     assert (rows["rollback"].difference, rows["rollback"].better) == ("", None)
@@ -58,7 +59,7 @@ async def test_single_runs_are_compared_by_outcome_only(tmp_path: Path) -> None:
     assert (ops.first, ops.second, ops.difference, ops.better) == ("800", "100", "-700", None)
     criterion = rows["throughput >= 50%"]
     assert (criterion.first, criterion.second, criterion.better) == ("PASS", "FAIL", False)
-    assert len(found.series[0]) == len(good.samples)
+    assert len(found.series[0]) == len(confirmed.samples)
     assert found.is_worse is None
     assert "estimating noise requires 3 runs per side" in to_markdown(found)
     assert "| status | CONFIRMED | REJECTED | differs, worse |" in to_markdown(found)
@@ -75,33 +76,33 @@ def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
 
     def compare(first: str, second: str) -> tuple[int, str]:
-        return command(["experiment", "compare", first, second, "--fail-if-worse"]), capsys.readouterr().out
+        return run_cli(["experiment", "compare", first, second, "--fail-if-worse"]), capsys.readouterr().out
 
     code, text = compare("old1", "same2")
-    assert code == 0
+    assert code == ExitCode.OK
     assert "| versions | TiKV 8.5.5, PD 8.5.5 | TiKV 8.5.6, PD 8.5.5 | differs |" in text
     assert "| time to recover | 12s (10 to 14) | 15s (13 to 16) | within noise |" in text
     assert "| longest outage |" in text
     assert "baseline" not in text
     code, text = compare("old0", "slow0")
-    assert code == 1
+    assert code == ExitCode.CHECK_FAILED
     assert "The second is worse in time to recover and throughput during the fault vs. baseline." in text
-    assert compare("slow0", "old0")[0] == 0
-    assert compare("old0,old1", "slow0")[0] == 6
-    assert compare("old0", "old1")[0] == 6
+    assert compare("slow0", "old0")[0] == ExitCode.OK
+    assert compare("old0,old1", "slow0")[0] == ExitCode.NOT_RUN  # too few runs to estimate noise
+    assert compare("old0", "old1")[0] == ExitCode.NOT_RUN  # both belong to one series
 
 
 async def test_runs_are_listed_newest_first_and_missing_report_is_noted(tmp_path: Path) -> None:
-    db, good, bad = await store_two_runs(tmp_path)
+    db, confirmed, rejected = await store_two_runs(tmp_path)
     reports = Reports(db)
     entries = await reports.list_runs()
-    assert [e.id for e in entries] == [bad.id, good.id]
-    assert await reports.read_report(good.id) == ("# A report", "red")
-    (line,) = await reports.read_report(bad.id)
+    assert [e.id for e in entries] == [rejected.id, confirmed.id]
+    assert await reports.read_report(confirmed.id) == ("# A report", "red")
+    (line,) = await reports.read_report(rejected.id)
     assert "failed to read" in line
     assert await reports.read_report("nothing") == ("no run nothing",)
     with pytest.raises(UnavailableError, match="no run nothing"):
-        await reports.compare(good.id, "nothing")
+        await reports.compare(confirmed.id, "nothing")
     await db.close()
 
 
@@ -114,25 +115,25 @@ def test_compare_command_prints_the_table(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async def store_runs() -> tuple[str, str]:
-        db, good, bad = await store_two_runs(tmp_path)
+        db, confirmed, rejected = await store_two_runs(tmp_path)
         await db.close()
-        return good.id, bad.id
+        return confirmed.id, rejected.id
 
-    good, bad = asyncio.run(store_runs())
+    confirmed, rejected = asyncio.run(store_runs())
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
-    assert command(["experiment", "compare", good, bad]) == 0
+    assert run_cli(["experiment", "compare", confirmed, rejected]) == ExitCode.OK
     assert "| rollback | COMPLETE | COMPLETE |  |" in capsys.readouterr().out
-    assert command(["experiment", "compare", good, "zzz"]) == 2
+    assert run_cli(["experiment", "compare", confirmed, "zzz"]) == ExitCode.USAGE
     assert "no run zzz; see `chaos-console experiment runs`" in capsys.readouterr().err
 
 
 async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Path) -> None:
     """A run is listed from its start, regardless of outcome."""
-    db, good, bad = await store_two_runs(tmp_path)
+    db, confirmed, rejected = await store_two_runs(tmp_path)
     place = started_runs.RunLocation("lab", "SIMULATED", "lab1", "console1", "/tmp/flight.jsonl")
-    await started_runs.add_begun_run(db, "r9", good.experiment, place, 300.0, str(tmp_path / "r9"))
+    await started_runs.add_begun_run(db, "r9", confirmed.experiment, place, 300.0, str(tmp_path / "r9"))
     await started_runs.record_failure(db, "r9", "the process was ended")
-    planned = Campaign("Every night", "", (CampaignItem("n-1", {}, good.experiment),), Budget(), (), "c.yaml")
+    planned = Campaign("Every night", "", (CampaignItem("n-1", {}, confirmed.experiment),), Budget(), (), "c.yaml")
     where = ("lab", "SIMULATED", "lab1")
     stored = StoredCampaign(
         "c1", "Every night", "c.yaml", "", Budget(), (), {}, *where, 400.0, None, CampaignState.DONE, ""
@@ -141,7 +142,7 @@ async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Pa
     reports = Reports(db)
     entries = await reports.list_runs()
     assert [(e.id, e.status) for e in entries][:2] == [("c1", "DONE"), ("r9", "INTERRUPTED")]
-    assert [e.id for e in entries][2:] == [bad.id, good.id]
+    assert [e.id for e in entries][2:] == [rejected.id, confirmed.id]
     text = "\n".join(await reports.read_report("r9"))
     assert "**INTERRUPTED**: the process was ended." in text
     assert "- nothing" in text

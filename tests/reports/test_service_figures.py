@@ -23,27 +23,27 @@ def test_kpis_have_no_data_without_requests() -> None:
 
 
 def test_two_slow_minutes_per_hour_pass_and_seven_fail() -> None:
-    answers, failed = measure_service(0.0, HOUR_S, build_minutes(slow=(3, 4)))
-    assert (answers.value, answers.result) == (4.0, KpiResult.PASS)
-    assert (round(failed.value or 0, 4), failed.result) == (0.0333, KpiResult.PASS)
-    answers, failed = measure_service(0.0, HOUR_S, build_minutes(slow=(3, 4, 5, 6, 7, 8, 9)))
-    assert (answers.value, answers.result, failed.result) == (400.0, KpiResult.FAIL, KpiResult.FAIL)
+    latency, error_rate = measure_service(0.0, HOUR_S, build_minutes(slow=(3, 4)))
+    assert (latency.value, latency.result) == (4.0, KpiResult.PASS)
+    assert (round(error_rate.value or 0, 4), error_rate.result) == (0.0333, KpiResult.PASS)
+    latency, error_rate = measure_service(0.0, HOUR_S, build_minutes(slow=(3, 4, 5, 6, 7, 8, 9)))
+    assert (latency.value, latency.result, error_rate.result) == (400.0, KpiResult.FAIL, KpiResult.FAIL)
 
 
 def test_minutes_with_an_injected_fault_do_not_count() -> None:
-    fault = FaultTime("i1", "pause", "lab", frozenset({"tikv1"}), 200.0, 290.0)
+    fault = FaultTime("i1", "pause", "lab", frozenset({"tikv1"}), began_wall=200.0, ended_wall=290.0)
     minutes = [*build_minutes(slow=(3, 4, 5)), *build_minutes("another")]
-    left = select_quiet_minutes(minutes, [fault])
-    assert {m.minute for m in minutes if m not in left} == {3, 4, 5}  # the cluster shows it for half a minute more
-    assert len(left) == 117
+    quiet = select_quiet_minutes(minutes, [fault])
+    assert {m.minute for m in minutes if m not in quiet} == {3, 4, 5}  # the cluster shows it for half a minute more
+    assert len(quiet) == 117  # 60 minutes in each of two labs, minus those 3
 
 
 def test_fault_excludes_pd_latency_but_not_chat_latency() -> None:
-    fault = FaultTime("i1", "latency", "lab", frozenset({"pd1"}), 200.0, 290.0)
-    answers = [
-        ResponseTime(10, "lab", "PD", 3),
-        ResponseTime(250, "lab", "PD", 900),
-        ResponseTime(250, "", "chat", 2500),
+    fault = FaultTime("i1", "latency", "lab", frozenset({"pd1"}), began_wall=200.0, ended_wall=290.0)
+    latency = [
+        ResponseTime(at_wall=10, lab="lab", service="PD", answer_ms=3),
+        ResponseTime(at_wall=250, lab="lab", service="PD", answer_ms=900),
+        ResponseTime(at_wall=250, lab="", service="chat", answer_ms=2500),
     ]
-    figures = measure_answers(0.0, HOUR_S, select_quiet_minutes(answers, [fault]))
-    assert [(k.value, k.result) for k in figures] == [(3, KpiResult.PASS), (2500, KpiResult.FAIL)]
+    kpis = measure_answers(0.0, HOUR_S, select_quiet_minutes(latency, [fault]))
+    assert [(k.value, k.result) for k in kpis] == [(3, KpiResult.PASS), (2500, KpiResult.FAIL)]

@@ -11,7 +11,8 @@ from tests.ui.screen_data import build_ticket
 
 
 def build_run(verdict: str, week: int) -> StoredRun:
-    at, status = week * WEEK_S, f"HYPOTHESIS_{verdict}"
+    at = week * WEEK_S
+    status = f"HYPOTHESIS_{verdict}"
     return StoredRun(
         "r",
         "N-1",
@@ -35,7 +36,7 @@ def build_run(verdict: str, week: int) -> StoredRun:
 
 def test_report_shows_changes_and_unwatched_time():
     context = WeekContext(
-        [build_run("CONFIRMED", 2), build_run("REJECTED", 3)],
+        [build_run("CONFIRMED", week=2), build_run("REJECTED", week=3)],
         [WatchedTime("s", "lab", "LIVE", (), 2 * WEEK_S, 3 * WEEK_S)],
         [
             TrialResult(
@@ -44,7 +45,9 @@ def test_report_shows_changes_and_unwatched_time():
         ],
     )
     ticket = replace(build_ticket(1), state=TicketState.HELD)
-    text = build_text(PeriodFigures(3 * WEEK_S, 4 * WEEK_S, [], [(ticket, [])], [], []), context=context)
+    text = build_text(
+        PeriodFigures(3 * WEEK_S, 4 * WEEK_S, runs=[], histories=[(ticket, [])], watched=[], kpis=[]), context=context
+    )
     assert "incidents may have been missed" in text
     assert "| 1970-01-22 | 0s | 1 | 0 | unknown |\n| 1970-01-15 | 168.0h | 1 | 1 | no incidents |" in text
     assert "N-1: now rejected, previously confirmed" in text

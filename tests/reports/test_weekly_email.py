@@ -16,26 +16,27 @@ from console.util.structs import replace
 from tests.ui.screen_data import build_ticket
 
 DAY_S = 86400.0
+OUTAGE_BAR_COLOR = "#c0392b"
 KPIS = [Kpi("uptime <b>tikv0", 99.2, "%", "≥ 99.9%", KpiResult.FAIL, "100h")]
 
 
 def build_week() -> PeriodFigures:
     entries = [TicketEntry(2 * DAY_S, "ann", "opened", ""), TicketEntry(2 * DAY_S + 600, "ann", "over", "")]
-    return PeriodFigures(0.0, 7 * DAY_S, [], [(build_ticket(1), entries)], [], KPIS)
+    return PeriodFigures(0.0, 7 * DAY_S, runs=[], histories=[(build_ticket(1), entries)], watched=[], kpis=KPIS)
 
 
 def test_email_has_text_html_and_its_plot() -> None:
-    read = email.message_from_bytes(build_email(build_week(), to="b@example.org").as_bytes(), policy=default)
-    assert read["Subject"] == "Resilience, week to 1970-01-07: 1 incident, 1 target missed"
-    text, html = read.get_body(("plain",)), read.get_body(("html",))
+    message = email.message_from_bytes(build_email(build_week(), to="b@example.org").as_bytes(), policy=default)
+    assert message["Subject"] == "Resilience, week to 1970-01-07: 1 incident, 1 target missed"
+    text, html = message.get_body(("plain",)), message.get_body(("html",))
     assert text is not None
     assert html is not None
     assert "# Resilience report" in text.get_content()
-    shown = html.get_content()
-    assert "<table>" in shown
-    assert "<b>tikv0" not in shown
-    (picture,) = (p for p in read.walk() if p.get_content_type() == "image/svg+xml")
-    assert picture["Content-ID"][1:-1] in shown
+    html_text = html.get_content()
+    assert "<table>" in html_text
+    assert "<b>tikv0" not in html_text
+    (picture,) = (p for p in message.walk() if p.get_content_type() == "image/svg+xml")
+    assert picture["Content-ID"][1:-1] in html_text
     ET.fromstring(picture.get_content())
 
 
@@ -45,10 +46,10 @@ def test_plain_text_table_has_aligned_columns() -> None:
 
 
 def test_the_plot_counts_by_day() -> None:
-    drawn = draw_outage_chart(build_week().outages, 0.0, 7 * DAY_S)
-    assert "10min" in drawn
-    assert drawn.count("#c0392b") == 1
-    assert draw_outage_chart([], 0.0, 7 * DAY_S).count("#c0392b") == 0
+    chart = draw_outage_chart(build_week().outages, 0.0, 7 * DAY_S)
+    assert "10min" in chart
+    assert chart.count(OUTAGE_BAR_COLOR) == 1
+    assert draw_outage_chart([], 0.0, 7 * DAY_S).count(OUTAGE_BAR_COLOR) == 0
 
 
 def test_kpi_table_has_no_raw_html() -> None:
@@ -56,7 +57,9 @@ def test_kpi_table_has_no_raw_html() -> None:
 
 
 def test_unmonitored_week_is_marked_in_subject() -> None:
-    assert build_subject(PeriodFigures(0.0, 7 * DAY_S, [], [], [], [])).endswith(": not monitored, no target measured")
+    assert build_subject(PeriodFigures(0.0, 7 * DAY_S, runs=[], histories=[], watched=[], kpis=[])).endswith(
+        ": not monitored, no target measured"
+    )
 
 
 def test_simulated_week_is_marked_in_subject_and_title() -> None:

@@ -11,16 +11,17 @@ CONTRADICTION = ("loss of tikv1", "latency of tikv1")
 
 
 def build_diagnosed_incident(
-    between: tuple[str, str] | None = CONTRADICTION, probe: str = "port", over: float | None = None
+    between: tuple[str, str] | None = CONTRADICTION, probe: str = "port", ended: float | None = None
 ) -> DiagnosedIncident:
     ambiguity = None if between is None else Ambiguity(between, "tikv1", "ask its port", probe)
-    answer = Diagnosis("loss", "tikv1", 0.5, "", (), "", ambiguity=ambiguity)
-    return DiagnosedIncident(Incident("i1", 1.0, 1.0, (), ("tikv1",), over), answer)
+    diagnosis = Diagnosis("loss", "tikv1", 0.5, "", (), "", ambiguity=ambiguity)
+    return DiagnosedIncident(Incident("i1", 1.0, 1.0, (), ("tikv1",), ended), diagnosis)
 
 
 def list_due(*steps: tuple[float, DiagnosedIncident], blind: bool = False) -> list[bool]:
-    ambiguities = DecidingTestSchedule()
-    return [ambiguities.claim_next_due([j], t, blind=blind) is not None for t, j in steps]
+    """Return, for each (time, incident) step, whether a deciding test is due."""
+    schedule = DecidingTestSchedule()
+    return [schedule.claim_next_due([incident], t, blind=blind) is not None for t, incident in steps]
 
 
 def test_lasting_ambiguity_is_tested_once() -> None:
@@ -50,7 +51,7 @@ def test_resolved_ambiguity_resets_its_timer() -> None:
     assert (
         list_due(
             (0, build_diagnosed_incident()),
-            (2, build_diagnosed_incident(None)),
+            (2, build_diagnosed_incident(between=None)),
             (MIN_AMBIGUITY_S, build_diagnosed_incident()),
         )
         == [False] * 3
@@ -58,8 +59,8 @@ def test_resolved_ambiguity_resets_its_timer() -> None:
 
 
 def test_manual_or_ended_ambiguity_is_not_tested() -> None:
-    for j in (build_diagnosed_incident(probe=""), build_diagnosed_incident(over=3.0)):
-        assert list_due((0, j), (MIN_AMBIGUITY_S, j)) == [False, False]
+    for incident in (build_diagnosed_incident(probe=""), build_diagnosed_incident(ended=3.0)):
+        assert list_due((0, incident), (MIN_AMBIGUITY_S, incident)) == [False, False]
 
 
 def test_data_plane_mode_does_not_query_the_engine() -> None:

@@ -24,10 +24,10 @@ async def test_audit_rows_are_plain_text_with_their_details(tmp_path: Path) -> N
     assert [e.text for e in entries] == [
         "ids 9f · outcome COMPLETE", "armed the console: again", "id 9f · kind kill · target tikv1",
     ]  # fmt: skip
-    whole = "\n".join(await reader.read_row(1))
-    assert '"target": "tikv1"' in whole
-    assert whole.partition("rows of the same request:")[2].startswith("\n3  ")
-    assert "reason" not in whole
+    details = "\n".join(await reader.read_row(1))
+    assert '"target": "tikv1"' in details
+    assert details.partition("rows of the same request:")[2].startswith("\n3  ")
+    assert "reason" not in details
     assert await reader.verify_chain() == ("3 rows, verified: none changed or removed", True)
     assert await reader.read_row(99) == ("this row no longer exists",)
     await db.close()
@@ -41,13 +41,14 @@ async def test_missing_audit_log_gives_its_reason() -> None:
 
 
 async def test_kpi_has_series_over_window(tmp_path: Path) -> None:
-    db, now = await Database.open(tmp_path / "console.db"), time.time()
+    db = await Database.open(tmp_path / "console.db")
+    now = time.time()
     await watch_log.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
-    kpis = await KpiReader(db, "LIVE").list_kpis(14)
+    kpis = await KpiReader(db, "LIVE").list_kpis(days=14)
     uptime = next(k for k in kpis if k.name == "uptime tikv0")
     assert (uptime.value, uptime.result) == (100.0, KpiResult.PASS)
-    assert uptime.course == (*(None,) * 11, 100.0, 100.0, 100.0)
-    simulated = await KpiReader(db, "SIMULATED").list_kpis(14)
+    assert uptime.course == (*(None,) * 11, 100.0, 100.0, 100.0)  # only the last 3 days were watched
+    simulated = await KpiReader(db, "SIMULATED").list_kpis(days=14)
     assert [k.name for k in simulated if k.value is not None] == [
         "people on this machine",
         "recorded actions",

@@ -27,11 +27,11 @@ def build_container(name: str, role: Role, **more: Any) -> InstanceFacts:
     return InstanceFacts(name, name, name, role, "shop", "", **running, **started, addresses=(name,), **more)
 
 
-async def serve_pd(side: str, cluster_id: int) -> TestServer:
-    members = [{"name": f"m{n}", "member_id": n, "client_urls": [f"http://{side}-pd{n}:2379"]} for n in (0, 1)]
+async def serve_pd(site: str, cluster_id: int) -> TestServer:
+    members = [{"name": f"m{n}", "member_id": n, "client_urls": [f"http://{site}-pd{n}:2379"]} for n in (0, 1)]
     answers = {
         "/pd/api/v1/members": {"header": {"cluster_id": cluster_id}, "members": members},
-        "/pd/api/v1/stores": {"stores": [{"store": {"id": 1, "address": f"{side}-kv:20160"}}]},
+        "/pd/api/v1/stores": {"stores": [{"store": {"id": 1, "address": f"{site}-kv:20160"}}]},
     }
 
     async def answer(request: web.Request) -> web.Response:
@@ -45,22 +45,23 @@ async def serve_pd(side: str, cluster_id: int) -> TestServer:
 
 @pytest_asyncio.fixture
 async def servers() -> AsyncIterator[dict[str, TestServer]]:
-    started = {"east": await serve_pd("east", 11), "west": await serve_pd("west", 22)}
+    started = {"east": await serve_pd("east", cluster_id=11), "west": await serve_pd("west", cluster_id=22)}
     yield started
     for server in started.values():
         await server.close()
 
 
-def build_side(side: str, server: TestServer) -> list[InstanceFacts]:
+def build_site(site: str, server: TestServer) -> list[InstanceFacts]:
     return [
-        build_container(f"{side}-pd0", Role.PD, published={"2379/tcp": ("127.0.0.1", server.port)}),
-        replace(build_container(f"{side}-pd1", Role.PD), running=False, state="exited"),
-        build_container(f"{side}-kv", Role.STORE),
-        build_container(f"{side}-load", Role.LOAD, command=("-p", f"tikv.pd={side}-pd0:2379")),
+        build_container(f"{site}-pd0", Role.PD, published={"2379/tcp": ("127.0.0.1", server.port)}),
+        replace(build_container(f"{site}-pd1", Role.PD), running=False, state="exited"),
+        build_container(f"{site}-kv", Role.STORE),
+        build_container(f"{site}-load", Role.LOAD, command=("-p", f"tikv.pd={site}-pd0:2379")),
     ]
 
 
 async def find_clusters(containers: list[InstanceFacts]) -> Any:
+    """Return the clusters to choose from, or an empty list if there is only one."""
     lab = DockerLab("test", ComposeProject("shop", ()))
     try:
         return await list_clusters(lab, containers)
@@ -69,7 +70,7 @@ async def find_clusters(containers: list[InstanceFacts]) -> Any:
 
 
 async def test_each_cluster_has_its_members_stores_and_clients(servers: dict[str, TestServer]) -> None:
-    clusters = await find_clusters([c for side, server in servers.items() for c in build_side(side, server)])
+    clusters = await find_clusters([c for site, server in servers.items() for c in build_site(site, server)])
     west = choose_cluster(clusters, "shop", "west-kv")
     assert west.components == {"west-pd0", "west-pd1", "west-kv", "west-load"}
     assert [m.service for m in west.members] == ["west-pd0", "west-pd1"]
@@ -78,11 +79,11 @@ async def test_each_cluster_has_its_members_stores_and_clients(servers: dict[str
 
 
 async def test_members_with_one_id_are_one_cluster(servers: dict[str, TestServer]) -> None:
-    assert await find_clusters([*build_side("east", servers["east"]), *build_side("west", servers["east"])]) == []
+    assert await find_clusters([*build_site("east", servers["east"]), *build_site("west", servers["east"])]) == []
 
 
 def test_another_process_sees_only_the_chosen_members(servers: dict[str, TestServer]) -> None:
-    containers = [c for side, server in servers.items() for c in build_side(side, server)]
+    containers = [c for site, server in servers.items() for c in build_site(site, server)]
     project = ComposeProject("shop:west-pd0,west-pd1", ())
     project.record_listing("", containers)
     seen = project.list_recorded()

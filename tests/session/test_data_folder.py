@@ -60,35 +60,35 @@ WRITERS: dict[str, Callable[[], object]] = {
 
 
 @pytest.mark.parametrize("name", WRITERS)
-@pytest.mark.parametrize("there", [True, False], ids=["leads somewhere", "dangles"])
-def test_symlinks_in_the_data_directory_are_not_followed(tmp_path: Path, name: str, there: bool) -> None:
+@pytest.mark.parametrize("target_exists", [True, False], ids=["leads somewhere", "dangles"])
+def test_symlinks_in_the_data_directory_are_not_followed(tmp_path: Path, name: str, target_exists: bool) -> None:
     outside = tmp_path / "outside"
-    if there and name in ("records", "backups"):
+    if target_exists and name in ("records", "backups"):
         outside.mkdir()
-    elif there:
+    elif target_exists:
         outside.write_text("theirs")
     get_state_dir().mkdir()
     (get_state_dir() / name).symlink_to(outside)
     with suppress(OSError, StorageError):  # every writer but that of the theme reports the error
         WRITERS[name]()
-    assert outside.exists() == there
-    assert not there or (list(outside.iterdir()) == [] if outside.is_dir() else outside.read_text() == "theirs")
+    assert outside.exists() == target_exists
+    assert not target_exists or (list(outside.iterdir()) == [] if outside.is_dir() else outside.read_text() == "theirs")
 
 
 def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A symlink in the temporary directory may point to another user's socket or directory."""
     with tempfile.TemporaryDirectory(dir="/tmp") as short:  # the path of a socket must be short
-        temporary, theirs = Path(short, "t"), Path(short, "theirs")
+        temporary, foreign_directory = Path(short, "t"), Path(short, "theirs")
         monkeypatch.setattr(tempfile, "tempdir", str(temporary))
-        for folder in (theirs, temporary / "chaos-sim-dead"):
+        for folder in (foreign_directory, temporary / "chaos-sim-dead"):
             folder.mkdir(parents=True)
-            with socket.socket(socket.AF_UNIX) as left:
-                left.bind(os.fspath(folder / "docker.sock"))
-        (temporary / "chaos-sim-link").symlink_to(theirs)
+            with socket.socket(socket.AF_UNIX) as stale_socket:
+                stale_socket.bind(os.fspath(folder / "docker.sock"))
+        (temporary / "chaos-sim-link").symlink_to(foreign_directory)
         (temporary / "chaos-sim-inner").mkdir()
-        (temporary / "chaos-sim-inner" / "docker.sock").symlink_to(theirs / "docker.sock")
+        (temporary / "chaos-sim-inner" / "docker.sock").symlink_to(foreign_directory / "docker.sock")
         _remove_leftovers()
-        assert (theirs / "docker.sock").exists()
+        assert (foreign_directory / "docker.sock").exists()
         assert not (temporary / "chaos-sim-dead").exists()
         assert (temporary / "chaos-sim-inner" / "docker.sock").is_symlink()
 
@@ -96,7 +96,7 @@ def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pyte
 def test_doctor_warns_about_directory_writable_by_others(capsys: pytest.CaptureFixture[str]) -> None:
     """Whoever can write the journal decides how a fault is reverted."""
     get_state_dir().mkdir(mode=0o700)
-    for mode, said in ((0o700, False), (0o770, True), (0o703, True), (0o755, False)):
+    for mode, is_warned in ((0o700, False), (0o770, True), (0o703, True), (0o755, False)):
         get_state_dir().chmod(mode)
         run(["doctor", "--docker-host", "unix:///nowhere"])
-        assert ("writable by other users" in capsys.readouterr().out) == said, oct(mode)
+        assert ("writable by other users" in capsys.readouterr().out) == is_warned, oct(mode)

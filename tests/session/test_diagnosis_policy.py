@@ -20,37 +20,38 @@ class FakePipeline:
         self.diagnosed = diagnosed
 
 
-class Diagnoser:
-    """A fake diagnoser that notes its questions; `run` is the answer in progress."""
+class FakeDiagnoser:
+    """Records the incidents that it is asked to diagnose. `run` is the current diagnosis."""
 
     def __init__(self, run: DiagnosisRun | None = None) -> None:
-        self.run, self.asked = run, list[str]()
+        self.run = run
+        self.diagnosed_ids = list[str]()
 
     @property
     def streaming(self) -> bool:
         return self.run is not None and self.run.status is DiagnosisStatus.STREAMING
 
     def answer_by_rules(self, diagnosed: DiagnosedIncident, note: str = "") -> None:
-        self.asked.append(diagnosed.incident.id)
+        self.diagnosed_ids.append(diagnosed.incident.id)
 
     def revise_answer(self, diagnosed: DiagnosedIncident) -> None:
         return
 
 
 def build_diagnosed_incident(
-    incident: str, component: str, over: float | None = None, severity: str = "warning"
+    incident: str, component: str, ended: float | None = None, severity: str = "warning"
 ) -> DiagnosedIncident:
     diagnosis = Diagnosis("pause", component, 0.9, "", (), "", severity=severity)
-    return DiagnosedIncident(Incident(incident, 1.0, 1.0, (), (component,), over, cause_ended=over), diagnosis)
+    return DiagnosedIncident(Incident(incident, 1.0, 1.0, (), (component,), ended, cause_ended=ended), diagnosis)
 
 
 async def inspect_nothing(component: str) -> ComponentDetails:
     return ComponentDetails(component, "", ())
 
 
-def create_policy(watch: FakePipeline, diagnoser: Diagnoser) -> DiagnosisPolicy:
-    made: Any = DiagnosisPolicy(DiagnoseSettings(), watch, diagnoser, inspect_nothing, Path())  # type: ignore[arg-type] # mocks
-    return made  # type: ignore[no-any-return] # it is one
+def create_policy(pipeline: FakePipeline, diagnoser: FakeDiagnoser) -> DiagnosisPolicy:
+    policy: Any = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, inspect_nothing, Path())  # type: ignore[arg-type] # mocks
+    return policy  # type: ignore[no-any-return] # it is one
 
 
 @pytest.fixture(autouse=True)
@@ -59,52 +60,56 @@ def _no_key(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    ("asked", "answered"),
+    ("requested_id", "expected_ids"),
     [("i1", ["i1"]), ("i3", ["i3"]), ("", ["i2"]), ("i9", [])],
 )
-def test_diagnose_defaults_to_newest_open_incident(asked: str, answered: list[str]) -> None:
-    diagnoser = Diagnoser()
-    watch = FakePipeline(
+def test_diagnose_defaults_to_newest_open_incident(requested_id: str, expected_ids: list[str]) -> None:
+    diagnoser = FakeDiagnoser()
+    pipeline = FakePipeline(
         build_diagnosed_incident("i1", "tikv1"),
         build_diagnosed_incident("i2", "tikv2"),
-        build_diagnosed_incident("i3", "pd0", over=9.0),
+        build_diagnosed_incident("i3", "pd0", ended=9.0),
     )
-    said = create_policy(watch, diagnoser).diagnose_now(asked)
-    assert diagnoser.asked == answered
-    assert answered or "unknown incident i9 (available: i1, i2, i3)" in said
+    message = create_policy(pipeline, diagnoser).diagnose_now(requested_id)
+    assert diagnoser.diagnosed_ids == expected_ids
+    assert expected_ids or "unknown incident i9 (available: i1, i2, i3)" in message
 
 
 def test_new_incident_does_not_interrupt_streaming_diagnosis() -> None:
-    writing = DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, 1.0)
-    diagnoser = Diagnoser(writing)
-    watch = FakePipeline(build_diagnosed_incident("i1", "tikv1"))
-    asking = create_policy(watch, diagnoser)
-    asking.diagnose_now("i1")
-    diagnoser.asked.clear()
-    watch.diagnosed += (build_diagnosed_incident("i2", "tikv2", severity="critical"),)
-    assert asking.follow_incidents(10.0) == []
-    assert diagnoser.asked == []
-    diagnoser.run = DiagnosisRun("i1", "a-model", DiagnosisStatus.DONE, 1.0)
-    assert [j.incident.id for j in asking.follow_incidents(11.0)] == ["i2"]
-    assert diagnoser.asked == ["i2"]
+    streaming_run = DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, started=1.0)
+    diagnoser = FakeDiagnoser(streaming_run)
+    pipeline = FakePipeline(build_diagnosed_incident("i1", "tikv1"))
+    policy = create_policy(pipeline, diagnoser)
+    policy.diagnose_now("i1")
+    diagnoser.diagnosed_ids.clear()
+    pipeline.diagnosed += (build_diagnosed_incident("i2", "tikv2", severity="critical"),)
+    assert policy.follow_incidents(10.0) == []
+    assert diagnoser.diagnosed_ids == []
+    diagnoser.run = DiagnosisRun("i1", "a-model", DiagnosisStatus.DONE, started=1.0)
+    assert [j.incident.id for j in policy.follow_incidents(11.0)] == ["i2"]
+    assert diagnoser.diagnosed_ids == ["i2"]
 
 
 def test_diagnosis_of_ended_incident_does_not_block_new_one() -> None:
-    diagnoser = Diagnoser(DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, 1.0))
-    watch = FakePipeline(build_diagnosed_incident("i1", "tikv1", over=5.0), build_diagnosed_incident("i2", "tikv2"))
-    create_policy(watch, diagnoser).follow_incidents(10.0)
-    assert diagnoser.asked == ["i2"]
+    diagnoser = FakeDiagnoser(DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, started=1.0))
+    pipeline = FakePipeline(build_diagnosed_incident("i1", "tikv1", ended=5.0), build_diagnosed_incident("i2", "tikv2"))
+    create_policy(pipeline, diagnoser).follow_incidents(10.0)
+    assert diagnoser.diagnosed_ids == ["i2"]
 
 
 def test_worst_open_incident_is_shown_and_then_the_next() -> None:
     """A newer incident, which is often a minor one, does not replace the most important on the screen."""
-    diagnoser, watch = Diagnoser(), FakePipeline(build_diagnosed_incident("i1", "tikv1", severity="critical"))
-    follows = create_policy(watch, diagnoser)
-    assert [j.incident.id for j in follows.follow_incidents(10.0)] == ["i1"]
-    diagnoser.run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 2.0)
-    watch.diagnosed = (*watch.diagnosed, build_diagnosed_incident("i2", "pd0"))
-    assert [j.incident.id for j in follows.follow_incidents(11.0)] == ["i2"]
-    assert diagnoser.asked == ["i1"]
-    watch.diagnosed = (build_diagnosed_incident("i1", "tikv1", over=12.0, severity="critical"), watch.diagnosed[1])
-    assert follows.follow_incidents(13.0) == []
-    assert diagnoser.asked == ["i1", "i2"]
+    diagnoser = FakeDiagnoser()
+    pipeline = FakePipeline(build_diagnosed_incident("i1", "tikv1", severity="critical"))
+    policy = create_policy(pipeline, diagnoser)
+    assert [j.incident.id for j in policy.follow_incidents(10.0)] == ["i1"]
+    diagnoser.run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, started=2.0)
+    pipeline.diagnosed = (*pipeline.diagnosed, build_diagnosed_incident("i2", "pd0"))
+    assert [j.incident.id for j in policy.follow_incidents(11.0)] == ["i2"]
+    assert diagnoser.diagnosed_ids == ["i1"]
+    pipeline.diagnosed = (
+        build_diagnosed_incident("i1", "tikv1", ended=12.0, severity="critical"),
+        pipeline.diagnosed[1],
+    )
+    assert policy.follow_incidents(13.0) == []
+    assert diagnoser.diagnosed_ids == ["i1", "i2"]

@@ -58,7 +58,7 @@ class LocalSession:
 
     operations: Operations
     actor: Actor
-    theirs: Journal
+    other_journal: Journal
     recording: Recording
     reported: EventSink
     tracker: FaultTracker
@@ -69,12 +69,13 @@ class LocalSession:
 
 
 @pytest.fixture
-async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
-    ours, theirs = [await Database.open_in(tmp_path) for _ in range(2)]
+async def session(tmp_path: Path) -> AsyncIterator[LocalSession]:
+    own_db, other_db = [await Database.open_in(tmp_path) for _ in range(2)]
     lab = cast(DockerLab, SimpleNamespace(id=LAB_ID, platform="docker", own_platform=None))
-    actor = Actor(lab, ours, Policy("tester", "console a"), clock=lambda: NOW)
+    actor = Actor(lab, own_db, Policy("tester", "console a"), clock=lambda: NOW)
     recording = Recording(tmp_path / "records", "lab", {"started_at": "x"}, megabytes=1)
-    reported, tracker = EventSink(), FaultTracker()
+    reported = EventSink()
+    tracker = FaultTracker()
     components = SimpleNamespace(
         actor=actor,
         clock=StoppedClock(),
@@ -90,9 +91,9 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
         lambda: None,
     )
     operations.list_faults()
-    yield LocalSession(operations, actor, Journal(theirs, LAB_ID), recording, reported, tracker)
-    await ours.close()
-    await theirs.close()
+    yield LocalSession(operations, actor, Journal(other_db, LAB_ID), recording, reported, tracker)
+    await own_db.close()
+    await other_db.close()
 
 
 def build_injection(began_ago: float = 5.0, **more: Any) -> Injection:
@@ -104,119 +105,124 @@ def build_injection(began_ago: float = 5.0, **more: Any) -> Injection:
     )  # fmt: skip
 
 
-async def test_foreign_injection_starts_the_timer_and_its_revert_stops_it(here: LocalSession) -> None:
-    theirs = build_injection(began_ago=3600.0, state=InjectionState.VERIFIED)
-    await here.theirs.begin(replace(theirs, expires_wall=time.time() + 300))
-    await here.actor.refresh()
-    here.tracker.update(here.actor.injections, (), None, Cluster())
-    timer = here.tracker.records[-1]
+async def test_foreign_injection_starts_the_timer_and_its_revert_stops_it(session: LocalSession) -> None:
+    injection = build_injection(began_ago=3600.0, state=InjectionState.VERIFIED)
+    await session.other_journal.begin(replace(injection, expires_wall=time.time() + 300))
+    await session.actor.refresh()
+    session.tracker.update(session.actor.injections, (), None, Cluster())
+    timer = session.tracker.records[-1]
     assert timer is not None
     assert (timer.title, timer.before, timer.running) == ("kill tikv1", True, True)
-    await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN)
-    await here.theirs.transition(theirs, InjectionEvent.RECOVERED)
-    await here.actor.refresh()
-    here.tracker.update(here.actor.injections, (), None, Cluster())
-    (record,) = here.tracker.records
+    await session.other_journal.transition(injection, InjectionEvent.REVERT_BEGAN)
+    await session.other_journal.transition(injection, InjectionEvent.RECOVERED)
+    await session.actor.refresh()
+    session.tracker.update(session.actor.injections, (), None, Cluster())
+    (record,) = session.tracker.records
     assert not record.running
     assert record.reverted == record.ended <= record.verified <= NOW
 
 
-async def test_foreign_revert_is_dated_from_the_journal_without_its_verification(here: LocalSession) -> None:
-    theirs = build_injection(began_ago=30.0, state=InjectionState.VERIFIED)
-    await here.theirs.begin(theirs)
-    await here.actor.refresh()
-    with mock.patch("console.storage.journal.time", SimpleNamespace(time=lambda: theirs.began_wall + 18)):
-        await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN)
-    with mock.patch("console.storage.journal.time", SimpleNamespace(time=lambda: theirs.began_wall + 29)):
-        await here.theirs.transition(theirs, InjectionEvent.RECOVERED)
-    here.operations._resources.clock.wall = lambda: theirs.began_wall + 30
-    await here.actor.refresh()
-    here.tracker.update(here.actor.injections, (), None, Cluster())
-    (record,) = here.tracker.records
+async def test_foreign_revert_is_dated_from_the_journal_without_its_verification(session: LocalSession) -> None:
+    injection = build_injection(began_ago=30.0, state=InjectionState.VERIFIED)
+    await session.other_journal.begin(injection)
+    await session.actor.refresh()
+    with mock.patch("console.storage.journal.time", SimpleNamespace(time=lambda: injection.began_wall + 18)):
+        await session.other_journal.transition(injection, InjectionEvent.REVERT_BEGAN)
+    with mock.patch("console.storage.journal.time", SimpleNamespace(time=lambda: injection.began_wall + 29)):
+        await session.other_journal.transition(injection, InjectionEvent.RECOVERED)
+    # NOW is 30s after the injection, so the revert began 12s ago and was verified 1s ago.
+    session.operations._resources.clock.wall = lambda: injection.began_wall + 30
+    await session.actor.refresh()
+    session.tracker.update(session.actor.injections, (), None, Cluster())
+    (record,) = session.tracker.records
     assert (record.reverted, record.verified) == (pytest.approx(NOW - 12), pytest.approx(NOW - 1))
 
 
-async def test_foreign_injection_and_its_revert_are_in_the_flight_record(here: LocalSession) -> None:
-    theirs = build_injection(state=InjectionState.APPLIED)
-    await here.theirs.begin(theirs)
-    await here.actor.refresh()
-    await here.theirs.transition(theirs, InjectionEvent.EFFECT_FOUND)
-    await here.actor.refresh()
-    await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN, "its console exited, so the watchdog reverts it")
-    await here.theirs.transition(theirs, InjectionEvent.RECOVERED, "put back")
-    await here.actor.refresh()
-    await here.actor.refresh()
-    (begun,) = [e for e in here.reported.events if isinstance(e, RevertBegun)]
+async def test_foreign_injection_and_its_revert_are_in_the_flight_record(session: LocalSession) -> None:
+    injection = build_injection(state=InjectionState.APPLIED)
+    await session.other_journal.begin(injection)
+    await session.actor.refresh()
+    await session.other_journal.transition(injection, InjectionEvent.EFFECT_FOUND)
+    await session.actor.refresh()
+    await session.other_journal.transition(
+        injection, InjectionEvent.REVERT_BEGAN, "its console exited, so the watchdog reverts it"
+    )
+    await session.other_journal.transition(injection, InjectionEvent.RECOVERED, "put back")
+    await session.actor.refresh()
+    await session.actor.refresh()
+    (begun,) = [e for e in session.reported.events if isinstance(e, RevertBegun)]
     assert begun.reason == "its console exited, so the watchdog reverts it"
-    seen = here.list_recorded()
+    seen = session.list_recorded()
     assert sorted((o.src, o.kind) for o in seen) == [(LAB, k) for k in ("inject", "injected", "revert", "reverted")]
     assert {o.data["id"] for o in seen} == {"x1"}
     assert all(o.data["kind"] == "kill" and o.data["target"] == "tikv1" for o in seen)
 
 
-async def test_foreign_injection_is_dated_from_its_start(here: LocalSession) -> None:
+async def test_foreign_injection_is_dated_from_its_start(session: LocalSession) -> None:
     """The journal poll may discover the fault up to one interval later."""
-    await here.theirs.begin(build_injection(began_ago=5.0))
-    await here.actor.refresh()
-    (reported,) = [e for e in here.reported.events if isinstance(e, Injected)]
+    await session.other_journal.begin(build_injection(began_ago=5.0))
+    await session.actor.refresh()
+    (reported,) = [e for e in session.reported.events if isinstance(e, Injected)]
     assert reported.elsewhere
     assert reported.t == NOW
     assert reported.began < NOW - 4.9
-    here.tracker.update(here.actor.injections, (), None, Cluster())
-    assert list_marks(here.tracker.records) == ((reported.began, "fault"),)
+    session.tracker.update(session.actor.injections, (), None, Cluster())
+    assert list_marks(session.tracker.records) == ((reported.began, "fault"),)
 
 
-async def test_injection_ended_before_the_session_is_ignored(here: LocalSession) -> None:
-    await here.theirs.begin(build_injection(state=InjectionState.REVERTED))
-    await here.actor.refresh()
-    await here.actor.refresh()
-    assert here.reported.events == []
-    assert here.actor.injections == ()
+async def test_injection_ended_before_the_session_is_ignored(session: LocalSession) -> None:
+    await session.other_journal.begin(build_injection(state=InjectionState.REVERTED))
+    await session.actor.refresh()
+    await session.actor.refresh()
+    assert session.reported.events == []
+    assert session.actor.injections == ()
 
 
-CALL = (InjectionEvent.CALL_BEGAN, InjectionEvent.CALL_ANSWERED)
+CALL_EVENTS = (InjectionEvent.CALL_BEGAN, InjectionEvent.CALL_ANSWERED)
 
 
 @pytest.mark.parametrize(
     ("kind", "events", "titles"),
     [
-        ("restart", (*CALL, InjectionEvent.ENDED_ITSELF), ["restart tikv1"]),
-        ("pause", (*CALL, InjectionEvent.REVERT_BEGAN, InjectionEvent.RECOVERED), ["pause tikv1"]),
+        ("restart", (*CALL_EVENTS, InjectionEvent.ENDED_ITSELF), ["restart tikv1"]),
+        ("pause", (*CALL_EVENTS, InjectionEvent.REVERT_BEGAN, InjectionEvent.RECOVERED), ["pause tikv1"]),
         ("pause", (InjectionEvent.WITHDRAWN,), []),
     ],
     ids=["one-shot", "short", "never applied"],
 )
-async def test_injection_between_two_journal_reads_is_reported_once(here: LocalSession, kind, events, titles) -> None:
-    await here.actor.refresh()
-    theirs = replace(build_injection(began_ago=1.0), kind=kind)
-    await here.theirs.begin(theirs)
+async def test_injection_between_two_journal_reads_is_reported_once(
+    session: LocalSession, kind, events, titles
+) -> None:
+    await session.actor.refresh()
+    injection = replace(build_injection(began_ago=1.0), kind=kind)
+    await session.other_journal.begin(injection)
     for event in events:
-        theirs = await here.theirs.transition(theirs, event)
-    await here.actor.refresh()
-    await here.actor.refresh()
-    here.tracker.update(here.actor.injections, (), None, Cluster())
-    assert [record.title for record in here.tracker.records if record.is_external and not record.running] == titles
-    assert sum(isinstance(event, Injected) for event in here.reported.events) == len(titles)
-    assert not here.actor.live
+        injection = await session.other_journal.transition(injection, event)
+    await session.actor.refresh()
+    await session.actor.refresh()
+    session.tracker.update(session.actor.injections, (), None, Cluster())
+    assert [record.title for record in session.tracker.records if record.is_external and not record.running] == titles
+    assert sum(isinstance(event, Injected) for event in session.reported.events) == len(titles)
+    assert not session.actor.live
 
 
-async def test_stuck_injection_is_still_live(here: LocalSession) -> None:
-    theirs = build_injection()
-    await here.theirs.begin(theirs)
-    await here.actor.refresh()
-    await here.theirs.transition(theirs, InjectionEvent.NOT_RECOVERED, "its port stays silent")
-    await here.actor.refresh()
-    assert [i.state for i in here.actor.live] == [InjectionState.PARTIAL]
-    assert [o.kind for o in here.list_recorded()] == ["inject", "injected"]
+async def test_stuck_injection_is_still_live(session: LocalSession) -> None:
+    injection = build_injection()
+    await session.other_journal.begin(injection)
+    await session.actor.refresh()
+    await session.other_journal.transition(injection, InjectionEvent.NOT_RECOVERED, "its port stays silent")
+    await session.actor.refresh()
+    assert [i.state for i in session.actor.live] == [InjectionState.PARTIAL]
+    assert [o.kind for o in session.list_recorded()] == ["inject", "injected"]
 
 
-async def test_revert_of_another_process_gets_a_grace_period(here: LocalSession) -> None:
+async def test_revert_of_another_process_gets_a_grace_period(session: LocalSession) -> None:
     """After a while this console reverts it, because the other process may have died."""
-    theirs = build_injection()
-    await here.theirs.begin(theirs)
-    await here.actor.refresh()
-    await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN)
-    await here.actor.refresh()
-    assert here.actor.list_due() == []
-    here.actor._scheduler._next_action_at["x1"] -= OTHER_PROCESS_GRACE_S
-    assert [i.id for i in here.actor.list_due()] == ["x1"]
+    injection = build_injection()
+    await session.other_journal.begin(injection)
+    await session.actor.refresh()
+    await session.other_journal.transition(injection, InjectionEvent.REVERT_BEGAN)
+    await session.actor.refresh()
+    assert session.actor.list_due() == []
+    session.actor._scheduler._next_action_at["x1"] -= OTHER_PROCESS_GRACE_S
+    assert [i.id for i in session.actor.list_due()] == ["x1"]

@@ -21,18 +21,18 @@ from console.sim.server import SimServer
 
 
 @pytest.fixture
-def nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def no_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A machine without any engine."""
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "no-docker"))
-    monkeypatch.setattr(search, "_is_engine_listening", lambda where: False)
+    monkeypatch.setattr(search, "_is_engine_listening", lambda endpoint: False)
     monkeypatch.setattr(lab_opening, "list_platform_names", tuple)  # a real cluster on this machine would be mentioned
 
 
-def build_options(tmp_path: Path, **given: object) -> Options:
-    return Options(home=tmp_path / "home", record=False, **given)  # type: ignore[arg-type] # the test's own words
+def build_options(tmp_path: Path, **overrides: object) -> Options:
+    return Options(home=tmp_path / "home", record=False, **overrides)  # type: ignore[arg-type] # the test's own words
 
 
-@pytest.mark.usefixtures("nobody")
+@pytest.mark.usefixtures("no_engine")
 async def test_session_falls_back_to_simulation_without_an_engine(tmp_path: Path) -> None:
     session = await open_session(build_options(tmp_path))
     try:
@@ -43,7 +43,7 @@ async def test_session_falls_back_to_simulation_without_an_engine(tmp_path: Path
         await session.close("over")
 
 
-@pytest.mark.usefixtures("nobody")
+@pytest.mark.usefixtures("no_engine")
 async def test_command_that_needs_a_cluster_gets_no_simulation(tmp_path: Path) -> None:
     with pytest.raises(OpenError, match=r"no Docker engine found.*use --sim for a simulated cluster") as refused:
         await open_session(build_options(tmp_path, simulate=False))
@@ -71,9 +71,9 @@ async def test_unreachable_explicit_engine_is_an_error(
     url = f"unix://{tmp_path}/nowhere.sock"
     if name == "DOCKER_HOST":
         monkeypatch.setenv(name, url)
-    given = {"address": url} if name == "argument" else {}
+    overrides = {"address": url} if name == "argument" else {}
     with pytest.raises(OpenError, match=r"is unavailable: .*the engine socket does not exist") as refused:
-        await open_session(build_options(tmp_path, **given))
+        await open_session(build_options(tmp_path, **overrides))
     assert refused.value.code is ExitCode.UNREACHABLE
 
 
@@ -86,8 +86,8 @@ async def test_unusable_engine_does_not_fall_back_to_simulation(
         server.bind(str(path))
         server.listen()
         server.settimeout(0.1)
-        where = docker_endpoint(f"unix://{path}")
-        unnamed = type(where)(where.url, "default socket")
+        endpoint = docker_endpoint(f"unix://{path}")
+        unnamed = type(endpoint)(endpoint.url, "default socket")
         monkeypatch.setattr(search, "find_endpoints", lambda address=None: (unnamed,))
         monkeypatch.setattr(search, "FIND_TIMEOUT_S", 0.5)
         with pytest.raises(OpenError, match=r"default socket.*is unavailable: no response within 0.5s"):

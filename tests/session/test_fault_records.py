@@ -28,6 +28,7 @@ from tests.ui import fakes
 
 
 def update(tracker: FaultTracker, *facts, now: float = 100.0) -> None:
+    """Update the tracker. `facts` are the injections, the diagnosed incidents, and the diagnosis run or None."""
     tracker.update(*facts, Cluster(t=now))
 
 
@@ -44,10 +45,14 @@ KILL = build_diagnosis("kill", "tikv1")
 
 
 def build_incident(
-    began: float, component: str = "tikv1", over: float | None = None, id_: str = "i1", **seen: float
+    began: float, component: str = "tikv1", ended: float | None = None, id_: str = "i1", **detected_at: float
 ) -> DiagnosedIncident:
-    findings = tuple(Finding(Vantage(v), Symptom.REFUSED, component, began, t, "text") for v, t in seen.items())
-    incident = Incident(id_, began, began, findings, (component,), over, cause_ended=over)
+    """Build an incident diagnosed as a kill. `docker=10.2` means that the Docker source detected it at 10.2s."""
+    findings = tuple(
+        Finding(Vantage(v), Symptom.REFUSED, component, onset=began, seen=t, text="text")
+        for v, t in detected_at.items()
+    )
+    incident = Incident(id_, began, began, findings, (component,), ended, cause_ended=ended)
     return DiagnosedIncident(incident, build_diagnosis("kill", component))
 
 
@@ -84,24 +89,25 @@ def test_revert_and_recovery_are_timed_separately() -> None:
     update(tracker, [build_injection()], [build_incident(10.1, docker=10.2)], None)
     tracker.take(FaultRemoved(30.0, build_injection()))
     run = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL)
-    update(tracker, [build_injection()], [build_incident(10.1, over=41.0, docker=10.2)], run)
+    update(tracker, [build_injection()], [build_incident(10.1, ended=41.0, docker=10.2)], run)
     record = tracker.records[-1]
     assert (record.first_token, record.diagnosed, record.reverted, record.healthy) == (11.2, 13.0, 30.0, 41.0)
     assert not record.running
 
 
 def test_repeated_diagnosis_keeps_the_first_time() -> None:
-    tracker, seen = FaultTracker(), [build_incident(10.1, docker=10.2)]
+    tracker = FaultTracker()
+    incidents = [build_incident(10.1, docker=10.2)]
     update(
         tracker,
         [build_injection()],
-        seen,
+        incidents,
         DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL),
     )
     update(
         tracker,
         [build_injection()],
-        seen,
+        incidents,
         DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 27.0, first_text=27.2, finished=28.0, diagnosis=KILL),
     )
     assert (tracker.records[-1].first_token, tracker.records[-1].diagnosed) == (11.2, 13.0)
@@ -122,9 +128,10 @@ def test_a_correct_model_diagnosis_outlasts_its_run() -> None:
 
 def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:
     """The first fault's incident goes on when the second fault begins, and so does its diagnosis."""
-    tracker, seen = FaultTracker(), [build_incident(10.1, docker=10.2)]
+    tracker = FaultTracker()
+    incidents = [build_incident(10.1, docker=10.2)]
     first = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL)
-    update(tracker, [build_injection()], seen, first)
+    update(tracker, [build_injection()], incidents, first)
     update(tracker, [build_injection(), build_injection(20.0, id_="x2")], [build_incident(10.1, docker=20.2)], first)
     assert (tracker.records[-1].began, tracker.records[-1].first_token, tracker.records[-1].diagnosed) == (
         20.0,
@@ -138,7 +145,7 @@ def test_second_fault_on_the_same_component_is_timed_by_its_own_findings() -> No
     both = build_incident(10.1, docker=10.2, probe=10.5, pd=25.0)
     docker, probe, pd = both.incident.findings
     probe = replace(probe, cleared=30.0, again=41.5, times=2)
-    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.1, 40.2, "text")
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=40.1, seen=40.2, text="text")
     tracker = FaultTracker()
     update(tracker, [build_injection()], [both], None)
     both = replace_findings(both, docker, probe, pd, exited)
@@ -171,10 +178,11 @@ def test_newer_injection_becomes_latest_record() -> None:
 @pytest.mark.parametrize("is_seen_first", [False, True])
 def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: bool) -> None:
     """The cluster may show the fault before the journal is read."""
-    tracker, seen = FaultTracker(), [build_incident(10.1, docker=10.2)]
-    update(tracker, [], seen if is_seen_first else [], None)
-    tracker.take(Injected(10.0, 10.0, build_injection(), build_injection(), elsewhere=True))
-    update(tracker, [build_foreign_injection()], seen, None)
+    tracker = FaultTracker()
+    incidents = [build_incident(10.1, docker=10.2)]
+    update(tracker, [], incidents if is_seen_first else [], None)
+    tracker.take(Injected(t=10.0, began=10.0, injection=build_injection(), shown=build_injection(), elsewhere=True))
+    update(tracker, [build_foreign_injection()], incidents, None)
     record = tracker.records[-1]
     assert (record.title, record.began, record.before, dict(record.lanes)["docker"]) == (
         "kill tikv1",
@@ -186,7 +194,7 @@ def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: b
 
 def test_a_fault_from_before_the_session_is_marked() -> None:
     tracker = FaultTracker()
-    tracker.take(Injected(0.0, 0.0, build_injection(), build_injection(), elsewhere=True))
+    tracker.take(Injected(t=0.0, began=0.0, injection=build_injection(), shown=build_injection(), elsewhere=True))
     update(tracker, [build_foreign_injection()], [build_incident(0.0, docker=0.3)], None)
     assert (tracker.records[-1].title, tracker.records[-1].before, tracker.records[-1].incident) == (
         "kill tikv1",
@@ -197,16 +205,17 @@ def test_a_fault_from_before_the_session_is_marked() -> None:
 
 @pytest.mark.parametrize("was_detected", [True, False])
 def test_external_incident_after_revert_gets_new_record(was_detected: bool) -> None:
-    tracker, first = FaultTracker(), [build_incident(10.1, over=25.0, docker=10.2)] * was_detected
+    tracker = FaultTracker()
+    first = [build_incident(10.1, ended=25.0, docker=10.2)] * was_detected
     update(tracker, [build_injection()], first, None)
     tracker.take(FaultRemoved(20.0, build_injection()))
     reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
-    seen = [*first, build_incident(60.0, id_="i2", docker=60.3)]
+    incidents = [*first, build_incident(60.0, id_="i2", docker=60.3)]
     for finished in (61.0, 70.0):
         update(
             tracker,
             reverted,
-            seen,
+            incidents,
             DiagnosisRun("i2", "a model", DiagnosisStatus.DONE, finished, finished=finished, diagnosis=KILL),
         )
     record = tracker.records[-1]
@@ -217,9 +226,15 @@ def test_external_incident_after_revert_gets_new_record(was_detected: bool) -> N
 
 def test_catch_up_snapshots_get_no_separate_record() -> None:
     tracker = FaultTracker()
-    absence = build_incident(10.1, over=25.0, docker=10.2)
+    absence = build_incident(10.1, ended=25.0, docker=10.2)
     snapshots = Finding(
-        Vantage.PROBE, Symptom.SNAPSHOTS_NEEDED, "tikv1", 25.0, 27.0, "text", fault=FaultType.LONG_ABSENCE
+        Vantage.PROBE,
+        Symptom.SNAPSHOTS_NEEDED,
+        "tikv1",
+        onset=25.0,
+        seen=27.0,
+        text="text",
+        fault=FaultType.LONG_ABSENCE,
     )
     tracker.take(FaultRemoved(20.0, build_injection()))
     reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
@@ -229,31 +244,32 @@ def test_catch_up_snapshots_get_no_separate_record() -> None:
 
 def test_a_confident_diagnosis_on_another_component_is_a_separate_failure() -> None:
     tracker = FaultTracker()
-    seen = [build_incident(10.1, docker=10.2), build_incident(15.0, "tikv2", id_="i2", probe=15.5)]
-    update(tracker, [build_injection()], seen, None)
+    incidents = [build_incident(10.1, docker=10.2), build_incident(15.0, "tikv2", id_="i2", probe=15.5)]
+    update(tracker, [build_injection()], incidents, None)
     assert [(record.injection, record.incident) for record in tracker.records] == [("x1", "i1"), ("", "i2")]
 
 
-@pytest.mark.parametrize(("id_", "zero"), [("i1", 30.0), ("i2", 30.0)], ids=["same incident", "merged into another"])
-def test_external_fault_record_follows_revised_incident(id_: str, zero: float) -> None:
+@pytest.mark.parametrize(("id_", "began"), [("i1", 30.0), ("i2", 30.0)], ids=["same incident", "merged into another"])
+def test_external_fault_record_follows_revised_incident(id_: str, began: float) -> None:
     tracker = FaultTracker()
     update(tracker, [], [build_incident(30.5, "tikv0", workload=31.0)], None)
     update(tracker, [], [build_incident(30.0, id_=id_, workload=31.0, docker=32.0)], None)
     record = tracker.records[-1]
     assert (record.title, record.began, record.running, dict(record.lanes)["docker"]) == (
         "kill tikv1",
-        zero,
+        began,
         True,
         32.0,
     )
 
 
 def test_late_heartbeat_is_a_signal_but_not_pd_detection() -> None:
-    tracker, seen = FaultTracker(), build_incident(10.1, docker=10.2)
-    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "text")
-    called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
-    for findings, noticed in (((late,), None), ((late, called), 29.0)):
-        update(tracker, [build_injection()], [replace_findings(seen, *findings)], None)
+    tracker = FaultTracker()
+    incident = build_incident(10.1, docker=10.2)
+    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="text")
+    disconnected = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
+    for findings, noticed in (((late,), None), ((late, disconnected), 29.0)):
+        update(tracker, [build_injection()], [replace_findings(incident, *findings)], None)
         assert (dict(tracker.records[-1].lanes)["pd"], tracker.records[-1].pd_noticed) == (15.0, noticed)
 
 
@@ -271,28 +287,31 @@ def build_view(injection: Injection, *diagnosed: DiagnosedIncident) -> View:
 
 
 def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
-    seen, injection = build_incident(10.1, docker=10.2), build_injection()
-    assert build_view(injection, seen).find_cause("i1") == injection
-    assert build_view(replace(injection, state=InjectionState.REVERTED), seen).find_cause("i1") is None
-    assert build_view(hide_injection(injection), seen).find_cause("i1") is None
+    incident = build_incident(10.1, docker=10.2)
+    injection = build_injection()
+    assert build_view(injection, incident).find_cause("i1") == injection
+    assert build_view(replace(injection, state=InjectionState.REVERTED), incident).find_cause("i1") is None
+    assert build_view(hide_injection(injection), incident).find_cause("i1") is None
 
 
 def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> None:
-    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.0, 40.1, "text", fault=FaultType.KILL)
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=40.0, seen=40.1, text="text", fault=FaultType.KILL)
     view = build_view(replace(build_injection(), kind="duplicate"), replace_findings(build_incident(40.0), exited))
     assert view.find_cause("i1") is None
     assert [record.title for record in view.fault_records] == ["duplicate tikv1", "kill tikv1"]
 
 
-def build_vague(began: float, component: str | None, id_: str, **seen: float) -> DiagnosedIncident:
-    diagnosed = build_incident(began, component or "cluster", id_=id_, **seen)
+def build_uncertain_incident(began: float, component: str | None, id_: str, **detected_at: float) -> DiagnosedIncident:
+    diagnosed = build_incident(began, component or "cluster", id_=id_, **detected_at)
     incident = replace(diagnosed.incident, components=(component,) if component else ())
     return DiagnosedIncident(incident, build_diagnosis("unknown", component or "cluster", 0.4))
 
 
 def test_record_merges_incidents_and_prefers_known_cause() -> None:
-    tracker, run = FaultTracker(), DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 13.0)
-    vague, named = build_vague(10.5, None, "i1", workload=12.6), build_incident(20.0, id_="i2", probe=23.6)
+    tracker = FaultTracker()
+    run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 13.0)
+    vague = build_uncertain_incident(10.5, None, "i1", workload=12.6)
+    named = build_incident(20.0, id_="i2", probe=23.6)
     update(tracker, [build_injection()], [vague], run, now=14.0)
     assert (tracker.records[0].detected, tracker.records[0].diagnosed) == (12.6, None)
     update(tracker, [build_injection()], [vague, named], run, now=24.0)
@@ -305,14 +324,16 @@ def test_record_merges_incidents_and_prefers_known_cause() -> None:
 def test_a_slow_store_eviction_is_a_side_effect_of_the_earlier_fault_on_that_store() -> None:
     tracker = FaultTracker()
     hang = replace(build_injection(), kind="disk-hang", state=InjectionState.REVERTED)
-    held = Finding(Vantage.PD, Symptom.HELD_AS_SLOW, "tikv1", 55.0, 55.0, "text", fault=FaultType.EVICTION)
-    seen = [
-        build_incident(10.1, over=35.0, probe=12.0),
+    held = Finding(
+        Vantage.PD, Symptom.HELD_AS_SLOW, "tikv1", onset=55.0, seen=55.0, text="text", fault=FaultType.EVICTION
+    )
+    incidents = [
+        build_incident(10.1, ended=35.0, probe=12.0),
         build_incident(50.0, "tikv2", id_="i2", docker=50.1),
         replace_findings(build_incident(55.0, id_="i3"), held),
     ]
     tracker.take(FaultRemoved(30.0, hang))
-    update(tracker, [hang, build_injection(50.0, "tikv2", "x2")], seen, None)
+    update(tracker, [hang, build_injection(50.0, "tikv2", "x2")], incidents, None)
     assert [build_outcome(record).side_effects for record in tracker.records] == [
         ("slow-store eviction on tikv1",),
         (),
@@ -321,8 +342,8 @@ def test_a_slow_store_eviction_is_a_side_effect_of_the_earlier_fault_on_that_sto
 
 
 def test_an_uncertain_symptom_on_another_component_is_a_side_effect() -> None:
-    seen = (build_incident(10.1, docker=10.2), build_vague(15.0, "tikv2", "i2", probe=16.0))
-    (record,) = build_view(build_injection(), *seen).fault_records
+    incidents = (build_incident(10.1, docker=10.2), build_uncertain_incident(15.0, "tikv2", "i2", probe=16.0))
+    (record,) = build_view(build_injection(), *incidents).fault_records
     assert build_outcome(record).side_effects == ("degradation on tikv2",)
 
 
@@ -331,7 +352,7 @@ def test_a_slow_revert_is_dated_when_it_took_effect() -> None:
     tracker.take(RevertBegun(30.0, [build_injection()], ""))
     tracker.take(RevertBegun(34.0, [build_injection()], "this console joins the revert of another process"))
     tracker.take(FaultRemoved(38.0, build_injection()))
-    update(tracker, [build_injection()], [build_incident(10.1, over=31.0, docker=10.2)], None)
+    update(tracker, [build_injection()], [build_incident(10.1, ended=31.0, docker=10.2)], None)
     assert (tracker.records[0].reverted, tracker.records[0].healthy) == (31.0, 31.0)
 
 
@@ -339,12 +360,13 @@ def test_a_fault_is_not_healthy_before_its_revert() -> None:
     tracker = FaultTracker()
     tracker.take(RevertBegun(49.0, [build_injection()], ""))
     tracker.take(FaultRemoved(49.6, build_injection()))
-    update(tracker, [build_injection()], [build_incident(10.1, over=39.9, docker=10.2)], None)
+    update(tracker, [build_injection()], [build_incident(10.1, ended=39.9, docker=10.2)], None)
     assert (tracker.records[0].reverted, tracker.records[0].healthy) == (49.6, 49.6)
 
 
 def list_lines(injections: list[Injection], *diagnosed: DiagnosedIncident) -> list[tuple[float, str]]:
-    tracker, timeline = FaultTracker(), Timeline()
+    tracker = FaultTracker()
+    timeline = Timeline()
     update(tracker, injections, diagnosed, None)
     timeline.set_records(tracker.records)
     return [(event.t, event.text) for event in timeline.events]
@@ -384,39 +406,39 @@ def test_two_causes_have_a_record_each() -> None:
 
 def test_crash_during_injected_fault_gets_separate_record() -> None:
     tracker = FaultTracker()
-    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", 15.0, 15.1, "text", fault=FaultType.CRASH)
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", onset=15.0, seen=15.1, text="text", fault=FaultType.CRASH)
     crashed = replace_findings(build_incident(15.0, "tikv2", id_="i2"), exited)
     update(tracker, [build_injection()], [build_incident(10.1, docker=10.2), crashed], None)
     assert [record.title for record in tracker.records] == ["kill tikv1", "kill tikv2"]
 
 
 def test_timeline_separates_late_heartbeat_from_disconnected() -> None:
-    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "no heartbeat")
-    called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0, text="Disconnected")
-    assert list_lines([], replace_findings(build_incident(10.1), late, called)) == [
+    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="no heartbeat")
+    disconnected = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0, text="Disconnected")
+    assert list_lines([], replace_findings(build_incident(10.1), late, disconnected)) == [
         (15, "no heartbeat"),
         (29, "Disconnected"),
     ]
 
 
 def test_no_recovery_is_reported_while_the_fault_lasts() -> None:
-    lines = list_lines([build_injection()], build_incident(10.1, over=20.0, docker=10.2))
+    lines = list_lines([build_injection()], build_incident(10.1, ended=20.0, docker=10.2))
     assert lines[-1] == (20.0, "no symptoms on tikv1; fault still active")
 
 
 @pytest.mark.parametrize(
-    ("failure", "words"),
+    ("failure", "expected"),
     [
         ("pd1: ConnectError All connection attempts failed", "pd1: connection refused"),
         ("pd0: 500 [PD:apiutil:ErrRedirect]redirect failed", "pd0: PD leader unreachable"),
         ("the certificate has expired", "the certificate has expired"),
     ],
 )
-def test_timeline_describes_source_failure(failure: str, words: str) -> None:
+def test_timeline_describes_source_failure(failure: str, expected: str) -> None:
     timeline = Timeline()
     cluster = Cluster(sources={"pd": SourceHealth("pd", ok=False, error=failure)})
     timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
-    assert timeline.events[-1].text == f"source pd unavailable: {words}"
+    assert timeline.events[-1].text == f"source pd unavailable: {expected}"
 
 
 def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
@@ -429,9 +451,9 @@ def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
 
 def test_timeline_does_not_repeat_pd_prefix() -> None:
     text = "PD reports tikv1 as Disconnected"
-    called = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", 10.0, 29.0, text)
-    late = replace(called, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")
-    lines = list_lines([], replace_findings(build_incident(10.1), late, called))
+    disconnected = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", onset=10.0, seen=29.0, text=text)
+    late = replace(disconnected, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")
+    lines = list_lines([], replace_findings(build_incident(10.1), late, disconnected))
     assert lines == [(15, "no heartbeat"), (29, text)]
 
 
@@ -443,11 +465,13 @@ def test_pd_is_not_expected_to_notice_a_tidb_server(service: str, pd_sees: bool)
 
 
 @pytest.mark.parametrize(
-    ("stall_ended", "is_ongoing", "is_listed"), [(13, False, True), (20, False, False), (16, True, False)]
+    ("stall_ended", "is_ongoing", "is_listed"),
+    [(13, False, True), (20, False, False), (16, True, False)],
+    ids=["stall ended earlier", "stall ended later", "stall is ongoing"],
 )
 def test_end_of_errors_during_a_stall_is_no_recovery(stall_ended: int, is_ongoing: bool, is_listed: bool) -> None:
-    stall = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, 10, stall_ended, is_ongoing)
-    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, 15, 16, errors=1)
+    stall = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, began=10, ended=stall_ended, is_ongoing=is_ongoing)
+    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, began=15, ended=16, errors=1)
     record = FaultRecord("pause tidb0", 10, impact=ImpactSummary(Source.CLIENT, (stall, errors)))
     texts = [event.text for event in list_record_events(record, [])]
     assert "clients failing" in texts

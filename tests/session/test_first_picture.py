@@ -42,13 +42,17 @@ async def test_preflight_runs_after_first_frame_and_before_injection(tmp_path, m
 async def test_region_list_triggers_update_only_on_leader_change(tmp_path):
     session = await open_session(Options(sim=True, home=tmp_path))
 
-    def is_news(t, leader, size_mb):
+    def triggers_update(t, leader, size_mb):
         body = {"count": 1, "regions": [{"id": 7, "leader": leader, "voters": [1, 2, 3], "size_mb": size_mb}]}
         before = session.news
         session.feed(Observation(t, "pd0", "region-list", {"status": 200, "body": body}))
         return session.news != before
 
     try:
-        assert [is_news(0.1, 1, 10), is_news(0.2, 1, 20), is_news(0.3, 2, 20)] == [True, False, True]
+        assert [
+            triggers_update(0.1, leader=1, size_mb=10),
+            triggers_update(0.2, leader=1, size_mb=20),
+            triggers_update(0.3, leader=2, size_mb=20),
+        ] == [True, False, True]
     finally:
         await session.close("the test is over")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
 
 import pytest
@@ -22,19 +23,19 @@ def test_simultaneous_sessions_get_separate_recordings(tmp_path: Path) -> None:
 
 def test_full_disk_is_reported_once_without_raising(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
-    said: list[str] = []
-    recording.failed = said.append
+    errors: list[str] = []
+    recording.failed = errors.append
 
     def raise_disk_full(_: Observation, **_how: bool) -> None:
-        raise OSError(28, "No space left on device")
+        raise OSError(errno.ENOSPC, "No space left on device")
 
     assert recording._writer is not None
     monkeypatch.setattr(recording._writer, "write", raise_disk_full)
     for t in range(3):
         recording.write(Observation(float(t), "a", "b", None))
     recording.close()
-    assert len(said) == 1
-    assert "No space left" in said[0]
+    assert len(errors) == 1
+    assert "No space left" in errors[0]
 
 
 def test_record_contains_the_observations(tmp_path: Path) -> None:
@@ -64,12 +65,12 @@ def build_nested_list(depth: int) -> object:
 )
 def test_malformed_observation_does_not_stop_recording(tmp_path: Path, data: object) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
-    said: list[str] = []
-    recording.failed = said.append
+    errors: list[str] = []
+    recording.failed = errors.append
     recording.write(Observation(1.0, "tikv\ud8000", "\udfffstatus", data))
     recording.write(Observation(2.0, "tikv1", "status", None))
     recording.close()
-    assert said == []
+    assert errors == []
     assert [o.src for o in read_record(recording.path).observations] == ["tikv0", "tikv1"]
 
 
@@ -85,9 +86,9 @@ def test_project_name_is_sanitized_in_file_name(tmp_path: Path, name: str) -> No
 
 def test_record_contains_no_secret(tmp_path: Path) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
-    for text in PASSWORD_TEXTS:
+    for text in PASSWORD_TEXTS:  # the passwords contain "hunter"
         recording.write(Observation(1.0, "docker", "event", {"a": [text]}))
         recording.write(Observation(1.0, text, text, {text: 1, "password": "hunter"}))
     recording.close()
     assert "hunter" not in recording.path.read_text()
-    assert recording.path.read_text().count("\n") == 2 * len(PASSWORD_TEXTS) + 1
+    assert recording.path.read_text().count("\n") == 2 * len(PASSWORD_TEXTS) + 1  # plus the header

@@ -25,7 +25,7 @@ from console.storage import Database, StorageError, leases
 from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
 
 LAB_ID, OWN_CONSOLE, OTHER_CONSOLE = "engine/lab", "console a", "console b"
-MAX_BEATS = 30  # beats: enough for all consequences of one
+MAX_TICKS = 30  # ends the loop of a failing test
 
 
 def build_injection(id_: str, owner: str) -> Injection:
@@ -40,8 +40,8 @@ def build_lab() -> Any:
 
 
 @dataclass
-class Hands:
-    """The parts of an actor that the keeper needs; it notes its calls."""
+class FakeActor:
+    """Records refreshes and reverts. `refresh` raises the error that `fail` returns, if any."""
 
     live: tuple[Injection, ...] = ()
     policy: Policy = field(default_factory=lambda: Policy("tester", OWN_CONSOLE))
@@ -64,8 +64,8 @@ class Hands:
 
 
 @dataclass
-class Kept:
-    """A fake session that keeps its events and starts what is due."""
+class FakeSession:
+    """Records events and the names of started tasks, without running the tasks."""
 
     reported: list[SessionEvent] = field(default_factory=list)
     work: list[Coroutine[Any, Any, object]] = field(default_factory=list)
@@ -97,38 +97,38 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
     await database.close()
 
 
-def create_ticket_writer(db: Database, hands: Hands) -> LabSupervisor:
-    return LabSupervisor(cast(Actor, hands), db)
+def create_supervisor(db: Database, actor: FakeActor) -> LabSupervisor:
+    return LabSupervisor(cast(Actor, actor), db)
 
 
-async def run_beats(
-    supervisor: LabSupervisor, kept: Kept, monkeypatch: pytest.MonkeyPatch, done: Callable[[], bool]
+async def run_ticks(
+    supervisor: LabSupervisor, session: FakeSession, monkeypatch: pytest.MonkeyPatch, done: Callable[[], bool]
 ) -> None:
-    """Let the keeper beat until `done` returns true, without waiting for a clock."""
+    """Run the supervisor loop without delays until `done` returns true."""
     count = 0
     monkeypatch.setattr("console.session.lab_supervisor.RENEW_EVERY_S", 0.0)
 
-    async def count_beat(_: float) -> None:
+    async def count_tick(_: float) -> None:
         nonlocal count
         count += 1
-        if done() or count > MAX_BEATS:
+        if done() or count > MAX_TICKS:
             raise asyncio.CancelledError
 
-    monkeypatch.setattr(lab_supervisor, "asyncio", SimpleNamespace(sleep=count_beat))
+    monkeypatch.setattr(lab_supervisor, "asyncio", SimpleNamespace(sleep=count_tick))
     with pytest.raises(asyncio.CancelledError):
-        await supervisor.run(kept)
-    assert done(), f"not within {MAX_BEATS} beats; reported: {kept.reported}"
+        await supervisor.run(session)
+    assert done(), f"not within {MAX_TICKS} ticks; reported: {session.reported}"
 
 
 async def find_owner(db: Database) -> str | None:
-    present = await find_holder(db, LAB_ID, CONSOLE_LEASE)
-    return present.name if present else None
+    holder = await find_holder(db, LAB_ID, CONSOLE_LEASE)
+    return holder.name if holder else None
 
 
 async def test_lab_lease_is_exclusive(db: Database) -> None:
-    await create_ticket_writer(db, Hands()).claim_lease()
+    await create_supervisor(db, FakeActor()).claim_lease()
     assert await find_owner(db) == OWN_CONSOLE
-    second = create_ticket_writer(db, Hands(policy=Policy("other", OTHER_CONSOLE)))
+    second = create_supervisor(db, FakeActor(policy=Policy("other", OTHER_CONSOLE)))
     with pytest.raises(LeaseHeldError) as held:
         await second.claim_lease()
     refused = str(held.value)
@@ -140,20 +140,20 @@ async def test_lab_lease_is_exclusive(db: Database) -> None:
 
 
 async def test_released_lease_is_free(db: Database) -> None:
-    mine = create_ticket_writer(db, Hands())
-    await mine.claim_lease()
-    await mine.release_lease()
+    supervisor = create_supervisor(db, FakeActor())
+    await supervisor.claim_lease()
+    await supervisor.release_lease()
     assert await find_owner(db) is None
-    await mine.release_lease()
+    await supervisor.release_lease()
 
 
 async def test_unreleased_lease_expires(db: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    mine = create_ticket_writer(db, Hands())
-    await mine.claim_lease()
+    supervisor = create_supervisor(db, FakeActor())
+    await supervisor.claim_lease()
     await db.close()
-    await mine.release_lease()
+    await supervisor.release_lease()
     reopened = await Database.open_in(tmp_path)
-    second = create_ticket_writer(reopened, Hands(policy=Policy("other", OTHER_CONSOLE)))
+    second = create_supervisor(reopened, FakeActor(policy=Policy("other", OTHER_CONSOLE)))
     try:
         with pytest.raises(LeaseHeldError, match=f"^this lab is locked by {OWN_CONSOLE}"):
             await second.claim_lease()
@@ -171,85 +171,92 @@ async def test_faults_of_earlier_consoles_are_reverted(db: Database) -> None:
         build_injection("mine", OWN_CONSOLE),
         build_injection("left", DETACHED_OWNER),
     )
-    hands, kept = Hands(live=live), Kept()
-    mine = create_ticket_writer(db, hands)
-    await mine.claim_lease()
-    await mine.revert_leftovers(kept)
-    assert hands.reverted == ["old"]
-    assert kept.notes == [("warn", "reverting 1 injection from an earlier session")]
-    assert [e.result.injection for e in kept.reported if isinstance(e, Reverted)] == ["old"]
+    actor = FakeActor(live=live)
+    session = FakeSession()
+    supervisor = create_supervisor(db, actor)
+    await supervisor.claim_lease()
+    await supervisor.revert_leftovers(session)
+    assert actor.reverted == ["old"]
+    assert session.notes == [("warn", "reverting 1 injection from an earlier session")]
+    assert [e.result.injection for e in session.reported if isinstance(e, Reverted)] == ["old"]
 
 
 async def test_read_only_console_reverts_nothing(db: Database) -> None:
-    await create_ticket_writer(db, Hands(policy=Policy("other", OTHER_CONSOLE))).claim_lease()
-    hands, kept = Hands(live=(build_injection("old", OTHER_CONSOLE),)), Kept()
-    looking = create_ticket_writer(db, hands)
+    await create_supervisor(db, FakeActor(policy=Policy("other", OTHER_CONSOLE))).claim_lease()
+    actor = FakeActor(live=(build_injection("old", OTHER_CONSOLE),))
+    session = FakeSession()
+    read_only = create_supervisor(db, actor)
     with pytest.raises(LeaseHeldError):
-        await looking.claim_lease()
-    await looking.revert_leftovers(kept)
-    await looking.sweep_leftovers(kept)
-    assert (hands.reverted, kept.reported) == ([], [])
-    assert hands.refreshed == 1
+        await read_only.claim_lease()
+    await read_only.revert_leftovers(session)
+    await read_only.sweep_leftovers(session)
+    assert (actor.reverted, session.reported) == ([], [])
+    assert actor.refreshed == 1
 
 
 async def test_lost_lease_is_reported_as_conflict(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    hands, kept = Hands(), Kept()
-    mine = create_ticket_writer(db, hands)
-    await mine.claim_lease()
+    actor = FakeActor()
+    session = FakeSession()
+    supervisor = create_supervisor(db, actor)
+    await supervisor.claim_lease()
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)
-    assert await acquire_lease(db, LAB_ID, CONSOLE_LEASE, OTHER_CONSOLE, 60) is None
-    await run_beats(mine, kept, monkeypatch, lambda: hands.refreshed > 2)
-    assert hands.lease_conflict.startswith(f"this lab is locked by {OTHER_CONSOLE} (process {os.getpid()} ")
-    assert [(tone, text.partition(" (")[0]) for tone, text in kept.notes] == [
+    assert await acquire_lease(db, LAB_ID, CONSOLE_LEASE, OTHER_CONSOLE, seconds=60) is None
+    await run_ticks(supervisor, session, monkeypatch, lambda: actor.refreshed > 2)
+    assert actor.lease_conflict.startswith(f"this lab is locked by {OTHER_CONSOLE} (process {os.getpid()} ")
+    assert [(tone, text.partition(" (")[0]) for tone, text in session.notes] == [
         ("bad", f"the lab was taken over by {OTHER_CONSOLE}")
     ], "said once"
-    await mine.release_lease()
+    await supervisor.release_lease()
     assert await find_owner(db) == OTHER_CONSOLE
 
 
 async def test_a_lease_is_renewed(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    hands, kept = Hands(), Kept()
-    mine = create_ticket_writer(db, hands)
-    await mine.claim_lease()
+    actor = FakeActor()
+    session = FakeSession()
+    supervisor = create_supervisor(db, actor)
+    await supervisor.claim_lease()
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)  # as if the lease had expired
-    await run_beats(mine, kept, monkeypatch, lambda: hands.refreshed > 1)
+    await run_ticks(supervisor, session, monkeypatch, lambda: actor.refreshed > 1)
     assert await find_owner(db) == OWN_CONSOLE
-    assert kept.reported == []
+    assert session.reported == []
 
 
 async def test_journal_is_reloaded_after_external_write(
     db: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Checking for changes is cheap and reloading is not. An unchanged journal is reloaded every 5s."""
-    hands, kept, count = Hands(), Kept(), 0
-    mine, other = create_ticket_writer(db, hands), await Database.open_in(tmp_path)
+    """Checking for changes is cheap and reloading is not."""
+    actor = FakeActor()
+    session = FakeSession()
+    count = 0
+    supervisor = create_supervisor(db, actor)
+    other = await Database.open_in(tmp_path)
     refreshed = []
 
     def count_refreshes() -> bool:
         nonlocal count
         count += 1
-        refreshed.append(hands.refreshed)
+        refreshed.append(actor.refreshed)
         return count > 4
 
-    await run_beats(mine, kept, monkeypatch, count_refreshes)
+    await run_ticks(supervisor, session, monkeypatch, count_refreshes)
     assert refreshed[-1] == 1, "the first time, and not again"
-    assert await acquire_lease(other, LAB_ID, "watch", OTHER_CONSOLE, 60) is None
+    assert await acquire_lease(other, LAB_ID, "watch", OTHER_CONSOLE, seconds=60) is None
     count = 0
-    await run_beats(mine, kept, monkeypatch, count_refreshes)
+    await run_ticks(supervisor, session, monkeypatch, count_refreshes)
     assert refreshed[-1] == 2
     await other.close()
 
 
 async def test_due_reverts_do_not_block_supervisor_loop(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each expired injection is reverted in a separate task."""
-    kept = Kept()
+    session = FakeSession()
 
-    async def put_back() -> None:
-        raise AssertionError("the keeper waits for nobody")
+    async def revert() -> None:
+        raise AssertionError("the supervisor must not await a revert")
 
-    kept.work = [put_back(), put_back()]
-    await run_beats(create_ticket_writer(db, Hands()), kept, monkeypatch, lambda: len(kept.begun) == 2)
-    assert kept.begun == ["revert 0", "revert 1"]
+    session.work = [revert(), revert()]
+    await run_ticks(create_supervisor(db, FakeActor()), session, monkeypatch, lambda: len(session.begun) == 2)
+    assert session.begun == ["revert 0", "revert 1"]
 
 
 @pytest.mark.parametrize("error", [StorageError("disk full"), EngineError("the engine is away")])
@@ -257,24 +264,26 @@ async def test_failed_tick_is_reported_and_loop_continues(
     db: Database, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
     failures = [error]
-    hands, kept = Hands(fail=lambda: failures.pop() if failures else None), Kept()
-    await run_beats(create_ticket_writer(db, hands), kept, monkeypatch, lambda: hands.refreshed == 3)
-    assert kept.notes == [("warn", str(error))]
+    actor = FakeActor(fail=lambda: failures.pop() if failures else None)
+    session = FakeSession()
+    await run_ticks(create_supervisor(db, actor), session, monkeypatch, lambda: actor.refreshed == 3)
+    assert session.notes == [("warn", str(error))]
 
 
 async def test_leftovers_without_a_journal_entry_are_reported(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[tuple[set[str], set[str]]] = []
+    sweep_calls: list[tuple[set[str], set[str]]] = []
 
     async def sweep(lab: Any, live: set[str], targets: set[str]) -> list[tuple[Orphan, str]]:
-        asked.append((live, targets))
+        sweep_calls.append((live, targets))
         return [(Orphan("rules", "c1", "tikv0", "x1"), ""), (Orphan("helper", "c2", "chx"), "it is busy")]
 
     monkeypatch.setattr(orphans, "sweep", sweep)
-    kept, mine = Kept(), create_ticket_writer(db, Hands(live=(build_injection("mine", OWN_CONSOLE),)))
-    await mine.claim_lease()
-    await mine.sweep_leftovers(kept)
-    assert asked == [({"mine"}, {"c" * 64})]
-    assert kept.notes == [
+    session = FakeSession()
+    supervisor = create_supervisor(db, FakeActor(live=(build_injection("mine", OWN_CONSOLE),)))
+    await supervisor.claim_lease()
+    await supervisor.sweep_leftovers(session)
+    assert sweep_calls == [({"mine"}, {"c" * 64})]
+    assert session.notes == [
         (
             "warn",
             "found fault rules in the network namespace of tikv0 (injection x1), "
@@ -289,31 +298,33 @@ async def test_failed_sweep_is_reported(db: Database, monkeypatch: pytest.Monkey
         raise EngineError("no answer")
 
     monkeypatch.setattr(orphans, "sweep", sweep)
-    kept, mine = Kept(), create_ticket_writer(db, Hands())
-    await mine.claim_lease()
-    await mine.sweep_leftovers(kept)
-    assert kept.notes == [("warn", "failed to scan for leftover faults: no answer")]
+    session = FakeSession()
+    supervisor = create_supervisor(db, FakeActor())
+    await supervisor.claim_lease()
+    await supervisor.sweep_leftovers(session)
+    assert session.notes == [("warn", "failed to scan for leftover faults: no answer")]
 
 
 async def test_periodic_sweep_removes_late_helpers(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     """An abandoned engine call creates a helper after the first sweep; the second sweep fails, the third finds it."""
-    looks = iter((EngineError("no answer"), [(Orphan("helper", "c2", "chx"), "")]))
-    kept, mine = Kept(), create_ticket_writer(db, Hands())
+    sweep_results = iter((EngineError("no answer"), [(Orphan("helper", "c2", "chx"), "")]))
+    session = FakeSession()
+    supervisor = create_supervisor(db, FakeActor())
 
     async def sweep(*_: Any) -> list[tuple[Orphan, str]]:
         return []
 
     async def sweep_helpers(*_: Any) -> list[tuple[Orphan, str]]:
-        found = next(looks)
+        found = next(sweep_results)
         if isinstance(found, Exception):
             raise found
-        await mine.release_lease()
+        await supervisor.release_lease()
         return found
 
     monkeypatch.setattr(orphans, "sweep", sweep)
     monkeypatch.setattr(orphans, "sweep_helpers", sweep_helpers)
     monkeypatch.setattr(lab_supervisor, "SWEEP_EVERY_S", 0.0)
-    await mine.claim_lease()
-    await mine.sweep_leftovers(kept)
-    await mine.keep_sweeping(kept)
-    assert kept.notes == [("warn", "found helper container chx, not used by any active injection; removed")]
+    await supervisor.claim_lease()
+    await supervisor.sweep_leftovers(session)
+    await supervisor.keep_sweeping(session)
+    assert session.notes == [("warn", "found helper container chx, not used by any active injection; removed")]

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from console.cli.common import run_session
+from console.model.exit_codes import ExitCode
 from console.model.load_tool import ToolPhase
 from console.model.view import Mode
 from console.observe.record import read_record
@@ -26,7 +27,7 @@ from console.tikv.ycsb_output import parse_interval
 from tests.support.mariadb import run_mariadb
 
 pytestmark = pytest.mark.thorough
-REPORT = "echo '[ 1s ] thds: 1 tps: 7.00 qps: 7.00 err/s: 0.00 reconn/s: 0.00'"
+PRINT_REPORT = "echo '[ 1s ] thds: 1 tps: 7.00 qps: 7.00 err/s: 0.00 reconn/s: 0.00'"
 TIMEOUT_S = 120.0
 
 
@@ -67,6 +68,7 @@ async def test_sysbench_is_measured_and_restarted_after_losing_its_connection(tm
             server.run("KILL USER bench")
             await wait_until(session, lambda: "sysbench restarted" in list_events(session))
             (downtime,) = session.cluster.load_tool.downtimes
+            # MySQL error 2013 is "lost connection", and 2006 is "server has gone away".
             assert "error 2013" in downtime.failure.cause or "error 2006" in downtime.failure.cause
             assert [code for code, _ in downtime.error_codes] in (["2013"], ["2006"])
             assert await session.operations.toggle_load() == "load off: sysbench"
@@ -98,7 +100,7 @@ async def test_startup_errors_are_reported_and_not_retried(
 
 
 async def test_tool_that_continues_without_a_worker_is_restarted(tmp_path: Path) -> None:
-    script = f"{REPORT}; echo 'execute run failed, err invalid connection'; {REPORT}; sleep 600"
+    script = f"{PRINT_REPORT}; echo 'execute run failed, err invalid connection'; {PRINT_REPORT}; sleep 600"
     async with open_session(tmp_path, build_script(script)) as session:
         await session.load_tool.start()
         await wait_until(session, lambda: session.cluster.load_tool.is_down)
@@ -112,7 +114,7 @@ async def test_tool_that_continues_without_a_worker_is_restarted(tmp_path: Path)
 
 @pytest.mark.parametrize(("repeats", "event"), [(False, "sh finished; `y` starts it again"), (True, "sh restarted")])
 async def test_normal_end_is_final_unless_a_run_needs_load(tmp_path: Path, repeats: bool, event: str) -> None:
-    async with open_session(tmp_path, build_script(REPORT)) as session:
+    async with open_session(tmp_path, build_script(PRINT_REPORT)) as session:
         session.load_tool.repeats = repeats
         await session.load_tool.start()
         await wait_until(session, lambda: event in list_events(session))
@@ -120,7 +122,7 @@ async def test_normal_end_is_final_unless_a_run_needs_load(tmp_path: Path, repea
 
 
 async def test_placeholders_are_filled_and_the_session_ends_all_descendants(tmp_path: Path) -> None:
-    script = f"setsid sleep 600 & echo $! {{pd}} {{sql}} $SQL_HOST {{sql_port}} > {tmp_path}/out; {REPORT}; wait"
+    script = f"setsid sleep 600 & echo $! {{pd}} {{sql}} $SQL_HOST {{sql_port}} > {tmp_path}/out; {PRINT_REPORT}; wait"
     async with open_session(tmp_path, build_script(script)) as session:
         session.resources.settings.sql.address = "[::1]:4001"
         await session.load_tool.start()
@@ -131,7 +133,7 @@ async def test_placeholders_are_filled_and_the_session_ends_all_descendants(tmp_
 
 async def test_tool_is_not_given_the_endpoint_of_another_database(tmp_path: Path) -> None:
     with run_mariadb() as server:
-        async with open_session(tmp_path, build_script(f"echo {{sql}} > {tmp_path}/out; {REPORT}")) as session:
+        async with open_session(tmp_path, build_script(f"echo {{sql}} > {tmp_path}/out; {PRINT_REPORT}")) as session:
             session.resources.mode = Mode.LIVE
             session.resources.settings.sql.address = server.address
             session.actor.lab.connect_simulated_sql = None
@@ -141,13 +143,13 @@ async def test_tool_is_not_given_the_endpoint_of_another_database(tmp_path: Path
 
 
 def run_experiment(home: Path, command: str) -> subprocess.Popen[str]:
-    words = [sys.executable, "-m", "console", "experiment", "run", "domain-n-1", "--sim", "--load", command]
+    args = [sys.executable, "-m", "console", "experiment", "run", "domain-n-1", "--sim", "--load", command]
     environment = {**os.environ, "CHAOS_CONSOLE_HOME": str(home)}
-    return subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    return subprocess.Popen(args, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
 def test_tool_ends_when_the_console_is_killed(tmp_path: Path) -> None:
-    with run_experiment(tmp_path, build_script(f"echo $$ > {tmp_path}/pid; {REPORT}; exec sleep 600")) as console:
+    with run_experiment(tmp_path, build_script(f"echo $$ > {tmp_path}/pid; {PRINT_REPORT}; exec sleep 600")) as console:
         assert any(" load " in line for line in console.stdout)
         pid = int((tmp_path / "pid").read_text())
         assert is_alive(pid)
@@ -161,6 +163,6 @@ def test_tool_ends_when_the_console_is_killed(tmp_path: Path) -> None:
 def test_experiment_is_refused_if_its_tool_does_not_start(tmp_path: Path) -> None:
     with run_experiment(tmp_path, "sh -c 'echo denied: $1; exit 1' -p hunter2") as console:
         output = console.communicate(timeout=TIMEOUT_S)[0]
-    assert console.returncode == 3
+    assert console.returncode == ExitCode.REFUSED
     assert "NO_LOAD: sh failed with exit code 1; last output: denied: [redacted]" in output
     assert not any(b"hunter2" in path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())

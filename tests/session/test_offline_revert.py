@@ -32,7 +32,7 @@ class TwoLabs:
 
     db: Database
     broken: str = ""
-    undone: list[str] = field(default_factory=list)
+    reverted: list[str] = field(default_factory=list)
     closed: list[str] = field(default_factory=list)
     settings: list[Settings] = field(default_factory=list)
 
@@ -43,14 +43,14 @@ class TwoLabs:
             raise StorageError("the journal's disk is full")
         results = []
         for injection in due:
-            self.undone.append(injection.id)
+            self.reverted.append(injection.id)
             await journal.transition(injection, InjectionEvent.RECOVERED)
             results.append(Revert(injection.id, "kill", "tikv1", Outcome.COMPLETE, "put back"))
         return tuple(results)
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TwoLabs]:
+async def labs(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TwoLabs]:
     db = await Database.open_in(get_state_dir())
     two_labs = TwoLabs(db)
     for lab in (FIRST_LAB, SECOND_LAB):
@@ -64,8 +64,8 @@ async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TwoLabs]:
     await db.close()
 
 
-def install_mocks(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Mock the engines and the revert procedure. Each step succeeds immediately unless `world.broken` names it."""
+def install_mocks(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Mock the engines and the revert procedure. Each step succeeds immediately unless `labs.broken` names it."""
 
     class Engine:
         def __init__(self, where: Any) -> None:
@@ -82,16 +82,16 @@ def install_mocks(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
             return self
 
         async def list_machines(self) -> None:
-            if "first" in self.engine.url and world.broken == "engine":
+            if "first" in self.engine.url and labs.broken == "engine":
                 raise EngineError("connection refused")
 
         @staticmethod
         def create_from_settings(lab: str, engines: Iterable[Engine], project: str, settings: Settings) -> Lab:
-            world.settings.append(settings)
+            labs.settings.append(settings)
             return Lab(lab, next(iter(engines)), project)
 
         async def disconnect(self) -> None:
-            world.closed.append(self.engine.url)
+            labs.closed.append(self.engine.url)
 
     async def find_nothing(*_: Any) -> list[Any]:
         return []
@@ -99,53 +99,55 @@ def install_mocks(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(orphans, "sweep", find_nothing)
     monkeypatch.setattr(docker_platform, "Engine", Engine)
     monkeypatch.setattr(docker_platform, "DockerLab", Lab)
-    monkeypatch.setattr(revert_procedure, "revert_many", world.revert_many)
+    monkeypatch.setattr(revert_procedure, "revert_many", labs.revert_many)
 
 
 def fail_for_first(
-    world: TwoLabs, work: Callable[..., Any], lab_of: Callable[..., str], why: str
+    labs: TwoLabs, work: Callable[..., Any], get_lab_id: Callable[..., str], why: str
 ) -> Callable[..., Any]:
     """Wrap `work` so that it raises StorageError for the first lab."""
 
     async def fail_or_work(*args: Any, **more: Any) -> Any:
-        if world.broken and lab_of(*args) == FIRST_LAB:
+        if labs.broken and get_lab_id(*args) == FIRST_LAB:
             raise StorageError(why)
         return await work(*args, **more)
 
     return fail_or_work
 
 
-async def map_states(world: TwoLabs) -> dict[str, InjectionState]:
-    return {i.id: i.state for lab in (FIRST_LAB, SECOND_LAB) for i in await Journal(world.db, lab).list_recent()}
+async def map_states(labs: TwoLabs) -> dict[str, InjectionState]:
+    return {i.id: i.state for lab in (FIRST_LAB, SECOND_LAB) for i in await Journal(labs.db, lab).list_recent()}
 
 
-async def test_all_labs_are_reverted_and_disarmed(world: TwoLabs) -> None:
-    report = await revert_labs(None)
+async def test_all_labs_are_reverted_and_disarmed(labs: TwoLabs) -> None:
+    report = await revert_labs(injection=None)
     assert [r.injection for r in report.results] == ["first", "second"]
     assert report == RevertReport(report.results, disarmed=["first", "second"])
-    assert [(await read_arming(world.db, lab)).disarmed for lab in (FIRST_LAB, SECOND_LAB)] == [True, True]
-    assert [r.action for r in await audit.read_rows(world.db)] == ["revert", "revert"]
-    assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
+    assert [(await read_arming(labs.db, lab)).disarmed for lab in (FIRST_LAB, SECOND_LAB)] == [True, True]
+    assert [r.action for r in await audit.read_rows(labs.db)] == ["revert", "revert"]
+    assert set(labs.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
-async def test_revert_can_select_one_project_or_injection(world: TwoLabs) -> None:
-    assert [r.injection for r in (await revert_labs(None, project="second", disarm=False)).results] == ["second"]
+async def test_revert_can_select_one_project_or_injection(labs: TwoLabs) -> None:
+    assert [r.injection for r in (await revert_labs(injection=None, project="second", disarm=False)).results] == [
+        "second"
+    ]
     assert [r.injection for r in (await revert_labs("first")).results] == ["first"]
-    assert not (await read_arming(world.db, FIRST_LAB)).disarmed, "reverting one fault does not disarm"
+    assert not (await read_arming(labs.db, FIRST_LAB)).disarmed, "reverting one fault does not disarm"
     assert (await revert_labs("second")).results == [], "it is already reverted"
 
 
-async def test_silent_engine_does_not_stop_other_reverts(world: TwoLabs) -> None:
-    world.broken = "engine"
-    report = await revert_labs(None)
-    assert world.undone == ["second"]
+async def test_silent_engine_does_not_stop_other_reverts(labs: TwoLabs) -> None:
+    labs.broken = "engine"
+    report = await revert_labs(injection=None)
+    assert labs.reverted == ["second"]
     (error,) = report.unreachable
     assert error == "first: the engine at unix:///first.sock is unreachable: connection refused"
-    assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
+    assert set(labs.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
 async def test_engine_without_certificates_is_reported_unreachable(
-    world: TwoLabs, monkeypatch: pytest.MonkeyPatch
+    labs: TwoLabs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse_first(url: str) -> Any:
         if "first" in url:
@@ -153,76 +155,76 @@ async def test_engine_without_certificates_is_reported_unreachable(
         return find_endpoints(url)
 
     monkeypatch.setattr(docker_platform, "find_endpoints", refuse_first)
-    report = await revert_labs(None)
-    assert world.undone == ["second"]
+    report = await revert_labs(injection=None)
+    assert labs.reverted == ["second"]
     assert report.unreachable == ["first: the certificates of first are gone"]
 
 
-async def test_unreadable_settings_do_not_prevent_the_revert(world: TwoLabs, tmp_path: Path) -> None:
+async def test_unreadable_settings_do_not_prevent_the_revert(labs: TwoLabs, tmp_path: Path) -> None:
     """The revert uses the default settings and reports the error once."""
     (tmp_path / "config.toml").write_text("[observe]\npoll = 'x'\n")
-    report = await revert_labs(None)
-    assert world.undone == ["first", "second"]
-    assert all(s == Settings() for s in world.settings)
+    report = await revert_labs(injection=None)
+    assert labs.reverted == ["first", "second"]
+    assert all(s == Settings() for s in labs.settings)
     (reason,) = report.write_errors
     assert "failed to read settings" in reason
     assert "observe.poll" in reason
 
 
-async def test_failed_disarm_does_not_prevent_the_revert(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_disarm_does_not_prevent_the_revert(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     """The revert runs before the disarm."""
-    world.broken = "disarm"
-    failing_disarm = fail_for_first(world, set_disarmed, lambda db, lab, *_: str(lab), "read-only")
+    labs.broken = "disarm"
+    failing_disarm = fail_for_first(labs, set_disarmed, lambda db, lab, *_: str(lab), "read-only")
     monkeypatch.setattr(offline_revert, "set_disarmed", failing_disarm)
-    report = await revert_labs(None)
-    assert world.undone == ["first", "second"]
+    report = await revert_labs(injection=None)
+    assert labs.reverted == ["first", "second"]
     assert report.write_errors == ["first: failed to disarm: read-only"]
-    assert (await read_arming(world.db, SECOND_LAB)).disarmed
+    assert (await read_arming(labs.db, SECOND_LAB)).disarmed
 
 
-async def test_failed_audit_write_does_not_prevent_the_revert(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
-    world.broken = "audit"
-    monkeypatch.setattr(audit, "append", fail_for_first(world, audit.append, lambda *a: str(a[3]["lab"]), "disk full"))
-    report = await revert_labs(None)
-    assert world.undone == ["first", "second"]
+async def test_failed_audit_write_does_not_prevent_the_revert(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
+    labs.broken = "audit"
+    monkeypatch.setattr(audit, "append", fail_for_first(labs, audit.append, lambda *a: str(a[3]["lab"]), "disk full"))
+    report = await revert_labs(injection=None)
+    assert labs.reverted == ["first", "second"]
     assert report.write_errors == ["first: audit log: disk full"]
 
 
-async def test_journal_failure_does_not_stop_other_reverts(world: TwoLabs) -> None:
-    world.broken = "revert"
-    report = await revert_labs(None)
-    assert world.undone == ["second"]
+async def test_journal_failure_does_not_stop_other_reverts(labs: TwoLabs) -> None:
+    labs.broken = "revert"
+    report = await revert_labs(injection=None)
+    assert labs.reverted == ["second"]
     assert report.failed == ["first: the journal's disk is full"]
-    assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
+    assert set(labs.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
-async def test_simulations_of_dead_consoles_are_closed_first(world: TwoLabs) -> None:
+async def test_simulations_of_dead_consoles_are_closed_first(labs: TwoLabs) -> None:
     lab = f"{EMBEDDED_PREFIX}abc/sim"
-    await remember_lab(world.db, lab, "unix:///gone.sock", "sim")
-    await Journal(world.db, lab).begin(Injection("sunk", lab, "kill", (), undo={"container": "c"}))
-    report = await revert_labs(None)
-    assert world.undone == ["first", "second"]
+    await remember_lab(labs.db, lab, "unix:///gone.sock", "sim")
+    await Journal(labs.db, lab).begin(Injection("sunk", lab, "kill", (), undo={"container": "c"}))
+    report = await revert_labs(injection=None)
+    assert labs.reverted == ["first", "second"]
     assert not report.unreachable
     assert [i.id for i in await list_injections(everything=False)] == []
     assert {i.id for i in await list_injections(everything=True)} == {"first", "second", "sunk"}
 
 
-async def test_arming_needs_a_reason_and_names_what_it_armed(world: TwoLabs) -> None:
-    await revert_labs(None)
-    refused = await arm_labs(" ", None)
+async def test_arming_needs_a_reason_and_names_what_it_armed(labs: TwoLabs) -> None:
+    await revert_labs(injection=None)
+    refused = await arm_labs(" ", project=None)
     assert isinstance(refused, Refusal)
-    assert await arm_labs("looked at", "second") == ["armed: second at unix:///second.sock"]
-    assert await arm_labs("looked at", None) == ["armed: first at unix:///first.sock"]
-    assert await arm_labs("looked at", None) == []
+    assert await arm_labs("looked at", project="second") == ["armed: second at unix:///second.sock"]
+    assert await arm_labs("looked at", project=None) == ["armed: first at unix:///first.sock"]
+    assert await arm_labs("looked at", project=None) == []
 
 
-async def test_labs_with_same_name_are_distinguished(world: TwoLabs) -> None:
+async def test_labs_with_same_name_are_distinguished(labs: TwoLabs) -> None:
     """All stopped simulated clusters share one line."""
     for lab, url in (("e/lab", "unix:///a.sock"), ("f/lab", "unix:///b.sock"), (f"{EMBEDDED_PREFIX}1/lab", "unix:///c.sock"),
                      (f"{EMBEDDED_PREFIX}2/lab", "unix:///d.sock")):  # fmt: skip
-        await remember_lab(world.db, lab, url, "lab")
-        await set_disarmed(world.db, lab, disarmed=True, reason="kill switch", actor="somebody")
-    armed = await arm_labs("looked at", None)
+        await remember_lab(labs.db, lab, url, "lab")
+        await set_disarmed(labs.db, lab, disarmed=True, reason="kill switch", actor="somebody")
+    armed = await arm_labs("looked at", project=None)
     assert armed == [
         "armed: lab at unix:///a.sock",
         "armed: lab at unix:///b.sock",
@@ -231,10 +233,10 @@ async def test_labs_with_same_name_are_distinguished(world: TwoLabs) -> None:
 
 
 async def test_down_continues_after_a_failed_revert(
-    world: TwoLabs, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    labs: TwoLabs, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`down` reports the failure and goes on."""
-    world.broken = "engine"
+    labs.broken = "engine"
     await lab_commands._revert_all("first")
     assert "first: the engine at unix:///first.sock is unreachable" in capsys.readouterr().err
 
@@ -247,12 +249,17 @@ async def test_down_continues_after_a_failed_revert(
 
 
 @pytest.mark.parametrize(
-    "ask", [lambda: revert_labs(None), lambda: list_injections(everything=False), lambda: arm_labs("because", None)]
+    "operation",
+    [
+        lambda: revert_labs(injection=None),
+        lambda: list_injections(everything=False),
+        lambda: arm_labs("because", project=None),
+    ],
 )
-async def test_unopenable_database_is_an_error(ask: Callable[[], Any]) -> None:
+async def test_unopenable_database_is_an_error(operation: Callable[[], Any]) -> None:
     (get_state_dir() / DATABASE_FILE).mkdir(parents=True)
     with pytest.raises(StorageError, match=DATABASE_FILE):
-        await ask()
+        await operation()
 
 
 def test_data_directory_is_isolated_per_test(tmp_path: Path) -> None:

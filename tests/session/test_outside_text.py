@@ -29,7 +29,7 @@ async def session(tmp_path: Path) -> AsyncIterator[Session]:
     await opened.close("over")
 
 
-def build_answers(name: str) -> list[Observation]:
+def build_observations(name: str) -> list[Observation]:
     """Return observations of a cluster in which everything has this name."""
     row = {
         "id": 1,
@@ -40,36 +40,43 @@ def build_answers(name: str) -> list[Observation]:
         "regions": 1,
         "labels": {name: name},
     }
-    box = {"name": name, "container": name, "state": name, "networks": [name], "labels": {name: name}, "role": "store"}
-    said: list[tuple[str, str, object]] = [
+    container = {
+        "name": name,
+        "container": name,
+        "state": name,
+        "networks": [name],
+        "labels": {name: name},
+        "role": "store",
+    }
+    responses: list[tuple[str, str, object]] = [
         (name, "members", {"status": 200, "body": {"leader": name, "etcd_leader": name, "n": 1, "names": [name]}}),
         (name, "health", {"status": 200, "body": {name: True}}),
         (name, "stores", {"status": 200, "body": [row]}),
         (name, "operators", {"status": 200, "body": [name]}),
         (name, "regions", {"status": 200, "body": {"count": 1, "leaders": {name: 1}}}),
         (name, "status", {"error": name, "msg": name}),
-        ("docker", "containers", [box]),
+        ("docker", "containers", [container]),
         ("docker", "event", {"Type": "container", "Action": name, "Actor": {"Attributes": {"name": name}}}),
         ("ycsb", "line", name),
         ("console", "source/pd", {"ok": False, "error": name}),
         ("console", "tick", None),
     ]
-    return [Observation(1.0 + n / 10, src, kind, data) for n, (src, kind, data) in enumerate(said)]
+    return [Observation(1.0 + n / 10, src, kind, data) for n, (src, kind, data) in enumerate(responses)]
 
 
 @pytest.mark.parametrize("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])
 async def test_hostile_names_are_sanitized_and_recorded(session: Session, name: str) -> None:
-    for observation in build_answers(name):
+    for observation in build_observations(name):
         session.feed(observation)
     view = session.view()
     texts = [*view.cluster.stores, *view.cluster.members, *view.cluster.instances, *(e.text for e in view.timeline)]
     shown = "".join(texts)
     assert "hunter" not in shown
     assert not set(shown) & {"\x1b", "\x07", "\u202e"}
-    assert shown.encode().decode() == shown
+    assert shown.encode().decode() == shown  # raises on a lone surrogate
     await session.close("over")
-    kept = read_record(Path(view.record_path))
-    assert len(kept.observations) >= len(build_answers(name))
+    recording = read_record(Path(view.record_path))
+    assert len(recording.observations) >= len(build_observations(name))
     assert "recording stopped" not in " ".join(e.text for e in session.view().timeline)
 
 

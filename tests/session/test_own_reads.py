@@ -25,6 +25,7 @@ pytestmark = pytest.mark.thorough
 
 
 def is_read_stalled(cluster: Cluster) -> bool | None:
+    """Return None if there is no recent probe round."""
     latest = cluster.reads.find_present_round(cluster.t)
     return latest and latest.is_stall
 
@@ -34,7 +35,7 @@ def is_tso_stalled(cluster: Cluster) -> bool | None:
     return None if latest is None or latest.timestamp_waited_s is None else latest.is_timestamp_stall
 
 
-async def wait_for_round(session: Session) -> bool:
+async def wait_for_healthy_round(session: Session) -> bool:
     return await session.wait_until(lambda: is_read_stalled(session.view().cluster) is False, TIMEOUT_S)
 
 
@@ -49,13 +50,13 @@ async def wait_for_pause(session: Session, reason: str) -> bool:
 async def test_read_probes_run_by_default_and_detect_paused_store(tmp_path: Path) -> None:
     with SimServer(speed=1.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
-            assert await wait_for_round(session)
+            assert await wait_for_healthy_round(session)
             assert len({read.store for read in session.view().cluster.reads.rounds[-1].served}) == 3
             await session.operations.actor.lab.find_control("").pause(session.view().cluster.instances["tikv1"].id)
             assert await session.wait_until(lambda: bool(is_read_stalled(session.view().cluster)), TIMEOUT_S)
             cluster = session.view().cluster
             assert set(cluster.reads.rounds[-1].stalled) == {cluster.stores["tikv1"].pd.id}
-        assert server.call(lambda world: world.raw.committed) == {}
+        assert server.call(lambda world: world.raw.committed) == {}  # nothing was written
 
 
 @pytest.mark.parametrize(
@@ -66,9 +67,10 @@ async def test_read_probes_are_opt_in_where_faults_are_not_allowed(tmp_path: Pat
     with SimServer(speed=4.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path, **options)) as session:
             assert await wait_for_pause(session, reason)
+            # No read has woken a region.
             assert server.call(lambda world: {region.awake_until for region in world.raft.regions.values()}) == {0.0}
             assert session.set_own_reads(is_wanted=True) == "read probes on"
-            assert await wait_for_round(session)
+            assert await wait_for_healthy_round(session)
             session.set_own_reads(is_wanted=False)
             assert await wait_for_pause(session, TURNED_OFF)
 
@@ -77,7 +79,7 @@ async def test_read_probes_reach_tls_pods(pki: Path, tmp_path: Path, monkeypatch
     with SimServer(speed=2.0, warmup=30.0, kube=True, tls=build_server_context(pki)) as server:
         monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
         async with run_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki))) as session:
-            assert await wait_for_round(session)
+            assert await wait_for_healthy_round(session)
             assert await wait_for_timestamp(session)
 
 

@@ -22,9 +22,9 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 
 async def test_key_writes_the_postmortem_and_the_ticket_has_its_path(db: Database, tmp_path: Path) -> None:
-    said, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
+    message, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
     (path,) = (tmp_path / "postmortems").iterdir()
-    assert (said, tone) == ("drafted post-mortem for T1; see the last ticket entry for the path", "good")
+    assert (message, tone) == ("drafted post-mortem for T1; see the last ticket entry for the path", "good")
     assert "failed to read its recording" in path.read_text()
     last = (await tickets.list_entries(db, "T1"))[-1]
     assert (last.what, last.text) == ("postmortem", str(path))
@@ -33,7 +33,7 @@ async def test_key_writes_the_postmortem_and_the_ticket_has_its_path(db: Databas
 
 async def test_unwritable_postmortem_is_a_one_line_warning(db: Database, tmp_path: Path) -> None:
     (tmp_path / "postmortems").symlink_to(tmp_path)
-    said, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
-    assert (tone, "symbolic link" in said) == ("warn", True)
+    message, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
+    assert (tone, "symbolic link" in message) == ("warn", True)
     with pytest.raises(tickets.TicketError, match="ticket 'T9' not found"):
         await write_postmortem(db, "ann", "T9")

@@ -33,7 +33,7 @@ def list_records(folder: Path) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("settings", "left"),
+    ("settings", "remaining"),
     [
         (RecordSettings(), ["20260103", "20260104", "20260104.1"]),
         (RecordSettings(days=100), ["20260101", "20260102", "20260103", "20260104", "20260104.1"]),
@@ -43,12 +43,12 @@ def list_records(folder: Path) -> list[str]:
     ids=["age", "none", "number", "size"],
 )
 def test_oldest_recordings_are_removed_with_all_parts(
-    tmp_path: Path, settings: RecordSettings, left: list[str]
+    tmp_path: Path, settings: RecordSettings, remaining: list[str]
 ) -> None:
     ages = {"20260101": 60.0, "20260102": 40, "20260103": 20, "20260104": 10, "20260104.1": 9}
     write_records(tmp_path, ages, size=900_000)
     remove_old_records(tmp_path, settings, ())
-    assert list_records(tmp_path) == left
+    assert list_records(tmp_path) == remaining
 
 
 def test_open_or_referenced_recording_is_kept(tmp_path: Path) -> None:
@@ -86,7 +86,7 @@ async def test_ticket_pins_its_recording(tmp_path: Path) -> None:
 
 
 def write_record(folder: Path, name: str, count: int, age_s: float) -> Path:
-    """Write a record of several parts, as a session does that ended so long ago."""
+    """Write a record of several parts, last modified `age_s` ago."""
     writer = RecordWriter(folder / f"{name}.jsonl", {}, max_bytes=4000, max_parts=50)
     for t in range(count):
         writer.write(Observation(float(t), "console", "tick", {"lag_ms": 0.0}))
@@ -97,13 +97,14 @@ def write_record(folder: Path, name: str, count: int, age_s: float) -> Path:
 
 
 def test_finished_recordings_are_compressed_and_open_by_old_name(tmp_path: Path) -> None:
-    ended, written, fresh = (write_record(tmp_path, n, 200, age) for n, age in (("a", 900), ("b", 900), ("c", 0)))
-    before, lock = [list(read_record(part).observations) for part in list_parts(ended)], lock_record(written)
+    ended, locked, fresh = (write_record(tmp_path, n, 200, age) for n, age in (("a", 900), ("b", 900), ("c", 0)))
+    before = [list(read_record(part).observations) for part in list_parts(ended)]
+    lock = lock_record(locked)
     (tmp_path / ".a.jsonl.part").write_bytes(b"x" * 9000)  # of a process that was killed
     compress_ended_records(tmp_path)
     os.close(lock)
     assert len(before) > 1
-    assert [{p.suffix for p in list_parts(r)} for r in (ended, written, fresh)] == [{".gz"}, {".jsonl"}, {".jsonl"}]
+    assert [{p.suffix for p in list_parts(r)} for r in (ended, locked, fresh)] == [{".gz"}, {".jsonl"}, {".jsonl"}]
     assert [list(read_record(part.with_suffix("")).observations) for part in list_parts(ended)] == before
     assert [p.name for p in record.list_records(tmp_path)] == ["a.jsonl.gz", "b.jsonl", "c.jsonl"]
     assert not list(tmp_path.glob(".*"))
@@ -114,7 +115,7 @@ def test_finished_recordings_are_compressed_and_open_by_old_name(tmp_path: Path)
 def test_open_recording_compresses_full_parts_and_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(flight_recorder, "_start_thread", lambda work, _delay_s=0: work())
     recording = flight_recorder.Recording(tmp_path, "lab", {}, megabytes=1)
-    for t in range(300):
+    for t in range(300):  # 1.2 MB, which fills one part
         recording.write(Observation(float(t), "ycsb", "line", "x" * 4000), cleaned=True)
     remove_old_records(tmp_path, RecordSettings(keep=1), ())
     assert [p.suffix for p in list_parts(recording.path)] == [".gz", ".jsonl"]

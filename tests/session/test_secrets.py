@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from console import log
-from console.cli.main import run as command
+from console.cli.main import run as run_cli
 from console.session.factory import open_session
 from console.session.options import Options
 from console.util.secrets import redact_known_secrets, redact_secrets, register_secret
@@ -32,8 +32,8 @@ class PdWithPassword(BaseHTTPRequestHandler):
 
     def _answer(self) -> None:
         sent = self.headers.get("Authorization", "")
-        right = "Basic " + base64.b64encode(f"u:{PASSWORD}".encode()).decode()
-        status = 200 if sent == right else 401
+        expected = "Basic " + base64.b64encode(f"u:{PASSWORD}".encode()).decode()
+        status = 200 if sent == expected else 401
         path = self.path.removeprefix("/pd/api/v1")
         answers: dict[str, object] = {
             "/members": {"members": [{"name": "pd0", "member_id": 1}], "leader": {"name": "pd0"}},
@@ -71,7 +71,7 @@ def list_leaking_files(folder: Path) -> list[str]:
 
 
 @pytest.fixture
-def logged() -> Iterator[None]:
+def restore_log_handlers() -> Iterator[None]:
     """Remove the log handlers that the test adds."""
     before = list(logging.getLogger().handlers)
     yield
@@ -80,7 +80,7 @@ def logged() -> Iterator[None]:
         handler.close()
 
 
-@pytest.mark.usefixtures("logged")
+@pytest.mark.usefixtures("restore_log_handlers")
 async def test_pd_password_is_never_shown_or_written(url: str, tmp_path: Path) -> None:
     home = tmp_path / "home"
     log.start_logging(home, debug=True)
@@ -97,9 +97,9 @@ async def test_pd_password_is_never_shown_or_written(url: str, tmp_path: Path) -
     assert list((home / "records").glob("*.jsonl"))
 
 
-@pytest.mark.parametrize("words", [["status"], ["status", "--json"], ["incidents"]])
-def test_command_never_prints_the_password(url: str, capfd: pytest.CaptureFixture[str], words: list[str]) -> None:
-    command([*words, "--pd", url])
+@pytest.mark.parametrize("args", [["status"], ["status", "--json"], ["incidents"]])
+def test_command_never_prints_the_password(url: str, capfd: pytest.CaptureFixture[str], args: list[str]) -> None:
+    run_cli([*args, "--pd", url])
     out, err = capfd.readouterr()
     assert out
     assert PASSWORD not in out + err

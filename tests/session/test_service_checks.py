@@ -27,14 +27,18 @@ async def test_unconfigured_services_are_absent_without_an_error(
     )
     found = await check_services(Settings(), tmp_path)
     assert {s.standing for s in found.values()} == {ServiceState.ABSENT}
-    assert len(found) == 11
+    assert len(found) == 11  # every supported service
 
 
 @pytest.mark.thorough
 async def test_configured_services_are_checked(tmp_path: Path) -> None:
-    wants_a_name, broken = LocalHttp(baseline=LocalResponse(401)), LocalHttp(baseline=LocalResponse(502))
-    with serve_http(wants_a_name) as up, serve_http(broken) as down, socket.create_server(("127.0.0.1", 0)) as post:
-        mail = f"mailto://127.0.0.1:{post.getsockname()[1]}?from=a@example.org&to=b@example.org&mode=insecure"
+    unauthorized, broken = LocalHttp(baseline=LocalResponse(401)), LocalHttp(baseline=LocalResponse(502))
+    with (
+        serve_http(unauthorized) as up,
+        serve_http(broken) as down,
+        socket.create_server(("127.0.0.1", 0)) as smtp_server,
+    ):
+        mail = f"mailto://127.0.0.1:{smtp_server.getsockname()[1]}?from=a@example.org&to=b@example.org&mode=insecure"
         settings = Settings(
             services=ServiceSettings(prometheus=up, grafana=down, loki="http://127.0.0.1:1"),
             discord=DiscordSettings("1", "a" * 64, "2", api=up),
@@ -42,17 +46,18 @@ async def test_configured_services_are_checked(tmp_path: Path) -> None:
             alerts=[AlertRoute("board", "env:MAIL"), AlertRoute("gone", "env:NOWHERE")],
         )
         found = await check_services(settings, tmp_path, MAIL=mail, ANTHROPIC_API_KEY="k", ANTHROPIC_BASE_URL=up)
-    standing = {name: found[name].standing.value for name in found}
-    assert standing["Prometheus"] == standing["Discord"] == standing["Anthropic"] == standing["e-mail"] == "up"
-    assert standing["Grafana"] == standing["Loki"] == standing["GitHub"] == "down"
-    assert standing["PagerDuty"] == standing["Slack"] == "not configured"
+    states = {name: found[name].standing.value for name in found}
+    assert states["Prometheus"] == states["Discord"] == states["Anthropic"] == states["e-mail"] == "up"
+    assert states["Grafana"] == states["Loki"] == states["GitHub"] == "down"
+    assert states["PagerDuty"] == states["Slack"] == "not configured"
     assert "returned HTTP 502" in found["Grafana"].detail
-    assert not [a for a in wants_a_name.asked if "x-api-key" in {h.lower() for h in a.headers}]
+    assert not [a for a in unauthorized.asked if "x-api-key" in {h.lower() for h in a.headers}]
 
 
 @pytest.mark.thorough
 async def test_service_state_time_outlives_a_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    began, server = time.time(), LocalHttp(LocalResponse(200), LocalResponse(200), LocalResponse(500))
+    began = time.time()
+    server = LocalHttp(LocalResponse(200), LocalResponse(200), LocalResponse(500))
     with serve_http(server) as url:
         settings = Settings(services=ServiceSettings(prometheus=url))
         first = (await check_services(settings, tmp_path))["Prometheus"].since_wall

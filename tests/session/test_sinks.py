@@ -52,7 +52,7 @@ class ListeningSink:
         self.reported.append(event)
 
 
-class Broken:
+class BrokenSink:
     """A sink that fails at every event."""
 
     def take(self, event: SessionEvent) -> None:
@@ -67,14 +67,14 @@ def logged(caplog: pytest.LogCaptureFixture) -> Iterator[pytest.LogCaptureFixtur
 
 def test_failing_sink_does_not_stop_the_others(logged: pytest.LogCaptureFixture) -> None:
     before, after = ListeningSink(), ListeningSink()
-    sinks = Sinks(before, Broken())
+    sinks = Sinks(before, BrokenSink())
     sinks.add_sink(after)
     for event in (NOTE_EVENT, Reverted(2.0, KILL_REVERT)):
         sinks.emit(event)
     assert before.reported == after.reported == [NOTE_EVENT, Reverted(2.0, KILL_REVERT)]
-    (said,) = logged.records
-    assert "sink Broken failed" in said.getMessage(), "once, not at every event"
-    assert said.exc_info is not None
+    (log_record,) = logged.records
+    assert "sink BrokenSink failed" in log_record.getMessage(), "once, not at every event"
+    assert log_record.exc_info is not None
 
 
 def test_log_has_a_line_for_each_action(logged: pytest.LogCaptureFixture) -> None:
@@ -82,7 +82,7 @@ def test_log_has_a_line_for_each_action(logged: pytest.LogCaptureFixture) -> Non
     ended = cast(Run, SimpleNamespace(id="r1", status=Status.CONFIRMED, rollback=Outcome.COMPLETE))
     events: list[SessionEvent] = [
         IncidentChanged(1.0, IncidentChange.OPENED, build_incident()),
-        Injected(1.0, 0.9, KILL_INJECTION, KILL_INJECTION),
+        Injected(t=1.0, began=0.9, injection=KILL_INJECTION, shown=KILL_INJECTION),
         Refused(1.0, "kill", "tikv2", Refusal("BLAST_RADIUS", "one is enough")),
         RevertBegun(2.0, [KILL_INJECTION], "duration expired"),
         RevertBegun(2.0, [], "quit"),
@@ -112,7 +112,7 @@ def test_record_has_each_action_with_its_time(tmp_path: Path) -> None:
     recording = Recording(tmp_path, "lab", {"started_at": "x"}, megabytes=1)
     sink = RecordSink(recording)
     for event in (
-        Injected(10.4, 10.0, LATENCY_INJECTION, KILL_INJECTION),
+        Injected(t=10.4, began=10.0, injection=LATENCY_INJECTION, shown=KILL_INJECTION),
         NOTE_EVENT,
         RevertBegun(20.0, [LATENCY_INJECTION, KILL_INJECTION], "quit"),
         FaultRemoved(20.5, LATENCY_INJECTION),
@@ -121,20 +121,20 @@ def test_record_has_each_action_with_its_time(tmp_path: Path) -> None:
         sink.take(event)
     recording.close()
     seen = [(o.t, o.src, o.kind, o.data) for o in read_record(recording.path).observations]
-    late: dict[str, Any] = {"kind": "latency", "target": "tikv1", "id": "x2", "params": {"delay": 50.0}}
+    latency: dict[str, Any] = {"kind": "latency", "target": "tikv1", "id": "x2", "params": {"delay": 50.0}}
     kill = {"kind": "kill", "target": "tikv1", "id": "x1"}
     assert seen == [
-        (10.0, LAB, "inject", {**late, "secret": True}),
-        (10.4, LAB, "injected", late),
-        (20.0, LAB, "revert", late),
+        (10.0, LAB, "inject", {**latency, "secret": True}),
+        (10.4, LAB, "injected", latency),
+        (20.0, LAB, "revert", latency),
         (20.0, LAB, "revert", kill),
-        (20.5, LAB, "reverted", late),
+        (20.5, LAB, "reverted", latency),
     ]
 
 
-def build_incident(*seen: Vantage, over: float | None = None) -> Incident:
+def build_incident(*seen: Vantage, ended: float | None = None) -> Incident:
     findings = tuple(Finding(v, Symptom.REFUSED, "tikv1", 1.0, 1.0, "text") for v in seen or (Vantage.PROBE,))
-    return Incident("i1", 1.0, 1.0, findings, ("tikv1",), over)
+    return Incident("i1", 1.0, 1.0, findings, ("tikv1",), ended)
 
 
 def test_incident_is_emitted_only_when_it_changes() -> None:
@@ -146,10 +146,10 @@ def test_incident_is_emitted_only_when_it_changes() -> None:
     assert list_changes(build_incident()) == [IncidentChange.OPENED]
     assert list_changes(build_incident()) == []
     assert list_changes(build_incident(Vantage.PROBE, Vantage.PD)) == [IncidentChange.UPDATED]
-    assert list_changes(build_incident(Vantage.PROBE, Vantage.PD, over=9.0)) == [IncidentChange.OVER]
+    assert list_changes(build_incident(Vantage.PROBE, Vantage.PD, ended=9.0)) == [IncidentChange.OVER]
     assert list_changes(build_incident(Vantage.PROBE, Vantage.PD)) == [IncidentChange.REOPENED]
 
 
 def test_incident_that_ended_unseen_is_emitted_as_ended() -> None:
-    (change,) = IncidentChanges().find_changes(5.0, [build_incident(over=4.0)])
+    (change,) = IncidentChanges().find_changes(5.0, [build_incident(ended=4.0)])
     assert (change.t, change.change, change.incident.id) == (5.0, IncidentChange.OVER, "i1")

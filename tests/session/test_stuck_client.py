@@ -12,12 +12,12 @@ from console.util.structs import replace
 from tests.support.builders import build_pd_store, build_traffic
 from tests.ui.parts import build_container
 
-BEGAN, ENDED = 30.0, 60.0
+FAULT_BEGAN, FAULT_ENDED = 30.0, 60.0
 
 
 def build_cluster(ops_after: float, *, state: str = "Up", generator: str = "running") -> Cluster:
     """Return a cluster whose clients did 1,000 ops/s before a fault, nothing during it, and this much afterwards."""
-    rates = [1000.0 if t < BEGAN else 0.0 if t <= ENDED else ops_after for t in range(1, 100)]
+    rates = [1000.0 if t < FAULT_BEGAN else 0.0 if t <= FAULT_ENDED else ops_after for t in range(1, 100)]
     intervals = tuple(build_traffic(t=float(t), ops=ops) for t, ops in enumerate(rates, 1))
     probes = {"tikv0": {"status": Probe(Reach.OK, at=99.0, last_ok=99.0)}}
     store = Store("tikv0", build_pd_store(1, "tikv0:20160", state=state, leaders=1, regions=1))
@@ -29,37 +29,39 @@ def build_cluster(ops_after: float, *, state: str = "Up", generator: str = "runn
 @pytest.mark.parametrize(
     ("cluster", "stuck"),
     [
-        (build_cluster(0), True),
-        (build_cluster(80), True),
-        (build_cluster(900), False),
-        (build_cluster(0, state="Disconnected"), False),
-        (replace(build_cluster(0), workload=Workload()), False),
+        (build_cluster(ops_after=0), True),
+        (build_cluster(ops_after=80), True),
+        (build_cluster(ops_after=900), False),
+        (build_cluster(ops_after=0, state="Disconnected"), False),
+        (replace(build_cluster(ops_after=0), workload=Workload()), False),
     ],
     ids=["stuck", "a trickle to the other stores", "recovered", "store still away", "no client"],
 )
 def test_only_an_idle_client_of_a_healthy_cluster_is_stuck(cluster: Cluster, stuck: bool) -> None:
-    assert is_client_stuck(cluster, BEGAN, ENDED) is stuck
+    assert is_client_stuck(cluster, FAULT_BEGAN, FAULT_ENDED) is stuck
 
 
 @pytest.mark.parametrize("generator", ["exited", ""], ids=["stopped by the user", "external traffic"])
 def test_a_workload_that_is_not_running_is_never_restarted(generator: str) -> None:
-    assert not is_client_stuck(build_cluster(0, generator=generator), BEGAN, ENDED)
+    assert not is_client_stuck(build_cluster(ops_after=0, generator=generator), FAULT_BEGAN, FAULT_ENDED)
 
 
 def test_a_client_that_has_caught_up_with_its_target_is_not_stuck() -> None:
-    cluster = build_cluster(150)
-    counters = replace(cluster.workload.counters, takes_s=1000.0, count=150_000)
-    assert not is_client_stuck(replace(cluster, workload=replace(cluster.workload, counters=counters)), BEGAN, ENDED)
+    cluster = build_cluster(ops_after=150)
+    counters = replace(cluster.workload.counters, takes_s=1000.0, count=150_000)  # a long-term average of 150 ops/s
+    assert not is_client_stuck(
+        replace(cluster, workload=replace(cluster.workload, counters=counters)), FAULT_BEGAN, FAULT_ENDED
+    )
 
 
 @pytest.mark.parametrize(
     ("kind", "at", "lacks"),
     [
         (ClientErrorKind.NO_CONNECTION, 99.0, True),
-        (ClientErrorKind.NO_CONNECTION, ENDED, False),
+        (ClientErrorKind.NO_CONNECTION, FAULT_ENDED, False),
         (ClientErrorKind.DEADLINE, 99.0, False),
     ],
 )
 def test_only_recent_client_error_indicates_lost_connection(kind: ClientErrorKind, at: float, lacks: bool) -> None:
-    load = Workload(complaints={("tikv0", kind): ClientErrorBurst(at, BEGAN, kind, "tikv0:20160")})
+    load = Workload(complaints={("tikv0", kind): ClientErrorBurst(at, FAULT_BEGAN, kind, "tikv0:20160")})
     assert lacks_connection(Cluster(t=100.0, workload=load)) is lacks

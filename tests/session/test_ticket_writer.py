@@ -1,4 +1,7 @@
-"""Test which incidents become tickets, and what is added to a ticket later."""
+"""Test which incidents become tickets, and what is added to a ticket later.
+
+`build_diagnosed_incident` returns a confirmed kill of tikv1 that begins at 100s and ends at `over`.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ from console.session.tickets import Tickets
 from console.storage import Database
 from console.storage.leases import CONSOLE_LEASE, read_boot_clock, read_boot_id
 from console.util.structs import replace
-from tests.ui.parts import build_cluster as healthy
+from tests.ui.parts import build_cluster as build_healthy_cluster
 
 from .incidents import WALL_OFFSET, build_diagnosed_incident
 
@@ -43,11 +46,11 @@ KILL_INJECTION = Injection("x1", "lab", "kill", (Target("tikv1", "c", "n", "s"),
 
 @dataclass
 class TicketSession:
-    """The parts of a session that the ticket keeper needs."""
+    """The parts of a session that the ticket writer needs."""
 
     db: Database
     now: float = 110.0
-    seen: list[DiagnosedIncident] = field(default_factory=list)
+    incidents: list[DiagnosedIncident] = field(default_factory=list)
     reported: list[SessionEvent] = field(default_factory=list)
 
     actor: Any = None
@@ -58,15 +61,17 @@ class TicketSession:
             SessionResources,
             SimpleNamespace(
                 db=self.db, database=self.db, clock=clock, project="lab", mode=Mode.LIVE, embedded=False,
-                actor=self.actor, recording=None, pipeline=SimpleNamespace(cluster=healthy()),
+                actor=self.actor, recording=None, pipeline=SimpleNamespace(cluster=build_healthy_cluster()),
             ),
         )  # fmt: skip
         self.ticket_book = Tickets(self.db, "lab/1", "ann")
-        self.writer = TicketWriter(parts, self.ticket_book, lambda: self.seen, self.find_record, self.reported.append)
+        self.writer = TicketWriter(
+            parts, self.ticket_book, lambda: self.incidents, self.find_record, self.reported.append
+        )
 
     def find_record(self, injection: str) -> FaultRecord | None:
         tracker = FaultTracker()
-        tracker.update([replace(KILL_INJECTION, called=99.9)], self.seen, None, healthy())
+        tracker.update([replace(KILL_INJECTION, called=99.9)], self.incidents, None, build_healthy_cluster())
         return tracker.find_record(injection)
 
     async def update_tickets(self, *events: SessionEvent) -> tuple[Ticket, ...]:
@@ -77,7 +82,7 @@ class TicketSession:
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[TicketSession]:
+async def session(tmp_path: Path) -> AsyncIterator[TicketSession]:
     db = await Database.open_in(tmp_path)
     yield TicketSession(db)
     await db.close()
@@ -120,24 +125,27 @@ def test_ticket_cause_uses_stored_symptom_names(first: Finding, second: Finding,
 
 
 @pytest.mark.parametrize("is_fatal", [True, False])
-async def test_a_memory_limit_counts_as_downtime_if_it_kills(world: TicketSession, is_fatal: bool) -> None:
-    limit, death = (build_finding(s, fault=FaultType.MEMORY) for s in (Symptom.MEMORY_LIMITED, Symptom.EXITED))
-    world.seen = [replace_incident(build_diagnosed_incident(), findings=(limit,))]
-    assert await world.update_tickets() == ()
-    world.seen = [replace_incident(world.seen[0], findings=(limit, death) if is_fatal else (limit,), ended=109.0)]
-    (ticket,) = await world.update_tickets()
+async def test_a_memory_limit_counts_as_downtime_if_it_kills(session: TicketSession, is_fatal: bool) -> None:
+    limit, oom_exit = (build_finding(s, fault=FaultType.MEMORY) for s in (Symptom.MEMORY_LIMITED, Symptom.EXITED))
+    session.incidents = [replace_incident(build_diagnosed_incident(), findings=(limit,))]
+    assert await session.update_tickets() == ()
+    session.incidents = [
+        replace_incident(session.incidents[0], findings=(limit, oom_exit) if is_fatal else (limit,), ended=109.0)
+    ]
+    (ticket,) = await session.update_tickets()
     assert (ticket.symptom in DOWN_SYMPTOMS) is is_fatal
 
 
-async def test_the_same_fault_before_the_recovery_reopens_its_ticket(world: TicketSession) -> None:
+async def test_the_same_fault_before_the_recovery_reopens_its_ticket(session: TicketSession) -> None:
     """The first incident ends when the second begins, and a late finding of it does not close the ticket again."""
-    world.seen = [build_diagnosed_incident()]
-    await world.update_tickets()
-    first, second = build_diagnosed_incident(over=106.0), replace_incident(build_diagnosed_incident("i2"), began=106.0)
+    session.incidents = [build_diagnosed_incident()]
+    await session.update_tickets()
+    first = build_diagnosed_incident(over=106.0)
+    second = replace_incident(build_diagnosed_incident("i2"), began=106.0)
     late = replace_incident(first, findings=(*first.incident.findings, build_finding(Symptom.LEADERS_LEFT)))
     for earlier in (first, late):
-        world.seen = [earlier, second]
-        (ticket,) = await world.update_tickets()
+        session.incidents = [earlier, second]
+        (ticket,) = await session.update_tickets()
         assert (ticket.is_open, ticket.count, ticket.incidents) == (True, 2, ("i1", "i2"))
 
 
@@ -147,94 +155,96 @@ def build_unlocated_incident(id_: str, began: float, ended: float | None = None)
     return DiagnosedIncident(Incident(id_, began, began, (stalled,), (), ended, is_confirmed=True), unknown)
 
 
-async def test_incidents_with_an_unknown_component_never_share_a_ticket(world: TicketSession) -> None:
-    world.seen = [build_unlocated_incident("i1", 10.0, 30.0), build_unlocated_incident("i2", 60.0, 90.0)]
-    assert sorted(ticket.incidents for ticket in await world.update_tickets()) == [("i1",), ("i2",)]
+async def test_incidents_with_an_unknown_component_never_share_a_ticket(session: TicketSession) -> None:
+    session.incidents = [build_unlocated_incident("i1", 10.0, 30.0), build_unlocated_incident("i2", 60.0, 90.0)]
+    assert sorted(ticket.incidents for ticket in await session.update_tickets()) == [("i1",), ("i2",)]
 
 
-async def test_ticket_waits_for_component_and_accepts_it_late(world: TicketSession) -> None:
-    world.seen = [build_unlocated_incident("i1", 100.0)]
-    assert await world.update_tickets() == ()
-    world.now = 100.0 + ticket_writer.LOCATE_S
-    (unlocated,) = await world.update_tickets()
-    world.seen = [build_diagnosed_incident()]
-    (located,) = await world.update_tickets()
+async def test_ticket_waits_for_component_and_accepts_it_late(session: TicketSession) -> None:
+    session.incidents = [build_unlocated_incident("i1", 100.0)]
+    assert await session.update_tickets() == ()
+    session.now = 100.0 + ticket_writer.LOCATE_S
+    (unlocated,) = await session.update_tickets()
+    session.incidents = [build_diagnosed_incident()]
+    (located,) = await session.update_tickets()
     assert unlocated.component == "cluster"
     assert (located.id, located.component, located.symptom) == (unlocated.id, "tikv1", "exited")
 
 
-async def test_the_same_symptom_reopens_only_the_ticket_of_the_same_fault(world: TicketSession) -> None:
+async def test_the_same_symptom_reopens_only_the_ticket_of_the_same_fault(session: TicketSession) -> None:
     for number, fault in enumerate(("kill", "memory", "kill")):
         began = 20.0 * number
         diagnosed = replace_incident(build_diagnosed_incident(f"i{number}", over=began + 10), began=began)
-        world.seen.append(replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, fault=fault)))
-    by_fault = {ticket.diagnosis["fault"]: ticket.incidents for ticket in await world.update_tickets()}
+        session.incidents.append(replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, fault=fault)))
+    by_fault = {ticket.diagnosis["fault"]: ticket.incidents for ticket in await session.update_tickets()}
     assert by_fault == {"kill": ("i0", "i2"), "memory": ("i1",)}
 
 
-async def test_ticket_timestamps_narrative_and_clears_action_when_over(world: TicketSession) -> None:
-    world.seen = [diagnosed := build_diagnosed_incident()]
-    (ticket,) = await world.update_tickets()
+async def test_ticket_timestamps_narrative_and_clears_action_when_over(session: TicketSession) -> None:
+    session.incidents = [diagnosed := build_diagnosed_incident()]
+    (ticket,) = await session.update_tickets()
     assert (ticket.narrative, ticket.action) == ("it was killed (As of 02:48:30 UTC.)", "start it")
-    world.seen = [replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, narrative="It is back.", is_over=True))]
-    (ticket,) = await world.update_tickets()
+    session.incidents = [
+        replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, narrative="It is back.", is_over=True))
+    ]
+    (ticket,) = await session.update_tickets()
     assert (ticket.is_open, ticket.narrative, ticket.action) == (True, "It is back.", "")
 
 
-async def test_minor_incident_gets_no_ticket(world: TicketSession) -> None:
-    world.seen = [
+async def test_minor_incident_gets_no_ticket(session: TicketSession) -> None:
+    session.incidents = [
         build_diagnosed_incident("a", is_confirmed=False),
         build_diagnosed_incident("b", "info"),
         build_diagnosed_incident("c", is_confirmed=False, over=101.0),
     ]
-    assert await world.update_tickets() == ()
+    assert await session.update_tickets() == ()
 
 
 async def test_incident_confirmed_without_event_gets_ticket(
-    world: TicketSession, monkeypatch: pytest.MonkeyPatch
+    session: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ticket_writer, "BEAT_S", 0.01)
-    world.seen = [build_diagnosed_incident(is_confirmed=False)]
-    task = asyncio.create_task(world.writer.run())
+    session.incidents = [build_diagnosed_incident(is_confirmed=False)]
+    task = asyncio.create_task(session.writer.run())
     await asyncio.sleep(0.05)
-    world.seen = [build_diagnosed_incident()]
+    session.incidents = [build_diagnosed_incident()]
     async with asyncio.timeout(10):
-        while not await world.ticket_book.list_tickets():  # noqa: ASYNC110 - a database reports no changes
+        while not await session.ticket_book.list_tickets():  # noqa: ASYNC110 - a database reports no changes
             await asyncio.sleep(0.01)
     task.cancel()
 
 
-async def test_ticket_follows_its_incident_until_it_ends(world: TicketSession) -> None:
-    world.seen = [build_diagnosed_incident()]
-    (kept,) = await world.update_tickets()
-    assert (kept.state, kept.incidents[-1], kept.severity, kept.began_wall) == (
+async def test_ticket_follows_its_incident_until_it_ends(session: TicketSession) -> None:
+    session.incidents = [build_diagnosed_incident()]
+    (ticket,) = await session.update_tickets()
+    assert (ticket.state, ticket.incidents[-1], ticket.severity, ticket.began_wall) == (
         TicketState.OPEN, "i1", "critical", WALL_OFFSET + 100.0,
     )  # fmt: skip
-    assert kept.evidence[0] == "+0.0s probe: refuses connections"
-    world.seen = [build_diagnosed_incident(over=105.0)]
-    (kept,) = await world.update_tickets()
-    assert (kept.state, kept.over_wall) == (TicketState.RESOLVED, WALL_OFFSET + 105.0)
+    assert ticket.evidence[0] == "+0.0s probe: refuses connections"
+    session.incidents = [build_diagnosed_incident(over=105.0)]
+    (ticket,) = await session.update_tickets()
+    assert (ticket.state, ticket.over_wall) == (TicketState.RESOLVED, WALL_OFFSET + 105.0)
 
 
-async def test_resolved_ticket_is_updated_when_the_client_impact_ends(world: TicketSession) -> None:
+async def test_resolved_ticket_is_updated_when_the_client_impact_ends(session: TicketSession) -> None:
     ended = build_diagnosed_incident(over=105.0)
     for is_ongoing, narrative in ((True, "Clients are seeing high latency."), (False, "Clients saw high latency.")):
         period = ImpactPeriod(ImpactType.HIGH_LATENCY, Source.CLIENT, 104.0, 109.0, is_ongoing=is_ongoing)
         diagnosis = replace(ended.diagnosis, narrative=narrative)
-        world.seen = [replace(ended, diagnosis=diagnosis, impact=replace(ended.impact, periods=(period,)))]
-        (ticket,) = await world.update_tickets()
+        session.incidents = [replace(ended, diagnosis=diagnosis, impact=replace(ended.impact, periods=(period,)))]
+        (ticket,) = await session.update_tickets()
         assert (ticket.narrative, ticket.state, ticket.count) == (narrative, TicketState.RESOLVED, 1)
 
 
-async def test_ticket_of_an_injected_fault_has_the_times_of_its_record(world: TicketSession) -> None:
+async def test_ticket_of_an_injected_fault_has_the_times_of_its_record(session: TicketSession) -> None:
     estimated = build_diagnosed_incident(over=105.0)
     for narrative in ("It was down for 7s.", "It was down for 8s."):
         shown = RecordedIncident(estimated.incident, replace(estimated.diagnosis, narrative=narrative))
         record = FaultRecord("kill tikv1", 99.5, (KILL_INJECTION,), (shown,), reverted=107.0)
-        world.seen = align_ended_incidents([estimated], [record])
-        (ticket,) = await world.update_tickets()
+        session.incidents = align_ended_incidents([estimated], [record])
+        (ticket,) = await session.update_tickets()
         assert (ticket.narrative, ticket.count) == (narrative, 1)
-        assert ticket.over_wall - ticket.began_wall == 7.5
+        assert ticket.over_wall - ticket.began_wall == 7.5  # from the injection at 99.5s to the revert at 107s
 
 
 def test_incidents_that_share_a_fault_keep_their_own_times() -> None:
@@ -252,106 +262,109 @@ def test_incident_with_another_cause_keeps_its_own_times(fault_starts: tuple[flo
     assert align_ended_incidents([diagnosed], records) == [diagnosed]
 
 
-async def test_reworded_narrative_keeps_a_model_diagnosis(world: TicketSession) -> None:
+async def test_reworded_narrative_keeps_a_model_diagnosis(session: TicketSession) -> None:
     ended = build_diagnosed_incident(over=105.0)
-    world.seen = [ended]
+    session.incidents = [ended]
     run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 106.0, diagnosis=ended.diagnosis)
-    await world.update_tickets(DiagnosisDone(107.0, run))
-    world.seen = [replace(ended, diagnosis=replace(ended.diagnosis, narrative="It was down for 8s."))]
-    (ticket,) = await world.update_tickets()
+    await session.update_tickets(DiagnosisDone(107.0, run))
+    session.incidents = [replace(ended, diagnosis=replace(ended.diagnosis, narrative="It was down for 8s."))]
+    (ticket,) = await session.update_tickets()
     assert ticket.diagnosis["author"] == "model-x"
 
 
-async def test_ticket_names_the_injection_only_after_the_reveal(world: TicketSession) -> None:
-    world.seen = [build_diagnosed_incident()]
-    (kept,) = await world.update_tickets(Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION))
-    assert kept.injection == ""
-    (kept,) = await world.update_tickets(FaultRemoved(108.0, KILL_INJECTION))
-    assert kept.injection == "kill on tikv1 (x1)"
+async def test_ticket_names_the_injection_only_after_the_reveal(session: TicketSession) -> None:
+    session.incidents = [build_diagnosed_incident()]
+    (ticket,) = await session.update_tickets(Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION))
+    assert ticket.injection == ""
+    (ticket,) = await session.update_tickets(FaultRemoved(108.0, KILL_INJECTION))
+    assert ticket.injection == "kill on tikv1 (x1)"
 
 
-async def test_diagnosis_and_run_that_precede_ticket_are_linked(world: TicketSession) -> None:
+async def test_diagnosis_and_run_that_precede_ticket_are_linked(session: TicketSession) -> None:
     run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
     ended = cast(Any, SimpleNamespace(id="r1", began_wall=WALL_OFFSET, ended_wall=WALL_OFFSET + 109.0))
-    world.now, world.seen = 100.5, [build_diagnosed_incident()]
-    assert await world.update_tickets(DiagnosisDone(100.6, run)) == (), "it has no diagnosis yet"
-    world.now = 110.0
-    (kept,) = await world.update_tickets(RunEnded(110.0, ended))
-    assert (kept.state, kept.diagnosis["author"], kept.run) == (TicketState.DIAGNOSED, "model-x", "r1")
+    session.now = 100.5
+    session.incidents = [build_diagnosed_incident()]
+    assert await session.update_tickets(DiagnosisDone(100.6, run)) == (), "it has no diagnosis yet"
+    session.now = 110.0
+    (ticket,) = await session.update_tickets(RunEnded(110.0, ended))
+    assert (ticket.state, ticket.diagnosis["author"], ticket.run) == (TicketState.DIAGNOSED, "model-x", "r1")
 
 
-async def test_unrequested_rule_diagnosis_is_not_stored_as_requested(world: TicketSession) -> None:
-    world.seen = [build_diagnosed_incident()]
+async def test_unrequested_rule_diagnosis_is_not_stored_as_requested(session: TicketSession) -> None:
+    session.incidents = [build_diagnosed_incident()]
     run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
-    assert [t.state for t in await world.update_tickets(DiagnosisDone(100.6, run))] == [TicketState.OPEN]
+    assert [t.state for t in await session.update_tickets(DiagnosisDone(100.6, run))] == [TicketState.OPEN]
 
 
-async def test_open_tickets_of_a_dead_console_end_on_a_healthy_cluster(world: TicketSession) -> None:
-    world.seen = [build_diagnosed_incident()]
-    await world.update_tickets()
-    later = TicketSession(world.db, now=1000.0)
+async def test_open_tickets_of_a_dead_console_end_on_a_healthy_cluster(session: TicketSession) -> None:
+    session.incidents = [build_diagnosed_incident()]
+    await session.update_tickets()
+    later = TicketSession(session.db, now=1000.0)
     assert [t.is_open for t in await later.update_tickets()] == [False]
     assert later.now > MIN_HEALTHY_S
 
 
-async def test_running_console_ends_its_own_tickets(world: TicketSession) -> None:
+async def test_running_console_ends_its_own_tickets(session: TicketSession) -> None:
     """The incident may not be visible from another console."""
-    world.seen = [build_diagnosed_incident()]
-    await world.update_tickets()
-    living = os.getppid()
-    values = ("lab/1", CONSOLE_LEASE, "other", living, read_boot_id(), read_boot_clock(), read_boot_clock() + 60)
-    await world.db.execute("INSERT INTO leases VALUES (?, ?, ?, ?, ?, ?, ?)", values)
-    later = TicketSession(world.db, now=1000.0, actor=SimpleNamespace(lab=SimpleNamespace(id="lab/1")))
+    session.incidents = [build_diagnosed_incident()]
+    await session.update_tickets()
+    live_pid = os.getppid()
+    values = ("lab/1", CONSOLE_LEASE, "other", live_pid, read_boot_id(), read_boot_clock(), read_boot_clock() + 60)
+    await session.db.execute("INSERT INTO leases VALUES (?, ?, ?, ?, ?, ?, ?)", values)
+    later = TicketSession(session.db, now=1000.0, actor=SimpleNamespace(lab=SimpleNamespace(id="lab/1")))
     assert [t.is_open for t in await later.update_tickets()] == [True]
 
 
-async def test_database_failure_is_reported_once_and_retried(world: TicketSession, tmp_path: Path) -> None:
-    await world.db.close()
-    world.seen = [build_diagnosed_incident()]
-    await world.writer.write_tickets()
-    await world.writer.write_tickets()
-    (said,) = world.reported
-    assert isinstance(said, Noted)
-    assert "failed to write tickets" in said.text
+async def test_database_failure_is_reported_once_and_retried(session: TicketSession, tmp_path: Path) -> None:
+    await session.db.close()
+    session.incidents = [build_diagnosed_incident()]
+    await session.writer.write_tickets()
+    await session.writer.write_tickets()
+    (note,) = session.reported
+    assert isinstance(note, Noted)
+    assert "failed to write tickets" in note.text
     again = await Database.open_in(tmp_path)
-    later = TicketSession(again, seen=world.seen)
+    later = TicketSession(again, incidents=session.incidents)
     assert len(await later.update_tickets()) == 1
     await again.close()
 
 
 async def test_unexpected_error_is_reported_once_and_writer_continues(
-    world: TicketSession, monkeypatch: pytest.MonkeyPatch
+    session: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world.seen = [build_diagnosed_incident()]
+    session.incidents = [build_diagnosed_incident()]
     with monkeypatch.context() as broken:
         broken.setattr(ticket_writer, "identify_cause", lambda _: 1 / 0)
-        await world.writer.write_tickets()
-        await world.writer.write_tickets()
-    (said,) = world.reported
-    assert isinstance(said, Noted)
-    assert "ZeroDivisionError" in said.text
-    assert len(await world.update_tickets()) == 1
+        await session.writer.write_tickets()
+        await session.writer.write_tickets()
+    (note,) = session.reported
+    assert isinstance(note, Noted)
+    assert "ZeroDivisionError" in note.text
+    assert len(await session.update_tickets()) == 1
 
 
-async def test_diagnosis_gets_earlier_tickets_without_their_injections(world: TicketSession) -> None:
-    world.seen = [build_diagnosed_incident()]
-    await world.update_tickets(
+async def test_diagnosis_gets_earlier_tickets_without_their_injections(session: TicketSession) -> None:
+    session.incidents = [build_diagnosed_incident()]
+    await session.update_tickets(
         Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION), FaultRemoved(108.0, KILL_INJECTION)
     )
-    world.seen = [build_diagnosed_incident(over=105.0)]
-    await world.update_tickets()
-    again = TicketSession(world.db, now=2000.0)
+    session.incidents = [build_diagnosed_incident(over=105.0)]
+    await session.update_tickets()
+    again = TicketSession(session.db, now=2000.0)
     reported = await again.writer.describe_earlier_tickets(build_diagnosed_incident("i9"))
     assert reported == (
         "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5s the last time; diagnosed as kill 90%",
     )
-    back = replace(
+    recurrence = replace(
         build_diagnosed_incident("i9"),
         incident=replace(build_diagnosed_incident("i9").incident, began=1990.0, opened=1990.0),
     )
-    again.seen = [back]
+    again.incidents = [recurrence]
     await again.update_tickets()
-    assert await again.writer.describe_earlier_tickets(back) == ("tikv1 exited: occurrence 2 since 1970-01-01 02:48",)
+    assert await again.writer.describe_earlier_tickets(recurrence) == (
+        "tikv1 exited: occurrence 2 since 1970-01-01 02:48",
+    )
     text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), reported).text
     assert "EARLIER INCIDENTS LIKE IT" in text
     assert "x1" not in text

@@ -1,4 +1,7 @@
-"""Test that the timeline reports each event of a fault promptly, in one short line."""
+"""Test that the timeline reports each event of a fault promptly, in one short line.
+
+`play` runs its steps on the simulator, where a number means seconds to wait, and returns one view per second.
+"""
 
 from __future__ import annotations
 

@@ -16,18 +16,18 @@ from console.storage.watch_news import UnsentAlert, read_unsent_alerts, write_un
 async def test_unsent_alert_is_shown_until_it_ends(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     events: list[SessionEvent] = []
-    secrets = [True]
+    is_drill_active = [True]
     components: Any = SimpleNamespace(
         database=SimpleNamespace(path=tmp_path / "console.db"), clock=SimpleNamespace(now=lambda: 7.0), embedded=False
     )
-    feed = UnsentAlertFeed(cast(SessionResources, components), "lab", events.append, lambda: secrets[0])
+    feed = UnsentAlertFeed(cast(SessionResources, components), "lab", events.append, lambda: is_drill_active[0])
     write_unsent_alerts(tmp_path, "another lab", [UnsentAlert("x", "y", time.time())])
     await feed.report_news()
     assert (feed.message, events) == ("", [])
     write_unsent_alerts(tmp_path, "lab", [UnsentAlert("kill of tikv1", "oncall: error 404", time.time())])
     await feed.report_news()
     assert (feed.message, events) == ("", []), "it would give away the fault of a drill"
-    secrets[0] = False
+    is_drill_active[0] = False
     for _ in range(2):
         await feed.report_news()
     text = "alert not sent for kill of tikv1: oncall: error 404"

@@ -8,6 +8,7 @@ from console.session.instance_details import MAX_SAMPLES, UsageHistory
 
 
 def build_sampled_cluster(at: float, cpu: float | None) -> Cluster:
+    """Return a cluster with one container that uses 256 MiB. If `at` is negative, it has no statistics."""
     stats = None if at < 0 else InstanceStats(at=at, mem=1 << 28, cpu_pct=cpu)
     return Cluster(t=at, instances={"tikv0": Instance("lab-tikv0-1", "tikv0", Role.STORE, stats=stats)})
 
@@ -19,7 +20,7 @@ def test_samples_are_ordered_bounded_and_reset_with_container() -> None:
     cpu, memory = history.list_series("lab-tikv0-1")
     assert (cpu.name, cpu.values[0], cpu.values[-2:], len(cpu.values)) == (
         "cpu",
-        5.0,
+        5.0,  # the first five samples were dropped
         (MAX_SAMPLES + 3.0, None),
         MAX_SAMPLES,
     )

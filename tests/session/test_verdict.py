@@ -20,6 +20,8 @@ from console.session.verdict import score_diagnosis
 from console.util.structs import replace
 from tests.faults.fixtures import KINDS
 
+INJECTED_AT = 5.0
+
 
 def build_diagnosis(fault: str, onset: float | None = None) -> Diagnosis:
     return Diagnosis(fault, "tikv1", 0.9, "", (), "", onset=onset)
@@ -27,14 +29,21 @@ def build_diagnosis(fault: str, onset: float | None = None) -> Diagnosis:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
-    assert score_diagnosis(build_diagnosis(find_answer_word(kind)), [build_injection(kind)], 5.0).is_kind_correct
-    assert not score_diagnosis(build_diagnosis("unknown"), [build_injection(kind)], 5.0).is_kind_correct
+    assert score_diagnosis(
+        build_diagnosis(find_answer_word(kind)), [build_injection(kind)], INJECTED_AT
+    ).is_kind_correct
+    assert not score_diagnosis(build_diagnosis("unknown"), [build_injection(kind)], INJECTED_AT).is_kind_correct
 
 
 @pytest.mark.parametrize(
-    ("diagnosis", "kind", "marks", "words"),
+    ("diagnosis", "kind", "marks", "description"),
     [
-        (build_diagnosis("pause", 5.3), "pause", "type ✓ component ✓ onset 0.3s off", "pause on tikv1, as diagnosed"),
+        (
+            build_diagnosis("pause", onset=5.3),
+            "pause",
+            "type ✓ component ✓ onset 0.3s off",
+            "pause on tikv1, as diagnosed",
+        ),
         (
             build_diagnosis("loss"),
             "corrupt",
@@ -44,27 +53,30 @@ def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
         (build_diagnosis("loss"), "kill", "type ✗ component ✓", "kill on tikv1; not diagnosed correctly"),
     ],
 )
-def test_score_formats_marks_and_description(diagnosis, kind, marks, words) -> None:
-    score = score_diagnosis(diagnosis, [build_injection(kind)], 5.0)
-    assert (score.format_marks(), score.describe_outcome()) == (marks, words)
+def test_score_formats_marks_and_description(diagnosis, kind, marks, description) -> None:
+    score = score_diagnosis(diagnosis, [build_injection(kind)], INJECTED_AT)
+    assert (score.format_marks(), score.describe_outcome()) == (marks, description)
 
 
 def build_injection(kind: str = "pause") -> Injection:
-    return Injection("x1", "lab", kind, (Target("tikv1", "c1", "lab-tikv1-1", "2026-11-20T12:00:00Z"),), called=5.0)
+    return Injection(
+        "x1", "lab", kind, (Target("tikv1", "c1", "lab-tikv1-1", "2026-11-20T12:00:00Z"),), called=INJECTED_AT
+    )
 
 
 def build_diagnosed_incident(
     fault: str, component: str | None = "tikv1", began: float = 5.2, seen: float = 6.5
 ) -> DiagnosedIncident:
     finding = Finding(Vantage.PROBE, Symptom.SILENT, component, began, seen, "silent")
-    places = () if component is None else (component,)
+    components = () if component is None else (component,)
     return DiagnosedIncident(
-        Incident("i1", began, seen, (finding,), places),
-        replace(build_diagnosis(fault, began), hypotheses=(Hypothesis(fault, "tikv1", 0.9),)),
+        Incident("i1", began, seen, (finding,), components),
+        replace(build_diagnosis(fault, onset=began), hypotheses=(Hypothesis(fault, "tikv1", 0.9),)),
     )
 
 
 def score_injection(injection: Injection, diagnosed: list[DiagnosedIncident]) -> tuple[str, str]:
+    """Return the result line and its tone."""
     tracker = FaultTracker()
     tracker.update([injection], diagnosed, None, Cluster())
     return describe_result(tracker.latest_injected)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import socket
 from pathlib import Path
 
@@ -19,7 +20,7 @@ GRACE_S = 20
 
 
 def stop_member(server: SimServer) -> None:
-    server.call(lambda world: world.pd.members["pd1"].handle_signal(15))
+    server.call(lambda world: world.pd.members["pd1"].handle_signal(signal.SIGTERM))
 
 
 def is_member_running(server: SimServer) -> bool:

@@ -13,18 +13,19 @@ from console.session.replay import playback
 from console.session.replay.playback import ReplaySession
 from console.ui.widgets.bars import build_playback_bar
 
+YEARS_LATER_S = 9e7
 RECORD_PATH = Path(__file__).parents[2] / "records" / "steady.jsonl.gz"
 
 
 async def test_playback_error_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
     record: FlightRecord = read_record(RECORD_PATH)
     session = ReplaySession(record)
-    whole = session._pipeline.feed
+    real_feed = session._pipeline.feed
 
     def feed(obs: Observation) -> bool:
         if obs.t > 5:
             raise RuntimeError("a \x1b[31mbad line")
-        return whole(obs)
+        return real_feed(obs)
 
     monkeypatch.setattr(session._pipeline, "feed", feed)
     await session.start()
@@ -50,10 +51,10 @@ async def test_recording_beyond_frame_limit_plays_to_end(monkeypatch: pytest.Mon
 
 
 async def test_gap_of_years_is_skipped_and_progress_is_shown() -> None:
-    ticks = [Observation(t, "tikv0", "status", {"status": 200}) for t in (1.0, 9e7)]
+    ticks = [Observation(t, "tikv0", "status", {"status": 200}) for t in (1.0, YEARS_LATER_S)]
     session = ReplaySession(FlightRecord(RECORD_PATH, observations=ticks))
     reported = session.view().playback
     assert reported is not None
     assert "loaded  0%" in "".join(text for row in build_playback_bar(reported, 100) for text, _ in row)
     await session._build_frames()
-    assert session.ready == 9e7
+    assert session.ready == YEARS_LATER_S

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from console.sim.evaluate import eval_report, harness
 from console.sim.evaluate.eval_case import EvalCase, build_case, build_control, build_suite
 from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult, run_flight
@@ -22,15 +23,20 @@ from console.sim.evaluate.score import (
 from console.sim.scenarios import load_scenarios
 
 ALL_SCENARIOS = load_scenarios()
-CRASH_CASE = build_case(ALL_SCENARIOS["store-crash"], "full", "target", 11)
+CRASH_CASE = build_case(ALL_SCENARIOS["store-crash"], severity="full", load="target", seed=11)
 
 
-def build_flight(case: EvalCase, *seen: FlightIncident, target: str = "tikv1") -> FlightResult:
-    return FlightResult(case, target, {"data-plane": ModeResult(seen, seen[0].ranked if seen else ())}, {}, 120.0)
+def build_flight(case: EvalCase, *incidents: FlightIncident, target: str = "tikv1") -> FlightResult:
+    return FlightResult(
+        case, target, {"data-plane": ModeResult(incidents, incidents[0].ranked if incidents else ())}, {}, 120.0
+    )
 
 
-def build_incident(opened: float, fault: str, component: str, p: float, severity: str = "critical") -> FlightIncident:
-    return FlightIncident(opened, opened - 0.1, None, {"probe": opened}, severity, ((fault, component, p),))
+def build_incident(
+    opened: float, fault: str, component: str, confidence: float, severity: str = "critical"
+) -> FlightIncident:
+    """Build an incident that opens `opened` seconds after the injection."""
+    return FlightIncident(opened, opened - 0.1, None, {"probe": opened}, severity, ((fault, component, confidence),))
 
 
 def test_at_least_two_fifths_of_the_cases_are_controls() -> None:
@@ -41,8 +47,8 @@ def test_at_least_two_fifths_of_the_cases_are_controls() -> None:
 
 
 def test_uncheckable_scenarios_are_never_run() -> None:
-    barred = {s.id for s in ALL_SCENARIOS.values() if s.not_checkable}
-    assert not barred & {c.name for c in build_suite(ALL_SCENARIOS.values(), [1])}
+    uncheckable = {s.id for s in ALL_SCENARIOS.values() if s.not_checkable}
+    assert not uncheckable & {c.name for c in build_suite(ALL_SCENARIOS.values(), [1])}
 
 
 def test_score_distinguishes_right_wrong_missed_and_early() -> None:
@@ -57,7 +63,7 @@ def test_score_distinguishes_right_wrong_missed_and_early() -> None:
 
 
 def test_info_incident_for_planned_operation_is_not_false_alarm() -> None:
-    case = build_case(ALL_SCENARIOS["pd-leader-moved"], "full", "target", 3)
+    case = build_case(ALL_SCENARIOS["pd-leader-moved"], severity="full", load="target", seed=3)
     reported = build_incident(1.0, "leader-transfer", "pd0", 0.9, "info")
     assert score_flight(build_flight(case, reported, target="pd0"), "data-plane").false_alarms == 0
     alarmed = build_incident(1.0, "kill", "pd0", 0.9)
@@ -69,22 +75,23 @@ def test_missed_fault_has_infinite_detection_time_and_sums_are_right() -> None:
         score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv1", 0.8)), "data-plane"),
         score_flight(build_flight(CRASH_CASE), "data-plane"),
         score_flight(
-            build_flight(build_control(0, 1), build_incident(5.0, "kill", "tikv1", 0.7), target=""), "data-plane"
+            build_flight(build_control(number=0, seed=1), build_incident(5.0, "kill", "tikv1", 0.7), target=""),
+            "data-plane",
         ),
     ]
-    numbers = summarize_flights(rows)
-    assert (numbers["recall"], numbers["precision"]) == (0.5, 0.5)
-    assert numbers["time_to_detect_s"]["crash"] == {"n": 2, "median": None, "p95": None, "missed": 1}
-    assert numbers["brier"] == pytest.approx(0.04)
-    assert numbers["false_alarms_in_controls"] == 1
+    summary = summarize_flights(rows)
+    assert (summary["recall"], summary["precision"]) == (0.5, 0.5)
+    assert summary["time_to_detect_s"]["crash"] == {"n": 2, "median": None, "p95": None, "missed": 1}
+    assert summary["brier"] == pytest.approx(0.04)  # (1 - 0.8) ** 2
+    assert summary["false_alarms_in_controls"] == 1
 
 
 @given(st.integers(0, 40), st.integers(1, 40))
-def test_wilson_interval_contains_observed_proportion(good: int, more: int) -> None:
-    n = good + more
-    found = calculate_wilson_interval(good, n)
+def test_wilson_interval_contains_observed_proportion(successes: int, failures: int) -> None:
+    n = successes + failures
+    found = calculate_wilson_interval(successes, n)
     assert found is not None
-    assert found[0] <= good / n <= found[1]
+    assert found[0] <= successes / n <= found[1]
 
 
 @given(st.integers(0, 60))
@@ -110,11 +117,11 @@ def test_sham_fault_raises_no_incident() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("act", "fault"), [("cut", "partition"), ("pause", "pause")])
-def test_direct_probe_distinguishes_a_partition_from_a_pause(act: str, fault: str) -> None:
+@pytest.mark.parametrize(("staged", "fault"), [("cut", "partition"), ("pause", "pause")])
+def test_direct_probe_distinguishes_a_partition_from_a_pause(staged: str, fault: str) -> None:
     """Both accept connections at the published port and never answer (docs/facts/diagnosis.md 3.2)."""
     reported = run_flight(
-        EvalCase(act, act, "store", "full", "target", seed=6, lasts_s=12.0, component="target", faults=(fault,))
+        EvalCase(staged, staged, "store", "full", "target", seed=6, lasts_s=12.0, component="target", faults=(fault,))
     )
     assert score_flight(reported, "data-plane").right
 
@@ -128,7 +135,11 @@ def test_flight_error_identifies_its_case() -> None:
 
 @pytest.mark.longest
 def test_report_is_rendered_and_thresholds_are_checked() -> None:
-    cases = [CRASH_CASE, build_case(ALL_SCENARIOS["store-paused"], "full", "full", 12), build_control(1, 1)]
+    cases = [
+        CRASH_CASE,
+        build_case(ALL_SCENARIOS["store-paused"], severity="full", load="full", seed=12),
+        build_control(number=1, seed=1),
+    ]
     result = harness.build_result(harness.run_flights(cases, processes=1), seeds=[1])
     json.dumps(result)
     page = eval_report.render_markdown(result)
@@ -142,7 +153,7 @@ def test_report_is_rendered_and_thresholds_are_checked() -> None:
 @pytest.mark.thorough
 def test_command_writes_json_and_markdown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["eval", "--quick", "--blind", "--scenario", "store-crash", "--json", "--processes", "1"]
-    assert run([*arguments, "--out", str(tmp_path)]) == 0
+    assert run([*arguments, "--out", str(tmp_path)]) == ExitCode.OK
     printed = json.loads(capsys.readouterr().out)
     assert list(printed["modes"]) == ["data-plane"]
     assert json.loads((tmp_path / "eval.json").read_text()) == printed
@@ -160,7 +171,7 @@ def test_command_writes_json_and_markdown(tmp_path: Path, capsys: pytest.Capture
 def test_bad_argument_is_a_one_line_error(
     arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(["eval", *arguments]) == 2
+    assert run(["eval", *arguments]) == ExitCode.USAGE
     shown = capsys.readouterr().err
     assert message in shown
     assert shown.count("\n") == 1
