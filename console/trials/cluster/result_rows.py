@@ -8,9 +8,9 @@ from console.model.result_summary import ResultSummary
 from console.model.view import Mode
 from console.util.formatting import format_duration, join_words, pluralize
 
-from .results import STATUS_BY_VERDICT, ClusterReport, DataResult, DataVerdict, ScenarioResult
+from .results import STATUS_BY_VERDICT, ClusterReport, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
 from .scenarios import get_selectable_name
-from .summary import NO_VALUE, format_verdict, list_details, list_figures, summarize_counts
+from .summary import NO_VALUE, format_outage, format_verdict, list_details, list_figures, summarize_counts
 
 
 def build_row(result: ScenarioResult) -> ChecklistRow:
@@ -24,7 +24,7 @@ def build_row(result: ScenarioResult) -> ChecklistRow:
     )
     return ChecklistRow(
         name=result.name,
-        outage=list_figures(result)[0],
+        outage=NO_VALUE if result.measurement is None else label_outage(result.measurement),
         verdict=format_verdict(result),
         status=status,
         target=result.target,
@@ -35,14 +35,34 @@ def build_row(result: ScenarioResult) -> ChecklistRow:
     )
 
 
+def label_outage(measurement: ScenarioMeasurement) -> str:
+    """Return the longest stall. Without one, name any other impact, which can fail the scenario too."""
+    if measurement.outage_s:
+        return format_outage(measurement.outage)
+    if measurement.blocked_s:
+        return "no TSO"
+    if measurement.errors:
+        return "errors"
+    if measurement.failover.at_least_s:
+        return "slowed"
+    return "hung" if measurement.recovery_s is None and measurement.longest_wait_s else "none"
+
+
 def _describe_impact(result: ScenarioResult) -> str:
-    if result.measurement is None:
+    measurement = result.measurement
+    if measurement is None:
         return "not measured"
     outage, recovery, lowest, errors, _, _ = list_figures(result)
-    figures = {"outage": outage, "recovery": recovery, "lowest throughput": lowest, "errors": errors}
-    if blocked_s := result.measurement.blocked_s:
-        figures["transactions blocked"] = format_duration(blocked_s)
-    return ", ".join(f"{name} {value}" for name, value in figures.items() if value != NO_VALUE)
+    parts = [f"stalled {outage}" if measurement.outage_s else "no stall"]
+    if measurement.blocked_s:
+        parts.append(f"transactions blocked {format_duration(measurement.blocked_s)}")
+    if lowest != NO_VALUE:
+        parts.append(f"lowest throughput {lowest}")
+    if measurement.recovery_s is None:
+        parts.append("no recovery seen before the revert")
+    elif measurement.recovery_s:
+        parts.append(f"back after {recovery}")
+    return ", ".join([*parts, "1 error" if errors == "1" else f"{errors} errors"])
 
 
 def _describe_data(data: DataResult) -> str:
@@ -66,7 +86,7 @@ def summarize_report(report: ClusterReport) -> ResultSummary:
             names_by_step.setdefault(scenario.next_step, []).append(scenario.name)
     next_steps = [f"{join_words(names)}: {step}" for step, names in names_by_step.items()]
     if report.stop_reason and not next_steps:
-        next_steps.append("Run the remaining scenarios.")
+        next_steps.append("Run the test again, because it stopped early.")
     return ResultSummary(
         status=report.status,
         verdict=f"{report.verdict.label}: {summarize_counts(report)} on {cluster} ({conditions})",
@@ -81,7 +101,9 @@ def _summarize_impact(report: ClusterReport) -> str:
     if not measured:
         return "not measured"
     worst, measurement = max(measured, key=lambda pair: pair[1].outage.at_most_s)
-    parts = [f"longest outage {list_figures(worst)[0]} ({worst.name})" if measurement.outage_s else "no outage"]
+    parts = [f"longest outage {list_figures(worst)[0]} ({worst.name})" if measurement.outage_s else "no stall"]
+    if slowed := [run.name for run, each in measured if not each.outage_s and each.failover.at_least_s]:
+        parts.append(f"degraded in {join_words(slowed)}")
     blocked_s = max(each.blocked_s for _, each in measured)
     if blocked_s > measurement.outage_s:
         parts.append(f"transactions blocked for up to {format_duration(blocked_s)}")

@@ -26,9 +26,9 @@ from . import data_check
 from .evidence import ScenarioEvidence
 from .hung_requests import HangWatch
 from .measurement import add_rejoin, add_restart, measure_fault
+from .result_rows import label_outage
 from .results import ClusterReport
 from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
-from .summary import format_outage
 from .watch import MIN_REJOIN_S, OVERTIME_S, STABLE_S, ClusterWatch
 
 REQUEST_SAMPLE_S = 3.0
@@ -201,7 +201,7 @@ class ScenarioTrial(Trial):
         if self.has_fault_ended():
             raise InconclusiveError("the fault was reverted before the scenario finished")
         assert evidence.measurement is not None
-        outage = format_outage(evidence.measurement.outage)
+        outage = label_outage(evidence.measurement)
         self.progress.update_rows([ChecklistRow(name=self.name, phase=Phase.REVERT.label, outage=outage)])
         self.progress.report("reverting", self._watch.describe_state())
 

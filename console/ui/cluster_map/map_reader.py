@@ -143,7 +143,9 @@ class MapReader:
         names = list_components(self._cluster, Role.TIDB)
         if len(names) <= 1:
             return ()
-        load = "" if self._status.is_unknown else describe_sql_load(self._cluster, names)
+        # The scraped rate lags by seconds, and would contradict the client impact beside it.
+        is_reliable = not self._status.is_unknown and self._status.client_state is None
+        load = describe_sql_load(self._cluster, names) if is_reliable else ""
         suffix = (f" · {load}" if load else "", "dim")
         count = f"{len(names)} TiDB"
         return line(f"{count} servers", suffix), line(count, suffix), line(count)
