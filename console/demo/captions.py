@@ -102,7 +102,7 @@ def list_milestones(record: FaultRecord) -> list[tuple[str, float | None]]:
     milestones += [("PD noticed", record.pd_noticed), ("diagnosed", record.diagnosed)]
     return [
         *milestones,
-        ("recovered", record.clients_recovered),
+        ("recovered", record.clients_back),
         ("reverted", record.reverted),
         ("healthy", record.healthy),
     ]

@@ -287,7 +287,7 @@ def _describe_no_impact(summary: ImpactSummary, *, is_open: bool) -> str:
     rate = _format_rate(round_rate(summary.latest_ops, summary.baseline_ops))
     is_dipping = summary.latest_ops <= DEGRADED_SHARE * (summary.baseline_ops or 0.0)
     if is_dipping:
-        return f"{subject} are at {rate} ops/s."
+        return f"{subject} are at {rate} ops/s (baseline {_format_rate(summary.baseline_ops or 0.0)})."
     return f"{subject} are unaffected at {rate} ops/s."
 
 

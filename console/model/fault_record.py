@@ -21,6 +21,8 @@ from .incident import Incident
 
 MAX_ONSET_ERROR_S = 2.0
 
+HALF_SAMPLE_S = 0.5  # The end of an impact period is interpolated within a sample.
+
 
 class RecordedIncident(Struct, frozen=True):
     """An incident caused by a fault, with a diagnosis whose text reflects the fault record's times and impact."""
@@ -105,6 +107,14 @@ class FaultRecord(Struct, frozen=True):
     def clients_recovered(self) -> float | None:
         """The end of the client impact; None while it lasts, or if there was none."""
         return self.impact.recovered
+
+    @property
+    def clients_back(self) -> float | None:
+        """The displayed recovery time. Within half a sample of the revert, it does not claim to precede the revert."""
+        recovered = self.clients_recovered
+        if recovered is not None and self.reverted is not None and 0 < self.reverted - recovered < HALF_SAMPLE_S:
+            return self.reverted
+        return recovered
 
     def has_incident(self, incident: str) -> bool:
         """Return whether an incident belongs to this fault. Side effects do not count."""

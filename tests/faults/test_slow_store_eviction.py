@@ -49,8 +49,8 @@ def pd_evicts_store_7(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_warning_names_the_store_the_end_and_the_remedy() -> None:
     warning = await describe_eviction(MockLab(tikv1_id=7), TARGET)  # type: ignore[arg-type]
     assert "PD marked tikv1 as slow and keeps its leaders evicted until" in warning
-    assert '{"recovery-duration": 60}' in warning
-    assert '{"recovery-duration": 1800}' in warning
+    assert "evict-slow-store-scheduler set recovery-duration 60" in warning
+    assert "set it back to 1800" in warning
 
 
 @pytest.mark.usefixtures("pd_evicts_store_7")

@@ -132,13 +132,9 @@ async def describe_any_eviction(lab: Lab, undo: Undo | None = None) -> str:
     verb = "probably keeps" if scheduler.omits_evicted_stores else "keeps"
     return (
         f"PD marked {store['component']} as slow and {verb} its leaders evicted until {end:%H:%M}Z or a few minutes "
-        f"later. To cancel sooner: {_build_command(60)}; then {_build_command(scheduler.recovery_s)}"
+        f"later. To cancel sooner, run `pd-ctl scheduler config {SCHEDULER} set recovery-duration 60`, "
+        f"and set it back to {scheduler.recovery_s} once the store has leaders"
     )
-
-
-def _build_command(seconds: int) -> str:
-    body = json.dumps({"recovery-duration": seconds})
-    return f"curl -d '{body}' PD/pd/api/v1{CONFIG_PATH}/config"
 
 
 async def _read_scheduler(lab: Lab) -> _SchedulerState | None:

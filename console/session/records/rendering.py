@@ -64,7 +64,7 @@ def list_marks(records: Sequence[FaultRecord]) -> tuple[tuple[float, str], ...]:
             (record.began if record.injections else None, ChartMark.FAULT),
             (record.detected, ChartMark.DETECTED),
             (record.cluster_recovered, ChartMark.CLUSTER_RECOVERED),
-            (record.clients_recovered, ChartMark.RECOVERED),
+            (record.clients_back, ChartMark.RECOVERED),
             (record.reverted, ChartMark.REVERTED),
         )
         marks.update((t, mark) for t, mark in milestones if t is not None)

@@ -147,7 +147,7 @@ def _describe_delay(evidence: ScenarioEvidence, measurement: ScenarioMeasurement
     if measurement.is_failing_at_end:
         return f"Requests still failed after {format_duration(measurement.reverted_s)} without {evidence.target}"
     if measurement.recovery_s is None:
-        return f"Service had not returned after {delay} without {evidence.target}"
+        return f"Clients had not recovered after {delay} without {evidence.target}"
     return f"Service took {delay} to return"
 
 

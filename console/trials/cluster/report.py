@@ -31,7 +31,8 @@ from .summary import (
 MAX_LISTED_LOCATIONS = 12
 _COLUMNS = ("Scenario", "Target", "Outage", "Recovery", "Lowest", "Errors", "Rejoin", "Lost writes", "Result")
 _LEGEND = (
-    "Outage: longest stall. Recovery: from injection until throughput was back, with the fault still active. "
+    "Outage: longest stall, or else the type of impact. "
+    "Recovery: from injection until throughput was back, with the fault still active. "
     "Lowest: throughput relative to the baseline. Rejoin: stall when the servers returned. "
     "≤ and +: the workload was not measured for part of the time."
 )

@@ -8,9 +8,9 @@ from console.model.result_summary import ResultSummary
 from console.model.view import Mode
 from console.util.formatting import format_duration, join_words, pluralize
 
-from .results import STATUS_BY_VERDICT, ClusterReport, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
+from .results import STATUS_BY_VERDICT, ClusterReport, DataResult, DataVerdict, ScenarioResult
 from .scenarios import get_selectable_name
-from .summary import NO_VALUE, format_outage, format_verdict, list_details, list_figures, summarize_counts
+from .summary import NO_VALUE, SLOWED, format_verdict, label_outage, list_details, list_figures, summarize_counts
 
 
 def build_row(result: ScenarioResult) -> ChecklistRow:
@@ -24,7 +24,7 @@ def build_row(result: ScenarioResult) -> ChecklistRow:
     )
     return ChecklistRow(
         name=result.name,
-        outage=NO_VALUE if result.measurement is None else label_outage(result.measurement),
+        outage=list_figures(result)[0],
         verdict=format_verdict(result),
         status=status,
         target=result.target,
@@ -33,19 +33,6 @@ def build_row(result: ScenarioResult) -> ChecklistRow:
         chart=result.chart,
         rerun_as=get_selectable_name(result.name),
     )
-
-
-def label_outage(measurement: ScenarioMeasurement) -> str:
-    """Return the longest stall. Without one, name any other impact, which can fail the scenario too."""
-    if measurement.outage_s:
-        return format_outage(measurement.outage)
-    if measurement.blocked_s:
-        return "no TSO"
-    if measurement.errors:
-        return "errors"
-    if measurement.failover.at_least_s:
-        return "slowed"
-    return "hung" if measurement.recovery_s is None and measurement.longest_wait_s else "none"
 
 
 def _describe_impact(result: ScenarioResult) -> str:
@@ -102,8 +89,8 @@ def _summarize_impact(report: ClusterReport) -> str:
         return "not measured"
     worst, measurement = max(measured, key=lambda pair: pair[1].outage.at_most_s)
     parts = [f"longest outage {list_figures(worst)[0]} ({worst.name})" if measurement.outage_s else "no stall"]
-    if slowed := [run.name for run, each in measured if not each.outage_s and each.failover.at_least_s]:
-        parts.append(f"degraded in {join_words(slowed)}")
+    if slowed := [run.name for run, each in measured if label_outage(each) == SLOWED]:
+        parts.append(f"slowed in {join_words(slowed)}")
     blocked_s = max(each.blocked_s for _, each in measured)
     if blocked_s > measurement.outage_s:
         parts.append(f"transactions blocked for up to {format_duration(blocked_s)}")

@@ -16,6 +16,7 @@ from console.util.formatting import format_duration, pluralize
 from .results import ClusterReport, CommandResult, ScenarioMeasurement, ScenarioResult, ScenarioVerdict, ServerRow
 
 NO_VALUE = "-"
+SLOWED = "slowed"
 _PRODUCT_BY_ROLE = {
     "pd": "PD",
     "store": "TiKV",
@@ -67,7 +68,7 @@ def list_figures(result: ScenarioResult) -> list[str]:
     if lowest and measurement.unmeasured_s:  # It may have been lower in that time.
         lowest = None
     return [
-        format_outage(measurement.outage),
+        label_outage(measurement),
         _format_recovery(measurement),
         NO_VALUE if lowest is None else f"{lowest:.0f}%",
         f"{measurement.errors:,}{'+' if measurement.tool_down_s else ''}",
@@ -76,7 +77,20 @@ def list_figures(result: ScenarioResult) -> list[str]:
     ]
 
 
-def format_outage(outage: Bounds) -> str:
+def label_outage(measurement: ScenarioMeasurement) -> str:
+    """Return the longest stall. Without one, name any other impact, which can fail the scenario too."""
+    if measurement.outage_s:
+        return _format_outage(measurement.outage)
+    if measurement.blocked_s:
+        return "no TSO"
+    if measurement.errors:
+        return "errors"
+    if measurement.failover.at_least_s:
+        return SLOWED
+    return "hung" if measurement.recovery_s is None and measurement.longest_wait_s else "none"
+
+
+def _format_outage(outage: Bounds) -> str:
     if math.isinf(outage.at_most_s):
         return f">{outage.at_least_s:.0f}s" if outage.at_least_s else NO_VALUE
     if not outage.at_most_s:
@@ -86,13 +100,13 @@ def format_outage(outage: Bounds) -> str:
 
 def _format_recovery(measurement: ScenarioMeasurement) -> str:
     if measurement.recovery_s is None:
-        return format_outage(Bounds(max(measurement.failover.at_least_s, measurement.longest_wait_s or 0.0)))
+        return _format_outage(Bounds(max(measurement.failover.at_least_s, measurement.longest_wait_s or 0.0)))
     return f"{measurement.recovery_s:.0f}s"
 
 
 def _format_rejoin(measurement: ScenarioMeasurement) -> str:
     if measurement.rejoin_outage.at_most_s:
-        return format_outage(measurement.rejoin_outage)
+        return _format_outage(measurement.rejoin_outage)
     if measurement.rejoin_interruption.at_least_s:
         return "partial"
     return "minor" if measurement.rejoin else "none"

@@ -26,9 +26,9 @@ from . import data_check
 from .evidence import ScenarioEvidence
 from .hung_requests import HangWatch
 from .measurement import add_rejoin, add_restart, measure_fault
-from .result_rows import label_outage
 from .results import ClusterReport
 from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
+from .summary import label_outage
 from .watch import MIN_REJOIN_S, OVERTIME_S, STABLE_S, ClusterWatch
 
 REQUEST_SAMPLE_S = 3.0

@@ -191,8 +191,11 @@ def join_labels(labels: Sequence[Label], room: int, gap: Span) -> list[tuple[str
             if pieces:
                 pieces.append(("", (gap,)))
             pieces.append((label.name, label.text))
-        if dropped_count := len(labels) - len(kept_labels):
-            pieces.append(("", line((f" +{dropped_count}", "dim"))))
+        if dropped := [label for label in labels if label not in kept_labels]:
+            # After an unhealthy server, a bare count would read as more servers in the same state.
+            follows_unhealthy = kept_labels[-1].component_status is not None
+            state = " up" if follows_unhealthy and all(label.component_status is None for label in dropped) else ""
+            pieces.append(("", line((f" +{len(dropped)}{state}", "dim"))))
         if len(kept_labels) <= 1 or sum(measure_width(text) for _, text in pieces) <= room:
             return pieces
 

@@ -157,7 +157,7 @@ def _is_before_pd_noticed(record: FaultRecord, t: float) -> bool:
 def list_later_timings(record: FaultRecord) -> list[Timing]:
     """Return the available timings for client recovery, revert, cluster recovery and the model's first token."""
     times = (
-        ("clients back", record.clients_recovered),
+        ("clients back", record.clients_back),
         ("reverted", record.reverted),
         ("healthy", record.healthy),
         ("first token", record.first_token),

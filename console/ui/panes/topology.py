@@ -196,7 +196,10 @@ class Topology(TopologyTable):
         if content.leaderless:
             total = pluralize(self.view.cluster.region_list.total, "region")
             verb = "has" if content.leaderless == 1 else "have"
-            parts.append(line(LOST_LEADER_CELL, (f" {content.leaderless} of {total} {verb} no leader", "bad")))
+            text = f" {content.leaderless} of {total} {verb} no leader"
+            if self.view.cluster.leader in build_cluster_status(self.view).lost:  # PD cannot report new leaders.
+                text = f" leader unknown for {content.leaderless} of {total}"
+            parts.append(line(LOST_LEADER_CELL, (text, "bad")))
         elif not build_cluster_status(self.view).is_unknown:
             problems = find_health_problems(self.view.cluster)
             if problems:

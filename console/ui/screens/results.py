@@ -29,7 +29,7 @@ def draw_overview(checklist: Checklist, columns: int) -> list[Line]:
     if checklist.summary is not None:
         summary = draw_summary(checklist.summary, columns)
     table = [row.line for row in build_checklist_rows(checklist, columns)]
-    return [*summary, *draw_facts(checklist.notes, columns, "dim"), EMPTY_LINE, *table]
+    return [*summary, EMPTY_LINE, *table, EMPTY_LINE, *draw_facts(checklist.notes, columns, "dim")]
 
 
 def _draw_scenario(row: ChecklistRow, columns: int, height: int) -> list[Line]:
