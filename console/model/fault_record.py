@@ -21,7 +21,7 @@ from .incident import Incident
 
 MAX_ONSET_ERROR_S = 2.0
 
-HALF_SAMPLE_S = 0.5  # The end of an impact period is interpolated within a sample.
+SAMPLE_S = 1.0  # The end of an impact period is interpolated within a sample.
 
 
 class RecordedIncident(Struct, frozen=True):
@@ -110,9 +110,9 @@ class FaultRecord(Struct, frozen=True):
 
     @property
     def clients_back(self) -> float | None:
-        """The displayed recovery time. Within half a sample of the revert, it does not claim to precede the revert."""
+        """The displayed recovery time. Within one sample of the revert, it does not claim to precede the revert."""
         recovered = self.clients_recovered
-        if recovered is not None and self.reverted is not None and 0 < self.reverted - recovered < HALF_SAMPLE_S:
+        if recovered is not None and self.reverted is not None and 0 < self.reverted - recovered < SAMPLE_S:
             return self.reverted
         return recovered
 

@@ -162,8 +162,7 @@ class TaskLauncher:
             await workload.restore()
         finally:
             work.cancel()  # If the session is closing, this skips the rest of the data check.
-            await asyncio.wait({work})
-            await defer_interrupt(self._publish(None if work.cancelled() else work.exception()))
+            await defer_interrupt(self._publish(work))
 
     async def _run_cluster_test(self, test: ClusterTest) -> None:
         await test.start(self._handle_event, confirmed_by="dashboard")
@@ -199,8 +198,10 @@ class TaskLauncher:
         if event.step == REPEATING_STEP or (event.step and not event.trial):
             self._note(f"{event.step}: {event.detail}", "info")
 
-    async def _publish(self, error: BaseException | None) -> None:
+    async def _publish(self, work: asyncio.Task[None]) -> None:
         """Show the result and save it. A test that did not get to its first scenario is not saved."""
+        await asyncio.wait({work})
+        error = None if work.cancelled() else work.exception()
         assert self.checklist is not None
         if error is not None:
             LOG.error("%s failed", self.checklist.task, exc_info=error)

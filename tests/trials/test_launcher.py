@@ -19,6 +19,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import ApplicationSettings
 from console.storage.checklists import list_checklist_files, read_checklist
+from console.trials.session_workload import SessionWorkload
 from console.util.virtual_time import run_in_virtual_time
 from tests.ui.driving import open_app
 
@@ -107,6 +108,22 @@ def test_quitting_reverts_and_saves_the_test(run_in_session, tmp_path):
     run_in_session(script)
     (path,) = list_checklist_files(tmp_path)
     assert ("Stopped", "the console was closed") in read_checklist(path).notes
+
+
+def test_result_is_saved_if_the_session_closes_as_the_workload_stops(run_in_session, tmp_path, monkeypatch):
+    async def cancel_supervisor(_workload):
+        asyncio.current_task().cancel()
+
+    monkeypatch.setattr(SessionWorkload, "restore", cancel_supervisor)
+
+    async def script(session):
+        await start_test(session, "store-kill")
+        await asyncio.sleep(1)
+        await session.live.revert_all("kill switch")
+        await asyncio.sleep(5)
+
+    run_in_session(script)
+    assert list_checklist_files(tmp_path)
 
 
 def test_running_workload_is_replaced_during_the_test(run_in_session):

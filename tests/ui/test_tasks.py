@@ -5,6 +5,7 @@ import re
 import pytest
 
 from console.model.tasks import TEST_RUNNING, Task
+from console.model.view import Mode
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.tasks import TasksScreen
 from console.util.structs import replace
@@ -80,6 +81,11 @@ async def test_checklist_is_shown_beside_the_map_chart_and_diagnosis(size):
             "Diagnosis",
         ):
             assert re.search(pattern, d.screen_text)
+
+
+async def test_long_cluster_name_is_shortened_at_80_columns():
+    async with open_app(size=(80, 24), view=build_view(None, project="scratch-64f491", mode=Mode.LIVE)) as d:
+        assert "scratch-64f" in d.screen_text
 
 
 async def test_running_test_refuses_other_changes():

@@ -83,7 +83,7 @@ def label_outage(measurement: ScenarioMeasurement) -> str:
         return _format_outage(measurement.outage)
     if measurement.blocked_s:
         return "no TSO"
-    if measurement.errors:
+    if measurement.errors and (measurement.is_failing_at_end or measurement.recovery_s is not None):
         return "errors"
     if measurement.failover.at_least_s:
         return SLOWED

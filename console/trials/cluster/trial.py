@@ -15,12 +15,14 @@ from console.model.fault import Injection, InjectionRequest, Outcome
 from console.model.health.membership import list_components
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
+from console.model.view import ChartMark
 from console.observe.supervised_source import run_meanwhile
 from console.tikv.names import find_role
 from console.trials.checklist import capture_chart
 from console.trials.progress import Phase, Progress
 from console.trials.runner import InconclusiveError, Trial
 from console.trials.server_requests import measure_request_rates
+from console.util.structs import replace
 
 from . import data_check
 from .evidence import ScenarioEvidence
@@ -259,6 +261,14 @@ class ScenarioTrial(Trial):
         index = len(self.evidence.injections)
         self.progress.report("restarting", f"{servers[index]} ({index + 1} of {len(servers)})")
 
+    def _capture_chart(self, began: float, recovery_s: float | None) -> ScenarioChart | None:
+        """Mark the recovery that the verdict judges. The dashboard's mark also waits for any impact of the rejoin."""
+        view = self.session.view()
+        marks = [(t, mark) for t, mark in view.marks if mark != ChartMark.RECOVERED]
+        if recovery_s and not self._is_restart:
+            marks.append((began + recovery_s, ChartMark.RECOVERED))
+        return capture_chart(replace(view, marks=tuple(sorted(marks))), began, self._baseline_ops)
+
     async def collect(self) -> None:
         evidence = self.evidence
         if self._is_restart and evidence.fault is not None and not evidence.is_complete:
@@ -267,7 +277,7 @@ class ScenarioTrial(Trial):
             impact = self._watch.measure_impact(self._measured.began)
             is_finished = evidence.is_complete and not evidence.unrecovered
             evidence.measurement = add_rejoin(evidence.measurement, impact, self._measured, is_finished=is_finished)
-            self.chart = capture_chart(self.session.view(), self._measured.began, self._baseline_ops)
+            self.chart = self._capture_chart(self._measured.began, evidence.measurement.recovery_s)
         if not self._has_check:
             return
         if evidence.is_interrupted:

@@ -114,7 +114,10 @@ def _draw_clients(canvas: Canvas, content: MapContent, middle: int, y: int, room
     """Draw the client status on one line, preceded by as many labels as fit for servers that have no box."""
     link = " ─ "
     clients = content.fit_clients(room)
-    servers = content.fit_servers(room - measure_width(clients) - len(link))
+    server_room = room - measure_width(clients) - len(link)
+    servers = content.fit_servers(server_room)
+    if sum(measure_width(text) for _, text in servers) > server_room:
+        servers = servers[:1]  # Drop the count of the other servers.
     if servers:
         servers.append(("", ((link, LINE_STYLE),)))
     _write_centred(canvas, middle, y, [*servers, ("", clients)])

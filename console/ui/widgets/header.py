@@ -33,6 +33,7 @@ from console.ui.styled_text import (
     clean_text,
     clip,
     count_cells,
+    cut,
     get_plain_text,
     line,
     measure_width,
@@ -49,6 +50,7 @@ STATE_ROOM = len(" CLIENTS STALLED FOR 10s ")
 WORD_ROOM = len(" FAULT ACTIVE ")
 LOAD_ROOM = len("8.8k ops/s")
 MAX_PROJECT_WIDTH = 18
+SHORT_PROJECT_WIDTH = 12  # Fits in 80 columns.
 MAX_REASON_WIDTH = 30  # The timeline shows the full reason.
 _TIME_UNIT = re.compile(r"(?<=\d) ?(?:MS|S|MIN|M|H)(?![A-Z])")  # Stays lowercase in an uppercase label.
 _ONE_DIGIT_DURATION = re.compile(r"(?<= )\ds\b")
@@ -111,7 +113,8 @@ def build_header_fields(
 
     fields: list[Field] = [(Variant(_TITLE_PRIORITY, line(("Chaos Console", "title"))),)]
     if project:
-        fields.append((Variant(_PROJECT_PRIORITY, project),))
+        short_project = cut(project, SHORT_PROJECT_WIDTH)
+        fields.append((Variant(_PROJECT_PRIORITY, project), Variant(_PROJECT_PRIORITY, short_project)))
     if connected:
         fields.append(_build_mode(view))
     else:
