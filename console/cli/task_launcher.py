@@ -33,7 +33,7 @@ def install_launcher(session: Session, home: Path, args: ClusterArgs) -> None:
 
         return TaskLauncher(session, home, _list_cluster_options(args, session))
 
-    session.operations.tasks.load_launcher = load_launcher
+    session.operations.launcher.load_launcher = load_launcher
 
 
 def _list_cluster_options(args: ClusterArgs, session: Session) -> list[str]:

@@ -220,7 +220,7 @@ class Live(Protocol):
         ...
 
     @property
-    def tasks(self) -> TasksApi:
+    def launcher(self) -> TasksApi:
         """The task launcher."""
         ...
 

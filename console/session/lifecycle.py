@@ -43,7 +43,7 @@ async def close_parts(parts: SessionParts, reason: str) -> tuple[Revert, ...]:
     """Revert active faults first, then close every part. Return the revert results."""
     resources = parts.resources
     results: tuple[Revert, ...] = ()
-    parts.operations.tasks.stop("the console was closed")  # Otherwise a test could inject again after the revert.
+    parts.operations.launcher.stop("the console was closed")  # Otherwise a test could inject again after the revert.
     if resources.owns_injections and not parts.operations.detached:
         results = await parts.operations.revert_all(reason, disarm=False)
     clients = [parts.consistency.close(), parts.builtin_load.close(), parts.application.close()]

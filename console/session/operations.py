@@ -95,7 +95,7 @@ class Operations:
         self._now = resources.clock.now
         self.actor = resources.actor
         self.check = consistency  # starts and stops the consistency check
-        self.tasks = TaskController()
+        self.launcher = TaskController()
         self._builtin_load = builtin_load
         self._load_tool = load_tool
         builtin_load.listeners.append(self._offer_load_faults)

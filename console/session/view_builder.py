@@ -58,7 +58,7 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         starting=starting,
         record_path=record_path,
         experiment=experiment,
-        checklist=parts.operations.tasks.checklist,
+        checklist=parts.operations.launcher.checklist,
     )
     return apply_records(view, parts.tracker.records)
 

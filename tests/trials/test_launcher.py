@@ -47,11 +47,11 @@ def run_in_session(tmp_path):
 
 
 async def start_test(session, *scenarios, task=Task.CLUSTER_TEST):
-    session.live.tasks.start(await session.live.tasks.plan(task), scenarios)
+    session.live.launcher.start(await session.live.launcher.plan(task), scenarios)
 
 
 async def wait_for_result(session):
-    await session.wait_until(lambda: not session.live.tasks.checklist.is_running, TIMEOUT_S)
+    await session.wait_until(lambda: not session.live.launcher.checklist.is_running, TIMEOUT_S)
     assert not session.actor.live
     assert not session.consistency.is_running
     return session.view().checklist
@@ -60,7 +60,7 @@ async def wait_for_result(session):
 def test_result_matches_the_dashboard_and_is_stored(run_in_session):
     async def script(session):
         await start_test(session, "store-kill")
-        assert (await session.live.tasks.plan(Task.DEMO)).problem == TEST_RUNNING
+        assert (await session.live.launcher.plan(Task.DEMO)).problem == TEST_RUNNING
         checklist = await wait_for_result(session)
         (row,) = checklist.rows
         assert checklist.verdict == "PASS"
@@ -80,7 +80,7 @@ def test_kill_switch_stops_the_test_and_keeps_its_results(run_in_session):
         checklist = await wait_for_result(session)
         assert [row.verdict for row in checklist.rows] == ["PASS", "INCONCLUSIVE", "SKIP"]
         assert ("Stopped", "the kill switch was used") in checklist.notes
-        assert "press A" in (await session.live.tasks.plan(Task.CLUSTER_TEST)).problem
+        assert "press A" in (await session.live.launcher.plan(Task.CLUSTER_TEST)).problem
 
     run_in_session(script)
 
@@ -142,10 +142,10 @@ def test_running_workload_is_replaced_during_the_test(run_in_session):
 
 def test_fault_since_the_plan_prevents_the_start(run_in_session):
     async def script(session):
-        plan = await session.live.tasks.plan(Task.CLUSTER_TEST)
+        plan = await session.live.launcher.plan(Task.CLUSTER_TEST)
         await session.live.inject(InjectionRequest("pause", "tikv1"))
         with pytest.raises(RefusedError, match="a fault is active"):
-            session.live.tasks.start(plan, ["store-kill"])
+            session.live.launcher.start(plan, ["store-kill"])
 
     run_in_session(script)
 
@@ -162,7 +162,7 @@ def test_app_test_judges_the_app_of_the_session(run_in_session, url, verdict):
 def test_commands_of_a_simulated_session_stay_on_the_simulator(run_in_session):
     async def script(session):
         for task in Task:
-            plan = await session.live.tasks.plan(task)
+            plan = await session.live.launcher.plan(task)
             assert {"--sim", "sim:sql-no-timeout"} & set(plan.options)
 
     run_in_session(script)

@@ -201,7 +201,7 @@ class FakeSession:
             raise RuntimeError(f"{name} broke: token=sk-ant-secretsecret")
 
     @property
-    def tasks(self) -> FakeTasks:
+    def launcher(self) -> FakeTasks:
         return FakeTasks(self)
 
     def list_calls(self, name: str) -> list[tuple[Any, ...]]:

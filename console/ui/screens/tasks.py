@@ -159,7 +159,7 @@ class TasksScreen(ConsoleScreen):
         elif live is None or self.console.read_only:
             plan = TaskPlan(task=task, problem=self.console.disabled_key_message)
         else:
-            plan = await live.tasks.plan(task)
+            plan = await live.launcher.plan(task)
         self._scenarios.plan = plan
         self._scenarios.checked = set(self._only or plan.available_names)
         self._scenarios.rebuild()
@@ -211,7 +211,7 @@ class TasksScreen(ConsoleScreen):
             self.console.quit_and_run(plan.list_arguments(selection))
         else:
             try:
-                live.tasks.start(plan, selection)
+                live.launcher.start(plan, selection)
             except RefusedError as error:
                 self.console.show_notice(str(error), "warn")
             else:

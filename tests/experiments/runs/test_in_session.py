@@ -53,7 +53,7 @@ class ExperimentSession:
         return self.t
 
     def view(self) -> Any:
-        return SimpleNamespace(cluster=self.cluster, fault_records=())
+        return SimpleNamespace(cluster=self.cluster, fault_records=(), is_testing=False)
 
     def report_action(self, text: str) -> None:
         self.notes.append(text)
