@@ -346,6 +346,8 @@ class _TimelineWatcher:
 
 async def _inject_and_watch(options: Options, request: InjectionRequest, as_json: bool) -> int:
     """Inject a fault and wait until it expires, trips an abort condition or is reverted."""
+    from console.faults.kind import finish_despite_cancel
+
     session = await start_session(options)
     watcher = _TimelineWatcher(session, quiet=as_json)
     try:
@@ -364,7 +366,8 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
         print_reverts(await _end_watch(session, "the watch was interrupted"))
         raise
     except BaseException:
-        await _end_watch(session, "watch stopped")
+        # A closing terminal fails a write and then sends SIGHUP, which must not cancel the revert.
+        await finish_despite_cancel(_end_watch(session, "watch stopped"))
         raise
     await _end_watch(session, "watch stopped")
     return print_outcome(session, injection_ids, as_json)

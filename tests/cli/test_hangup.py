@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import pty
@@ -10,10 +11,12 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from console.application import guardian
+from console.cli import inject
 from tests.experiments.served import ROOT, serve_cluster, wait_until
 from tests.faults.journal_file import map_states
 
@@ -99,3 +102,20 @@ def test_a_closed_terminal_ends_the_command_and_reverts_its_fault(tmp_path: Path
         # A write to the closed terminal can fail before the signal is handled, which exits with 1.
         assert process.wait(TIMEOUT_S) in (SIGHUP_EXIT, 1)
         assert list(map_states(database).values()) == ["reverted"]
+
+
+async def test_signal_after_a_failed_write_does_not_cancel_the_revert(monkeypatch: pytest.MonkeyPatch) -> None:
+    finished_reverts = []
+
+    async def revert_during_signal(_session: object, reason: str) -> None:
+        watch.cancel()
+        await asyncio.sleep(0)
+        finished_reverts.append(reason)
+
+    monkeypatch.setattr(inject, "start_session", AsyncMock())
+    monkeypatch.setattr(inject, "_TimelineWatcher", Mock())
+    monkeypatch.setattr(inject, "_require_observed", AsyncMock(side_effect=BrokenPipeError))
+    monkeypatch.setattr(inject, "_end_watch", revert_during_signal)
+    watch = asyncio.create_task(inject._inject_and_watch(Mock(), Mock(), as_json=False))
+    await asyncio.wait([watch])
+    assert finished_reverts == ["watch stopped"]
