@@ -164,5 +164,5 @@ def test_experiment_is_refused_if_its_tool_does_not_start(tmp_path: Path) -> Non
     with run_experiment(tmp_path, "sh -c 'echo denied: $1; exit 1' -p hunter2") as console:
         output = console.communicate(timeout=TIMEOUT_S)[0]
     assert console.returncode == ExitCode.REFUSED
-    assert "NO_LOAD: sh failed with exit code 1; last output: denied: [redacted]" in output
+    assert "NO_LOAD: sh failed with exit code 1; last output: denied: [redacted]" in " ".join(output.split())
     assert not any(b"hunter2" in path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
