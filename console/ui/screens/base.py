@@ -146,8 +146,8 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     @property
     def main_list(self) -> Listing | None:
-        """The list that `/` filters, if any."""
-        return self.query_one(self.MAIN_LIST) if self.MAIN_LIST else None
+        """The list that `/` filters, if any. A key can arrive while the screen has no widgets."""
+        return self.query_one_optional(self.MAIN_LIST) if self.MAIN_LIST else None
 
     @property
     def ticket_id(self) -> str:
