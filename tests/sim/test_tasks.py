@@ -123,7 +123,7 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     output = capsys.readouterr()
     result = json.loads(output.out)
     assert (code, result["verdict"], result["simulated"]) == (ExitCode.OK, "improved", True), output.err
-    assert re.findall(r"run \d of 6: (\w+), about ", output.err) == ["candidate", "baseline"] * 3
+    assert re.findall(r"run \d of 6 +(\w+)", output.err) == ["candidate", "baseline"] * 3
     assert result["candidate"]["settings"] == [
         "raftstore.raft-base-tick-interval=200ms",
         "raftstore.raft-store-max-leader-lease=1800ms",

@@ -69,7 +69,7 @@ async def test_enter_focuses_report_and_esc_returns_to_list() -> None:
 async def test_screen_handles_no_runs_and_an_unreadable_database() -> None:
     async with open_app(FakeSession(past=()), size=(80, 24)) as d:
         await d.press("R")
-        assert "No experiment runs on this host yet" in d.read_text("#reports")
+        assert "No tests or experiment runs yet" in d.read_text("#reports")
         await d.press("m", "enter")
     async with open_app(FakeSession(unavailable="console.db: disk I/O error"), size=(80, 24)) as d:
         await d.press("R")
