@@ -16,8 +16,8 @@ from console.platforms.docker.engine.compose import ComposeError, find_compose_c
 from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
 from tests.faults.bed import DOCKER
 from tests.faults.cases import CASES
-from tests.faults.engine_outage import behind  # noqa: F401 - a fixture
-from tests.faults.fixtures import hand, hands, lab, sessions, shell  # noqa: F401 - fixtures of every test here
+from tests.faults.engine_outage import relayed  # noqa: F401 - a fixture
+from tests.faults.fixtures import injector, lab, open_injector, sessions, shell  # noqa: F401 - fixtures of every test here
 from tests.faults.shell import ENGINE_DEADLINE_S
 
 from . import images

@@ -6,25 +6,25 @@ import pytest
 
 from console.model.fault import Outcome
 from tests.faults.bed import Bed
-from tests.faults.fixtures import Hand
+from tests.faults.fixtures import Injector
 from tests.faults.test_held_fault import *  # noqa: F403 - the same tests on a real engine
 
 pytestmark = pytest.mark.engine
 WRITE_AND_SYNC = "while :; do dd if=/dev/zero of=/data/written bs=256k count=8 conv=fsync; sync; done"
 
 
-async def test_throttled_disk_does_not_delay_its_own_revert(bed: Bed, hand: Hand) -> None:
+async def test_throttled_disk_does_not_delay_its_own_revert(bed: Bed, injector: Injector) -> None:
     """While a container that syncs is limited to 64 kB/s, the engine cannot start another one for minutes."""
-    if not (availability := (await hand.actor.list_availability())["disk-slow"]).ok:
+    if not (availability := (await injector.actor.list_availability())["disk-slow"]).ok:
         pytest.skip(availability.reason)
-    injection = await hand.inject_or_fail("disk-slow", "tikv1", 120, kilobytes=64)
+    injection = await injector.inject_or_fail("disk-slow", "tikv1", 120, kilobytes=64)
     await bed.run_docker("exec", "-d", bed.name("tikv1"), "sh", "-c", WRITE_AND_SYNC)
 
     async def is_written() -> bool:
         return "written" in await bed.run_docker("exec", bed.name("tikv1"), "ls", "/data")
 
     await bed.wait_until(is_written, "the first write")
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.list_helpers() == []
     await bed.run_docker("restart", "-t", "1", bed.name("tikv1"))  # ends the writer

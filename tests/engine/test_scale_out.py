@@ -8,19 +8,19 @@ import pytest
 
 from console.faults.server_endpoint import open_store_endpoint
 from console.model.fault import Outcome
-from tests.faults.fixtures import Hand
+from tests.faults.fixtures import Injector
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]
 ADDRESS = "tikv3:20160"
 
 
-async def test_new_store_is_reachable_like_its_target(hand: Hand) -> None:
-    lab = hand.actor.lab
+async def test_new_store_is_reachable_like_its_target(injector: Injector) -> None:
+    lab = injector.actor.lab
     target = next(each for each in await lab.list_instances() if each.service == "tikv1")
-    injection = await hand.inject_or_fail("scale-out", "tikv1")
+    injection = await injector.inject_or_fail("scale-out", "tikv1")
     added = await lab.find_added_store(ADDRESS)
     assert set(added.published) == set(target.published) & {"20160/tcp"}
     endpoint = await open_store_endpoint(lab, added, ADDRESS)
     socket.create_connection((endpoint.host, endpoint.port), 10).close()
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert (result.outcome, await lab.find_added_store(ADDRESS)) == (Outcome.COMPLETE, None)

@@ -6,7 +6,7 @@ from console.model.component import Role
 from console.model.fault import Refusal
 
 from .bed import Bed
-from .fixtures import KINDS, Hand
+from .fixtures import KINDS, Injector
 from .journal_file import map_states
 
 TARGET_BY_KIND = {Role.STORE: "tikv1", Role.PD: "pd1", Role.LOAD: "ycsb"}
@@ -19,12 +19,12 @@ CASES = [
 ]
 
 
-async def check_refusal(bed: Bed, hand: Hand, kind: str, target: str, code: str, why: str) -> None:
+async def check_refusal(bed: Bed, injector: Injector, kind: str, target: str, code: str, why: str) -> None:
     """Check that a fault which cannot work here is refused with this reason, and never begun."""
     began = await bed.read_time()
-    said = await hand.inject(kind, target)
+    said = await injector.inject(kind, target)
     assert isinstance(said, Refusal)
     assert said.code == code
     assert why in said.reason
     assert await bed.list_changes(began) == []
-    assert map_states(hand.database) == {}
+    assert map_states(injector.database) == {}

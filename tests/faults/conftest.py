@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from .bed import SimBed
-from .engine_outage import behind  # noqa: F401 - a fixture
-from .fixtures import hand, hands, lab, sessions, shell  # noqa: F401 - fixtures of every test here
+from .engine_outage import relayed  # noqa: F401 - a fixture
+from .fixtures import injector, lab, open_injector, sessions, shell  # noqa: F401 - fixtures of every test here
 
 
 @pytest.fixture

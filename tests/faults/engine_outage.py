@@ -18,8 +18,8 @@ from console.storage import Database
 from console.util.structs import replace
 
 from .bed import Bed
-from .doorway import Doorway
-from .fixtures import Hand
+from .engine_proxy import EngineProxy
+from .fixtures import Injector
 
 UNDO_S = 4  # how long a revert tries to reach its engine
 
@@ -28,24 +28,24 @@ UNDO_S = 4  # how long a revert tries to reach its engine
 class ActorBehindRelay:
     """An actor that reaches its engine through a relay."""
 
-    hand: Hand
+    injector: Injector
     lab: DockerLab
     db: Database
-    door: Doorway
+    proxy: EngineProxy
 
 
 @pytest_asyncio.fixture
-async def behind(bed: Bed, tmp_path: Path) -> AsyncIterator[ActorBehindRelay]:
+async def relayed(bed: Bed, tmp_path: Path) -> AsyncIterator[ActorBehindRelay]:
     """The actor with an open relay."""
-    door = Doorway(bed.docker_host, tmp_path)
-    await door.open()
-    engine = Engine(find_endpoint(door.url))
+    proxy = EngineProxy(bed.docker_host, tmp_path)
+    await proxy.open()
+    engine = Engine(find_endpoint(proxy.url))
     lab, path = await DockerLab.create(engine, bed.project), tmp_path / "console.db"
     db = await Database.open(path)
     pace = replace(bed.pace, undo_s=UNDO_S)
     actor = Actor(lab, db, Policy("tester", f"console {uuid.uuid4().hex[:8]}"), clock=time.monotonic, pace=pace)
-    yield ActorBehindRelay(Hand(actor, path), lab, db, door)
+    yield ActorBehindRelay(Injector(actor, path), lab, db, proxy)
     await lab.close()
     await engine.close()
     await db.close()
-    await door.shut()
+    await proxy.shut()

@@ -46,7 +46,7 @@ def build_monitored_cluster() -> Cluster:
 
 
 @dataclass
-class Hand:
+class Injector:
     """Wraps an actor and its database path with shortcuts for injecting faults."""
 
     actor: Actor
@@ -67,7 +67,7 @@ class Hand:
         return done
 
 
-Hands = Callable[..., Awaitable[Hand]]
+InjectorFactory = Callable[..., Awaitable[Injector]]
 Sessions = Callable[..., Awaitable[Session]]
 
 
@@ -82,28 +82,28 @@ async def lab(bed: Bed) -> AsyncIterator[DockerLab]:
 
 
 @pytest_asyncio.fixture
-async def hands(bed: Bed, lab: DockerLab, tmp_path: Path) -> AsyncIterator[Hands]:
+async def open_injector(bed: Bed, lab: DockerLab, tmp_path: Path) -> AsyncIterator[InjectorFactory]:
     """A factory for actors with separate connections to one database. Active faults are reverted at teardown."""
-    made: list[tuple[Hand, Database]] = []
+    made: list[tuple[Injector, Database]] = []
 
-    async def make(pace: RevertPace | None = None, **policy: Any) -> Hand:
+    async def make(pace: RevertPace | None = None, **policy: Any) -> Injector:
         path = tmp_path / "console.db"
         db = await Database.open(path)
         given = {"who": "tester", "owner": f"console {uuid.uuid4().hex[:8]}", **policy}
-        hand = Hand(Actor(lab, db, Policy(**given), clock=time.monotonic, pace=pace or bed.pace), path)
-        made.append((hand, db))
-        return hand
+        injector = Injector(Actor(lab, db, Policy(**given), clock=time.monotonic, pace=pace or bed.pace), path)
+        made.append((injector, db))
+        return injector
 
     yield make
-    for hand, db in made:
-        await hand.actor.revert_injections([i.id for i in hand.actor.live if not i.state.stuck])
+    for injector, db in made:
+        await injector.actor.revert_injections([i.id for i in injector.actor.live if not i.state.stuck])
         await db.close()
 
 
 @pytest_asyncio.fixture
-async def hand(hands: Hands) -> Hand:
+async def injector(open_injector: InjectorFactory) -> Injector:
     """A single actor with the default policy."""
-    return await hands()
+    return await open_injector()
 
 
 @pytest_asyncio.fixture

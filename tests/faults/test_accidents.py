@@ -11,33 +11,33 @@ from console.model.fault import InjectionState, Outcome, Refusal
 from console.storage import Database
 
 from .bed import Bed
-from .fixtures import Hand, Hands, Sessions
+from .fixtures import Injector, InjectorFactory, Sessions
 from .journal_file import map_states
 
 DAY_S = 86400.0
 
 
-async def fill_disk(hand: Hand) -> None:
+async def fill_disk(injector: Injector) -> None:
     """Make every further write to the journal fail with SQLite's error for a full disk."""
     for what in ("INSERT ON injections", "UPDATE ON injections"):
         name = what.split()[0].lower()
         raised = "SELECT RAISE(FAIL, 'database or disk is full');"
-        await hand.actor.db.execute(f"CREATE TEMP TRIGGER full_{name} BEFORE {what} BEGIN {raised} END")
+        await injector.actor.db.execute(f"CREATE TEMP TRIGGER full_{name} BEFORE {what} BEGIN {raised} END")
 
 
 @pytest.mark.thorough
-async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, hands: Hands) -> None:
+async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, open_injector: InjectorFactory) -> None:
     """A fault that cannot be journaled is refused. An active fault is still reverted, with a note."""
-    hand = await hands(limit=2)
+    injector = await open_injector(limit=2)
     before = await bed.snapshot_service("tikv1")
-    injection = await hand.inject_or_fail("pause", "tikv1")
-    await fill_disk(hand)
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    await fill_disk(injector)
     began = await bed.read_time()
-    refused = await hand.inject("cpu", "tikv2")
+    refused = await injector.inject("cpu", "tikv2")
     assert isinstance(refused, Refusal)
     assert (refused.code, "full" in refused.reason) == ("NO_JOURNAL", True)
     assert await bed.list_changes(began) == []
-    (result,) = await hand.actor.revert_all("full", disarm=False)
+    (result,) = await injector.actor.revert_all("full", disarm=False)
     assert result.injection == injection.id
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert "the journal could not be written" in result.detail
@@ -47,19 +47,19 @@ async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, hands: H
 @pytest.mark.thorough
 @pytest.mark.parametrize("clock_jump_s", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
 async def test_wall_clock_change_does_not_affect_expiry(
-    bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch, clock_jump_s: float
+    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch, clock_jump_s: float
 ) -> None:
     """Expiry uses the boot clock, so setting the wall clock neither ends nor extends a fault."""
     real_time = time.time
-    short = await hand.inject_or_fail("pause", "tikv1", duration_s=2)
+    short = await injector.inject_or_fail("pause", "tikv1", duration_s=2)
     monkeypatch.setattr(time, "time", lambda: real_time() + clock_jump_s)
-    assert hand.actor.list_due() == []
+    assert injector.actor.list_due() == []
 
     async def is_due() -> bool:
-        return [i.id for i in hand.actor.list_due()] == [short.id]
+        return [i.id for i in injector.actor.list_due()] == [short.id]
 
     await bed.wait_until(is_due, "the expiry", 10)
-    (result,) = await hand.actor.revert_injections([short.id])
+    (result,) = await injector.actor.revert_injections([short.id])
     assert result.outcome is Outcome.COMPLETE
 
 
@@ -77,14 +77,14 @@ async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Se
 
 
 @pytest.mark.thorough
-async def test_reboot_makes_all_injections_due(bed: Bed, hands: Hands) -> None:
+async def test_reboot_makes_all_injections_due(bed: Bed, open_injector: InjectorFactory) -> None:
     """After a reboot, no process owns the earlier injections."""
-    before_reboot = await hands()
+    before_reboot = await open_injector()
     injection = await before_reboot.inject_or_fail("pause", "tikv1", duration_s=300)
     db = await Database.open(before_reboot.database)
     await db.execute("UPDATE injections SET boot = 'an earlier one'")
     await db.close()
-    after_reboot = await hands()
+    after_reboot = await open_injector()
     await after_reboot.actor.refresh()
     assert [i.id for i in after_reboot.actor.list_due()] == [injection.id]
     await after_reboot.actor.revert_injections([injection.id])

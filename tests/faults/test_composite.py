@@ -9,18 +9,18 @@ from console.faults.load_generator import Summary
 from console.model.fault import InjectionRequest, Outcome, Refusal
 
 from .bed import Bed
-from .fixtures import Hand, Hands, Sessions, read_monitored_cluster
+from .fixtures import Injector, InjectorFactory, Sessions, read_monitored_cluster
 from .journal_file import map_states
 
 
 @pytest.mark.thorough
-async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, hands: Hands) -> None:
+async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, open_injector: InjectorFactory) -> None:
     """The stores restart in order, and at most one is down at a time."""
-    hand = await hands()
+    injector = await open_injector()
     services = ("tikv0", "tikv1", "tikv2")
     before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in services}
     began = await bed.read_time()
-    done = await hand.actor.inject(
+    done = await injector.actor.inject(
         InjectionRequest("rolling-restart", "all-stores", {"grace": 1}), read_monitored_cluster
     )
     assert not isinstance(done, Refusal), done
@@ -33,12 +33,12 @@ async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, hands: Hands)
         action, name = step.split()
         down = down | {name} if action == "die" else down - {name}
         assert len(down) <= 1, steps
-    assert set(map_states(hand.database).values()) == {"reverted"}
+    assert set(map_states(injector.database).values()) == {"reverted"}
 
 
 @pytest.mark.thorough
 async def test_rolling_restart_stops_while_the_clients_stall(
-    bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch
+    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If clients stall after the first restart, the remaining stores are skipped and the result reports it."""
 
@@ -52,7 +52,7 @@ async def test_rolling_restart_stops_while_the_clients_stall(
     skipped = {s: await bed.snapshot_service(s) for s in ("tikv1", "tikv2")}
     before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in ("tikv0", *skipped)}
     began = await bed.read_time()
-    refused = await hand.inject("rolling-restart", "all-stores", grace=1)
+    refused = await injector.inject("rolling-restart", "all-stores", grace=1)
     assert isinstance(refused, Refusal)
     reason = "throughput is 0 ops/s (baseline 100)"
     assert f"tikv0 has not recovered within {timeout_s:g}s: {reason}" in refused.reason
@@ -67,7 +67,7 @@ async def test_rolling_restart_stops_while_the_clients_stall(
 
 @pytest.mark.thorough
 async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
-    bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch
+    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def read_start(service: str) -> str:
         return str((await bed.inspect(service))["State"]["StartedAt"])
@@ -85,27 +85,27 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
     monkeypatch.setattr(process, "read_summaries", read_old_client)
     monkeypatch.setattr(process, "MIN_STUCK_S", 0.0)
     request = InjectionRequest("rolling-restart", "tikv0,tikv1", {"grace": 1})
-    done = await hand.actor.inject(request, read_monitored_cluster)
+    done = await injector.actor.inject(request, read_monitored_cluster)
     assert not isinstance(done, Refusal), done
     assert [s for s in before if await read_start(s) == before[s]] == []
     assert "did not reconnect and was restarted" in repr(done[0])
 
 
 @pytest.mark.thorough
-async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, hands: Hands) -> None:
+async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, open_injector: InjectorFactory) -> None:
     """Quorum loss must be requested, allowed and within the blast radius. All targets are reverted."""
-    narrow, wide = await hands(), await hands(limit=2)
+    narrow, wide = await open_injector(), await open_injector(limit=2)
 
-    async def inject_quorum_loss(hand: object, target: str, allow: bool) -> object:
+    async def inject_quorum_loss(injector: object, target: str, allow: bool) -> object:
         request = InjectionRequest("quorum-loss", target, {}, 60, allow_quorum_loss=allow)
-        return await hand.actor.inject(request, read_monitored_cluster)  # type: ignore[attr-defined]
+        return await injector.actor.inject(request, read_monitored_cluster)  # type: ignore[attr-defined]
 
-    for hand, target, allow, code in (
+    for injector, target, allow, code in (
         (wide, "majority", False, "QUORUM"),
         (narrow, "majority", True, "BLAST_RADIUS"),
         (wide, "pd1", True, "WRONG_TARGET"),
     ):
-        refused = await inject_quorum_loss(hand, target, allow)
+        refused = await inject_quorum_loss(injector, target, allow)
         assert isinstance(refused, Refusal)
         assert refused.code == code
     snapshots = {s: await bed.snapshot_service(s) for s in ("pd0", "pd1", "pd2")}

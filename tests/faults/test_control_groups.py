@@ -8,14 +8,14 @@ import pytest
 
 from console.faults.kind import InjectionSpec
 
-from .fixtures import KINDS, Hand
+from .fixtures import KINDS, Injector
 
 SYSTEMD = {"CgroupVersion": "2", "CgroupDriver": "systemd"}
 
 
-def patch_engine(hand: Hand, monkeypatch: pytest.MonkeyPatch, info: dict[str, Any], parent: str = "") -> None:
+def patch_engine(injector: Injector, monkeypatch: pytest.MonkeyPatch, info: dict[str, Any], parent: str = "") -> None:
     """Override fields of `docker info`, and every container's cgroup parent."""
-    engine = hand.actor.lab.engine
+    engine = injector.actor.lab.engine
     read_info = engine.read_info
     inspect = engine.inspect
 
@@ -42,10 +42,10 @@ def patch_engine(hand: Hand, monkeypatch: pytest.MonkeyPatch, info: dict[str, An
     ids=["version 1", "version 2", "systemd", "a slice", "systemd with version 1"],
 )
 async def test_target_cgroup_is_found(
-    info: dict[str, str], parent: str, procs_file: str | None, hand: Hand, monkeypatch: pytest.MonkeyPatch
+    info: dict[str, str], parent: str, procs_file: str | None, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    patch_engine(hand, monkeypatch, info, parent)
-    lab = hand.actor.lab
+    patch_engine(injector, monkeypatch, info, parent)
+    lab = injector.actor.lab
     assert [(await KINDS[kind].check_availability(lab)).ok for kind in ("cpu-stress", "disk-slow")] == [True, True]
     target = next(c for c in await lab.list_instances() if c.service == "tikv1")
     undo = await KINDS["cpu-stress"].plan(lab, target, InjectionSpec("test", {"workers": 2}, 60))
@@ -58,9 +58,9 @@ async def test_target_cgroup_is_found(
     [({**SYSTEMD, "SecurityOptions": ["name=rootless"]}, "rootless"), ({"CgroupDriver": "none"}, "managed by none")],
 )
 async def test_fault_is_unavailable_without_cgroup_access(
-    kind: str, info: dict[str, Any], reason: str, hand: Hand, monkeypatch: pytest.MonkeyPatch
+    kind: str, info: dict[str, Any], reason: str, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    patch_engine(hand, monkeypatch, info)
-    availability = await KINDS[kind].check_availability(hand.actor.lab)
+    patch_engine(injector, monkeypatch, info)
+    availability = await KINDS[kind].check_availability(injector.actor.lab)
     assert not availability.ok
     assert reason in availability.reason

@@ -12,7 +12,7 @@ from console.faults.watchdog import run_watchdog
 from console.model.fault import DETACHED_OWNER
 
 from .bed import Bed
-from .fixtures import Hand, Hands
+from .fixtures import Injector, InjectorFactory
 
 
 @pytest.mark.thorough
@@ -26,31 +26,31 @@ from .fixtures import Hand, Hands
     ],
 )
 async def test_external_docker_command_ends_fault_early(
-    bed: Bed, hand: Hand, kind: str, command: str, reason: str
+    bed: Bed, injector: Injector, kind: str, command: str, reason: str
 ) -> None:
-    injection = await hand.inject_or_fail(kind, "tikv1")
-    assert await revert_procedure.find_early_end(hand.actor.lab, injection) == ""
+    injection = await injector.inject_or_fail(kind, "tikv1")
+    assert await revert_procedure.find_early_end(injector.actor.lab, injection) == ""
     await bed.run_docker(command, bed.name("tikv1"))
 
     async def is_due() -> bool:
-        return bool(hand.actor.list_due())
+        return bool(injector.actor.list_due())
 
     await bed.wait_until(is_due, "the early end")
-    assert hand.actor.get_early_end(injection.id) == reason
+    assert injector.actor.get_early_end(injection.id) == reason
 
 
 @pytest.mark.thorough
-async def test_restart_does_not_end_cpu_limit(bed: Bed, hand: Hand) -> None:
-    injection = await hand.inject_or_fail("cpu", "tikv1")
+async def test_restart_does_not_end_cpu_limit(bed: Bed, injector: Injector) -> None:
+    injection = await injector.inject_or_fail("cpu", "tikv1")
     await bed.run_docker("restart", bed.name("tikv1"))
-    assert await revert_procedure.find_early_end(hand.actor.lab, injection) == ""
+    assert await revert_procedure.find_early_end(injector.actor.lab, injection) == ""
 
 
 @pytest.mark.thorough
-async def test_watchdog_closes_externally_reverted_fault(hands: Hands) -> None:
-    hand = await hands(owner=DETACHED_OWNER)
-    actor = hand.actor
-    injection = await hand.inject_or_fail("eviction", "tikv1")
+async def test_watchdog_closes_externally_reverted_fault(open_injector: InjectorFactory) -> None:
+    injector = await open_injector(owner=DETACHED_OWNER)
+    actor = injector.actor
+    injection = await injector.inject_or_fail("eviction", "tikv1")
     await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
     assert await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), 60) == 1  # one revert
     assert "ended early: it was reverted externally" in (await actor.journal.get(injection.id)).note

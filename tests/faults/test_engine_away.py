@@ -14,8 +14,8 @@ from console.faults.watchdog import run_watchdog
 from console.model.fault import InjectionRequest, Outcome, Refusal
 
 from .bed import Bed
-from .doorway import Doorway
 from .engine_outage import ActorBehindRelay
+from .engine_proxy import EngineProxy
 from .fixtures import Sessions
 from .journal_file import map_states
 
@@ -24,60 +24,60 @@ from .journal_file import map_states
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1"),
                                               ("loss", "tikv1"), ("cpu", "tikv2")])  # fmt: skip
 async def test_failed_revert_is_retried_until_the_engine_answers(
-    bed: Bed, behind: ActorBehindRelay, kind: str, target: str
+    bed: Bed, relayed: ActorBehindRelay, kind: str, target: str
 ) -> None:
     """The revert reports FAILED, the injection stays in the journal, and the next revert succeeds."""
     if kind in bed.cannot:
         pytest.skip(bed.cannot[kind])
-    actor = behind.hand.actor
+    actor = relayed.injector.actor
     before = await bed.snapshot_service(target)
-    injection = await behind.hand.inject_or_fail(kind, target)
-    await behind.door.shut()
+    injection = await relayed.injector.inject_or_fail(kind, target)
+    await relayed.proxy.shut()
     (result,) = await actor.revert_all("the kill switch", disarm=False)
     assert result.outcome is Outcome.FAILED
-    assert map_states(behind.hand.database) == {injection.id: "reverting"}
+    assert map_states(relayed.injector.database) == {injection.id: "reverting"}
     assert injection.id in {i.id for i in actor.live}
-    await behind.door.open()
+    await relayed.proxy.open()
     (result,) = await actor.revert_all("again", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service(target) == before
     assert await bed.list_helpers() == []
-    assert map_states(behind.hand.database) == {injection.id: "reverted"}
+    assert map_states(relayed.injector.database) == {injection.id: "reverted"}
 
 
 @pytest.mark.thorough
-async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, behind: ActorBehindRelay) -> None:
+async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, relayed: ActorBehindRelay) -> None:
     """If the engine returns soon enough, one revert suffices."""
     before = await bed.snapshot_service("tikv1")
-    await behind.hand.inject_or_fail("pause", "tikv1")
-    await behind.door.shut()
-    reverting = asyncio.create_task(behind.hand.actor.revert_all("the kill switch", disarm=False))
+    await relayed.injector.inject_or_fail("pause", "tikv1")
+    await relayed.proxy.shut()
+    reverting = asyncio.create_task(relayed.injector.actor.revert_all("the kill switch", disarm=False))
     await asyncio.sleep(0.5)
-    await behind.door.open()
+    await relayed.proxy.open()
     (result,) = await reverting
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
-async def test_watchdog_retries_until_engine_returns(bed: Bed, behind: ActorBehindRelay) -> None:
+async def test_watchdog_retries_until_engine_returns(bed: Bed, relayed: ActorBehindRelay) -> None:
     """Without a console and an engine, the watchdog waits until the engine returns."""
     before = await bed.snapshot_service("tikv1")
-    injection = await behind.hand.inject_or_fail("pause", "tikv1")
-    await behind.door.shut()
+    injection = await relayed.injector.inject_or_fail("pause", "tikv1")
+    await relayed.proxy.shut()
     stop = asyncio.Event()
-    watchdog = asyncio.create_task(run_watchdog(behind.lab, behind.db, stop=stop, idle_s=0.5))
+    watchdog = asyncio.create_task(run_watchdog(relayed.lab, relayed.db, stop=stop, idle_s=0.5))
 
     async def has_begun() -> bool:
-        return map_states(behind.hand.database)[injection.id] == "reverting"
+        return map_states(relayed.injector.database)[injection.id] == "reverting"
 
     await bed.wait_until(has_begun, "the watchdog's first attempt")
     await asyncio.sleep(1)
     assert not watchdog.done()
-    await behind.door.open()
+    await relayed.proxy.open()
 
     async def is_reverted() -> bool:
-        return map_states(behind.hand.database)[injection.id] == "reverted"
+        return map_states(relayed.injector.database)[injection.id] == "reverted"
 
     await bed.wait_until(is_reverted, "the watchdog's success", 60)
     await asyncio.wait_for(watchdog, 30)
@@ -85,20 +85,20 @@ async def test_watchdog_retries_until_engine_returns(bed: Bed, behind: ActorBehi
 
 
 @pytest.mark.thorough
-async def test_injection_is_refused_without_an_engine(bed: Bed, behind: ActorBehindRelay) -> None:
+async def test_injection_is_refused_without_an_engine(bed: Bed, relayed: ActorBehindRelay) -> None:
     """The injection is refused, and nothing is written to the journal."""
-    await behind.hand.actor.list_availability()
-    await behind.door.shut()
-    refused = await behind.hand.inject("pause", "tikv1")
+    await relayed.injector.actor.list_availability()
+    await relayed.proxy.shut()
+    refused = await relayed.injector.inject("pause", "tikv1")
     assert isinstance(refused, Refusal)
     assert refused.code == "CANNOT_CHECK"
-    assert map_states(behind.hand.database) == {}
+    assert map_states(relayed.injector.database) == {}
 
 
 @pytest.mark.thorough
 async def test_session_survives_an_engine_outage(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
     """The view reports the outage, and recovers when the engine does."""
-    proxy = Doorway(bed.docker_host, tmp_path)
+    proxy = EngineProxy(bed.docker_host, tmp_path)
     await proxy.open()
     session = await sessions(address=proxy.url, record=False)
     assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, 20)

@@ -12,7 +12,7 @@ from tests.support.marks import parametrize_first_quick
 from .bed import Bed
 from .cases import CASES, check_refusal
 from .feeling import EFFECT_CHECKS, InjectedFault
-from .fixtures import KINDS, Hand
+from .fixtures import KINDS, Injector
 from .journal_file import list_steps
 
 JOURNAL_STEPS = ["intent", "applying", "applied", "verified", "reverting", "reverted"]
@@ -27,33 +27,33 @@ async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
 
 
 @parametrize_first_quick(("kind", "target"), CASES)
-async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: str, target: str) -> None:
+async def test_fault_takes_effect_and_is_reverted(bed: Bed, injector: Injector, kind: str, target: str) -> None:
     """Docker, HTTP requests and iptables-save confirm both the effect and the restored state."""
     target = (await bed.read_pd_state())["leader"] if kind == "leader-transfer" else target
     # The targets run on the last host.
-    availability = await hand.actor.check_availability(kind, hand.actor.lab.hosts[-1:])
+    availability = await injector.actor.check_availability(kind, injector.actor.lab.hosts[-1:])
     assert availability.ok == (kind not in bed.cannot), (availability, bed.cannot.get(kind))
     before = await observe_before(bed, kind, target)
     snapshot = await bed.snapshot_all()
     if not availability.ok:
-        await check_refusal(bed, hand, kind, target, "UNAVAILABLE", availability.reason)
+        await check_refusal(bed, injector, kind, target, "UNAVAILABLE", availability.reason)
         return
     if kind == "memory" and not before.before["HostConfig"]["Memory"]:
-        await check_refusal(bed, hand, kind, target, "NOT_HERE", "no memory limit")
+        await check_refusal(bed, injector, kind, target, "NOT_HERE", "no memory limit")
         return
-    if kind == "scale-out" and len(hand.actor.lab.hosts) > 1:
-        await check_refusal(bed, hand, kind, target, "NOT_HERE", "could not resolve the new store's name")
+    if kind == "scale-out" and len(injector.actor.lab.hosts) > 1:
+        await check_refusal(bed, injector, kind, target, "NOT_HERE", "could not resolve the new store's name")
         return
-    injection = await hand.inject_or_fail(kind, target, **before.params)
+    injection = await injector.inject_or_fail(kind, target, **before.params)
     assert await EFFECT_CHECKS[kind](replace(before, injection=injection.id))
     if kind in ("kill", "stop", "partition"):
         assert await bed.probe_port(target) in bed.lost_port
     if KINDS[kind].spec.momentary:
-        assert list_steps(hand.database, injection.id) == ["intent", "applying", "applied", "reverted"]
+        assert list_steps(injector.database, injection.id) == ["intent", "applying", "applied", "reverted"]
     else:
-        assert list_steps(hand.database, injection.id) == JOURNAL_STEPS[:4]
+        assert list_steps(injector.database, injection.id) == JOURNAL_STEPS[:4]
         assert injection.state is InjectionState.VERIFIED
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_all() == snapshot
     assert await bed.list_helpers() == []
@@ -62,8 +62,8 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: st
     if before.reported:
         assert await bed.read_pd_state() == before.reported
     if not KINDS[kind].spec.momentary:
-        assert list_steps(hand.database, injection.id) == JOURNAL_STEPS
-    assert not hand.actor.live
+        assert list_steps(injector.database, injection.id) == JOURNAL_STEPS
+    assert not injector.actor.live
 
 
 def test_every_kind_has_an_effect_check() -> None:
@@ -72,21 +72,21 @@ def test_every_kind_has_an_effect_check() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, hand: Hand) -> None:
+async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, injector: Injector) -> None:
     """A target that ignores SIGTERM is killed after the grace period, and is still restarted."""
     await bed.make_stubborn("tikv2")
     snapshot = await bed.snapshot_service("tikv2")
-    injection = await hand.inject_or_fail("stop", "tikv2", grace=1)
+    injection = await injector.inject_or_fail("stop", "tikv2", grace=1)
     assert (await bed.inspect("tikv2"))["State"]["ExitCode"] == 137  # 128 + SIGKILL
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv2") == snapshot
 
 
 @pytest.mark.thorough
-async def test_role_selects_its_container_at_injection(bed: Bed, hand: Hand) -> None:
+async def test_role_selects_its_container_at_injection(bed: Bed, injector: Injector) -> None:
     """A role is resolved once, at injection. Later role changes do not affect the target."""
-    injection = await hand.inject_or_fail("pause", "random")
+    injection = await injector.inject_or_fail("pause", "random")
     (target,) = injection.targets
     raw = await bed.inspect(target.service)
     assert (raw["Id"], raw["State"]["StartedAt"]) == (target.container_id, target.started_at)

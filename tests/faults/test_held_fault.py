@@ -8,7 +8,7 @@ from console.model.fault import Outcome
 from console.platforms.docker.engine import Engine, EngineError
 
 from .bed import Bed
-from .fixtures import KINDS, Hand
+from .fixtures import KINDS, Injector
 
 HELD_KINDS = ("disk-slow", "disk-full", "cpu-stress", "cpu", "memory", "one-way", "flapping", "bandwidth")
 
@@ -17,27 +17,27 @@ async def refuse_creation(*_: object) -> str:
     raise EngineError("no space left on device")
 
 
-async def inject_if_possible(bed: Bed, hand: Hand, kind: str, duration_s: float = 60) -> str:
+async def inject_if_possible(bed: Bed, injector: Injector, kind: str, duration_s: float = 60) -> str:
     """Inject the fault into a store and return its id; skip the test where the kind cannot work."""
-    availability = (await hand.actor.list_availability())[kind]
+    availability = (await injector.actor.list_availability())[kind]
     if not availability.ok:
         pytest.skip(f"{kind} cannot work on this engine: {availability.reason}")
     if kind == "memory" and not (await bed.inspect("tikv1"))["HostConfig"]["Memory"]:
         pytest.skip("the store has no memory limit")
     defaults = {p.name: p.default for p in KINDS[kind].spec.params}
-    return (await hand.inject_or_fail(kind, "tikv1", duration_s, **{**defaults, **bed.params.get(kind, {})})).id
+    return (await injector.inject_or_fail(kind, "tikv1", duration_s, **{**defaults, **bed.params.get(kind, {})})).id
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", HELD_KINDS)
 async def test_the_revert_needs_no_new_container(
-    bed: Bed, hand: Hand, kind: str, monkeypatch: pytest.MonkeyPatch
+    bed: Bed, injector: Injector, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A slow or full disk may keep the engine from creating one."""
     before = await bed.snapshot_service("tikv1")
-    injection = await inject_if_possible(bed, hand, kind)
+    injection = await inject_if_possible(bed, injector, kind)
     monkeypatch.setattr(Engine, "create", refuse_creation)
-    (result,) = await hand.actor.revert_injections([injection])
+    (result,) = await injector.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == before
     assert await bed.list_helpers() == []
@@ -46,11 +46,11 @@ async def test_the_revert_needs_no_new_container(
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
 async def test_revert_trusts_the_log_of_an_expired_helper(
-    bed: Bed, hand: Hand, kind: str, monkeypatch: pytest.MonkeyPatch
+    bed: Bed, injector: Injector, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The helper expired while no console was running."""
     before = await bed.snapshot_service("tikv1")
-    injection = await inject_if_possible(bed, hand, kind, duration_s=1)
+    injection = await inject_if_possible(bed, injector, kind, duration_s=1)
 
     async def has_ended() -> bool:
         (name,) = await bed.list_helpers(injection)
@@ -59,20 +59,20 @@ async def test_revert_trusts_the_log_of_an_expired_helper(
     await bed.wait_until(has_ended, "the end of the helper")
     assert await bed.snapshot_service("tikv1") == before
     monkeypatch.setattr(Engine, "create", refuse_creation)
-    (result,) = await hand.actor.revert_injections([injection])
+    (result,) = await injector.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.list_helpers() == []
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
-async def test_new_helper_reverts_the_fault_of_a_killed_one(bed: Bed, hand: Hand, kind: str) -> None:
+async def test_new_helper_reverts_the_fault_of_a_killed_one(bed: Bed, injector: Injector, kind: str) -> None:
     """The fault stays active after its helper is killed."""
     before = await bed.snapshot_service("tikv1")
-    injection = await inject_if_possible(bed, hand, kind)
+    injection = await inject_if_possible(bed, injector, kind)
     await bed.run_docker("kill", *await bed.list_helpers(injection))
     assert await bed.snapshot_service("tikv1") != before
-    (result,) = await hand.actor.revert_injections([injection])
+    (result,) = await injector.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == before
     assert await bed.list_helpers() == []

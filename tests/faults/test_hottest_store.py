@@ -10,14 +10,14 @@ from console.tikv.pd_client import PdResponse
 from console.tikv.pd_responses import reduce_flow
 
 from .bed import STORES, SimBed
-from .fixtures import Hand
+from .fixtures import Injector
 
 
 @pytest.mark.thorough
-async def test_hottest_store_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, hand: Hand) -> None:
+async def test_hottest_store_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, injector: Injector) -> None:
     hottest = await lab.pd_queries.find_hottest_store()
     assert hottest in STORES
-    done = await hand.inject_or_fail("pause", "hottest-store")
+    done = await injector.inject_or_fail("pause", "hottest-store")
     assert [t.service for t in done.targets] == [hottest]
     assert (await bed.inspect(hottest))["State"]["Paused"]
 

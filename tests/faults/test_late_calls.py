@@ -23,29 +23,29 @@ from console.util.structs import replace
 
 from . import crashing
 from .bed import Bed
-from .doorway import Doorway
-from .fixtures import Hand, Sessions
+from .engine_proxy import EngineProxy
+from .fixtures import Injector, Sessions
 from .journal_file import map_states
 from .shell import Shell
 
 
 @pytest_asyncio.fixture
-async def door(bed: Bed, tmp_path: Path) -> AsyncIterator[Doorway]:
+async def proxy(bed: Bed, tmp_path: Path) -> AsyncIterator[EngineProxy]:
     """A proxy to the engine. `hold` delays matching requests until `let_go`."""
-    door = Doorway(bed.docker_host, tmp_path)
-    await door.open()
-    yield door
-    door.let_go()
-    await door.shut()
+    proxy = EngineProxy(bed.docker_host, tmp_path)
+    await proxy.open()
+    yield proxy
+    proxy.let_go()
+    await proxy.shut()
 
 
-async def kill_during_call(shell: Shell, door: Doorway) -> None:
+async def kill_during_call(shell: Shell, proxy: EngineProxy) -> None:
     """Kill a console while its call is on the way."""
-    door.hold("/pause")
-    args = [str(shell.database), door.url, shell.bed.project, "pause", "tikv1", "never", "{}", "alone"]
+    proxy.hold("/pause")
+    args = [str(shell.database), proxy.url, shell.bed.project, "pause", "tikv1", "never", "{}", "alone"]
     process = await shell.start("-m", crashing.__name__, *args)
     async with asyncio.timeout(60):
-        await door.holds.wait()
+        await proxy.holds.wait()
     process.send_signal(signal.SIGKILL)
     await process.wait()
 
@@ -53,20 +53,20 @@ async def kill_during_call(shell: Shell, door: Doorway) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("reverted_by", ["revert", "console"])
 async def test_call_that_lands_after_verification_is_reverted(
-    bed: Bed, shell: Shell, door: Doorway, sessions: Sessions, reverted_by: str
+    bed: Bed, shell: Shell, proxy: EngineProxy, sessions: Sessions, reverted_by: str
 ) -> None:
     """While a call is pending, `revert` and the next console give no all-clear, and each leaves a watchdog running."""
     before = await bed.snapshot_service("tikv1")
-    await kill_during_call(shell, door)
+    await kill_during_call(shell, proxy)
     if reverted_by == "revert":
         done = await shell.run("revert")
         assert (done.code, "which may still take effect" in done.out) == (0, True), done
     else:
-        console = await sessions(home=shell.home, address=door.url, record=False)
+        console = await sessions(home=shell.home, address=proxy.url, record=False)
         await console.close("seen")
     assert set(map_states(shell.database).values()) == {"watched"}
     since = await bed.read_time()
-    door.let_go()
+    proxy.let_go()
 
     async def has_landed_and_reverted() -> bool:
         changes = await bed.list_changes(since)
@@ -79,27 +79,27 @@ async def test_call_that_lands_after_verification_is_reverted(
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "held_path"), [("pause", "/pause"), ("cpu", "/update")])
 async def test_late_engine_call_is_reverted(
-    bed: Bed, door: Doorway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, held_path: str
+    bed: Bed, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, held_path: str
 ) -> None:
     """The console gave up waiting and reverted the fault; then the call arrives."""
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
     before = await bed.snapshot_service("tikv1")
-    engine = Engine(find_endpoint(door.url), deadline_s=1.5)
+    engine = Engine(find_endpoint(proxy.url), deadline_s=1.5)
     lab = await DockerLab.create(engine, bed.project)
     path = tmp_path / "console.db"
     db = await Database.open(path)
-    hand = Hand(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), path)
-    door.hold(held_path)
-    refused = await hand.inject(kind, "tikv1")
+    injector = Injector(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), path)
+    proxy.hold(held_path)
+    refused = await injector.inject(kind, "tikv1")
     assert isinstance(refused, Refusal)
     assert map_states(path).popitem()[1] == "watched", refused
     since = await bed.read_time()
-    door.let_go()
+    proxy.let_go()
 
     async def revert_due() -> bool:
         """Run the due reverts, and return whether tikv1 is restored and still watched for late calls."""
-        await hand.actor.revert_injections([i.id for i in hand.actor.list_due()])
-        return [i.state.value for i in hand.actor.injections] == ["watched"] and await bed.snapshot_service(
+        await injector.actor.revert_injections([i.id for i in injector.actor.list_due()])
+        return [i.state.value for i in injector.actor.injections] == ["watched"] and await bed.snapshot_service(
             "tikv1"
         ) == before
 
@@ -110,15 +110,17 @@ async def test_late_engine_call_is_reverted(
 
 
 @pytest.mark.thorough
-async def test_helper_created_too_late_is_removed(bed: Bed, door: Doorway, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_helper_created_too_late_is_removed(
+    bed: Bed, proxy: EngineProxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The helper never runs, and is removed."""
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
-    engine = Engine(find_endpoint(door.url), deadline_s=0.5)
+    engine = Engine(find_endpoint(proxy.url), deadline_s=0.5)
     lab = await DockerLab.create(engine, bed.project)
-    door.hold("create?name=chaos-console-once")
+    proxy.hold("create?name=chaos-console-once")
     with pytest.raises(EngineError, match="did not respond"):
         await helper.run_once(lab, "late", ("probe",), helper.HelperSpec())
-    door.let_go()
+    proxy.let_go()
     (late,) = await bed.wait_until(bed.list_helpers, "the helper")
     assert [o.name for o, _ in await orphans.sweep_helpers(lab, ())] == [late]
     assert await bed.list_helpers() == []
@@ -126,27 +128,29 @@ async def test_helper_created_too_late_is_removed(bed: Bed, door: Doorway, monke
 
 
 @pytest.mark.thorough
-async def test_injection_closes_when_no_call_can_land(bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_injection_closes_when_no_call_can_land(
+    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
-    done = await hand.inject_or_fail("pause", "tikv1")
-    await hand.actor.revert_injections([done.id])
+    done = await injector.inject_or_fail("pause", "tikv1")
+    await injector.actor.revert_injections([done.id])
     reverted = replace(done, state=InjectionState.REVERTED)
-    await hand.actor.journal.transition(reverted, InjectionEvent.RECOVERED_EARLY, lands_boot=1.0)
-    await hand.actor.refresh()
+    await injector.actor.journal.transition(reverted, InjectionEvent.RECOVERED_EARLY, lands_boot=1.0)
+    await injector.actor.refresh()
 
     async def is_ended() -> bool:
-        assert hand.actor.list_due() == []
-        return map_states(hand.database) == {done.id: "reverted"}
+        assert injector.actor.list_due() == []
+        return map_states(injector.database) == {done.id: "reverted"}
 
     await bed.wait_until(is_ended, "its end", 30)
 
 
 @pytest.mark.thorough
-async def test_revert_by_another_process_is_still_reported(hand: Hand) -> None:
-    stale = await hand.inject_or_fail("pause", "tikv1")
-    await hand.actor.revert_injections([stale.id])
+async def test_revert_by_another_process_is_still_reported(injector: Injector) -> None:
+    stale = await injector.inject_or_fail("pause", "tikv1")
+    await injector.actor.revert_injections([stale.id])
     ended: list[str] = []
     result = await revert_procedure.revert_one(
-        hand.actor.lab, hand.actor.journal, stale, on_undone=lambda i: ended.append(i.id)
+        injector.actor.lab, injector.actor.journal, stale, on_undone=lambda i: ended.append(i.id)
     )
     assert (result.detail, ended) == (revert_procedure.REVERTED_ELSEWHERE, [stale.id])

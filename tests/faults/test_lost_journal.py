@@ -25,7 +25,7 @@ from console.storage.leases import read_boot_clock
 from console.util.structs import replace
 
 from .bed import SERVICES, Bed
-from .fixtures import KINDS, Hand
+from .fixtures import KINDS, Injector
 from .journal_file import kill_watchdog, map_states
 from .shell import Shell
 
@@ -43,12 +43,12 @@ UNMARKED_KINDS = [
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target", "reported"), UNMARKED_KINDS)
 async def test_unmarked_drift_is_detected(
-    bed: Bed, lab: DockerLab, hand: Hand, kind: str, target: str, reported: str
+    bed: Bed, lab: DockerLab, injector: Injector, kind: str, target: str, reported: str
 ) -> None:
     assert await find_drift(lab) == []
-    done = await hand.inject_or_fail(kind, target)
+    done = await injector.inject_or_fail(kind, target)
     assert any(reported in message for message in await find_drift(lab)), await find_drift(lab)
-    await hand.actor.revert_injections([done.id])
+    await injector.actor.revert_injections([done.id])
 
 
 @pytest.mark.thorough
@@ -105,24 +105,24 @@ async def test_revert_removes_orphaned_helper(bed: Bed, lab: DockerLab, shell: S
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("event", [InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_FAILED])
-async def test_removed_container_does_not_block_injections(bed: Bed, hand: Hand, event: InjectionEvent) -> None:
+async def test_removed_container_does_not_block_injections(bed: Bed, injector: Injector, event: InjectionEvent) -> None:
     """If somebody removed the container, its failed revert no longer blocks other injections."""
-    done = await hand.inject_or_fail("pause", "tikv1")
-    await hand.actor.journal.transition(done, event, "it did not come back")
+    done = await injector.inject_or_fail("pause", "tikv1")
+    await injector.actor.journal.transition(done, event, "it did not come back")
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
-    await hand.inject_or_fail("pause", "tikv2")
-    assert map_states(hand.database)[done.id] == "gone-with-target"
+    await injector.inject_or_fail("pause", "tikv2")
+    assert map_states(injector.database)[done.id] == "gone-with-target"
 
 
 @pytest.mark.thorough
 async def test_down_closes_unreverted_injections(
-    bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
+    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Faults that could not be reverted end with the lab."""
     db = await Database.open_in(get_state_dir())
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
     journal = Journal(db, lab.id)
-    done = await hand.inject_or_fail("pause", "tikv1")
+    done = await injector.inject_or_fail("pause", "tikv1")
     await journal.begin(done)
 
     async def fail_verification(*_: Any) -> list[Check]:
@@ -141,11 +141,11 @@ async def test_down_closes_unreverted_injections(
 
 
 @pytest.mark.thorough
-async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, hand: Hand) -> None:
+async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, injector: Injector) -> None:
     """An eviction ends only if the container is removed with its volumes."""
     db = await Database.open_in(get_state_dir())
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
-    done = await hand.inject_or_fail("eviction", "tikv1")
+    done = await injector.inject_or_fail("eviction", "tikv1")
     await Journal(db, lab.id).begin(done)
     await db.close()
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
@@ -155,10 +155,10 @@ async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, hand
 
 @pytest.mark.thorough
 async def test_injection_is_not_reverted_while_a_call_may_land(
-    hand: Hand, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
+    injector: Injector, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The injection stays open and the revert is retried."""
-    done = await hand.inject_or_fail("pause", "tikv1")
+    done = await injector.inject_or_fail("pause", "tikv1")
     late = replace(done, state=InjectionState.APPLYING, lands_boot=read_boot_clock() + 60)
 
     async def fail_verification(*_: Any) -> list[Check]:
@@ -166,15 +166,15 @@ async def test_injection_is_not_reverted_while_a_call_may_land(
 
     with monkeypatch.context() as patch:
         patch.setattr(type(KINDS["pause"]), "verify", fail_verification)
-        result = await revert_procedure.revert_one(lab, hand.actor.journal, late, pace=bed.pace)
-    assert (result.outcome, map_states(hand.database)[done.id]) == (Outcome.PARTIAL, "reverting")
+        result = await revert_procedure.revert_one(lab, injector.actor.journal, late, pace=bed.pace)
+    assert (result.outcome, map_states(injector.database)[done.id]) == (Outcome.PARTIAL, "reverting")
 
 
 async def test_a_damaged_journal_keeps_the_console_disarmed_during_a_refresh(
-    hand: Hand, monkeypatch: pytest.MonkeyPatch
+    injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The guard may read the state whenever a refresh waits for the database."""
-    actor = hand.actor
+    actor = injector.actor
     was_disarmed = []
     await actor.db.execute("INSERT INTO damages VALUES (0, '', 'file is not a database', '')")
     await actor.refresh()

@@ -7,12 +7,12 @@ import pytest
 from console.model.fault import Outcome
 
 from .bed import Bed
-from .fixtures import Hand
+from .fixtures import Injector
 from .journal_file import map_states
 
 
 @pytest.mark.thorough
-async def test_revert_restores_two_networks_and_a_fixed_address(bed: Bed, hand: Hand) -> None:
+async def test_revert_restores_two_networks_and_a_fixed_address(bed: Bed, injector: Injector) -> None:
     """The container leaves both networks and returns to both, with its aliases and its fixed address."""
     second_network = await bed.add_network()
     await bed.run_docker(
@@ -20,24 +20,24 @@ async def test_revert_restores_two_networks_and_a_fixed_address(bed: Bed, hand: 
     )
     before = await bed.snapshot_service("tikv1")
     assert len(before["networks"]) == 2
-    await hand.inject_or_fail("partition", "tikv1")
+    await injector.inject_or_fail("partition", "tikv1")
     assert (await bed.snapshot_service("tikv1"))["networks"] == {}
-    (result,) = await hand.actor.revert_all("back", disarm=False)
+    (result,) = await injector.actor.revert_all("back", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == before
     await bed.run_docker("network", "disconnect", second_network, bed.name("tikv1"))
 
 
 @pytest.mark.thorough
-async def test_revert_fails_and_names_a_removed_network(bed: Bed, hand: Hand) -> None:
+async def test_revert_fails_and_names_a_removed_network(bed: Bed, injector: Injector) -> None:
     """The revert is FAILED and names the removed network; the other networks are joined again."""
     second_network = await bed.add_network()
     before = await bed.snapshot_service("tikv1")
     await bed.run_docker("network", "connect", second_network, bed.name("tikv1"))
-    injection = await hand.inject_or_fail("partition", "tikv1")
+    injection = await injector.inject_or_fail("partition", "tikv1")
     await bed.remove_network(second_network)
-    (result,) = await hand.actor.revert_all("back", disarm=False)
+    (result,) = await injector.actor.revert_all("back", disarm=False)
     assert result.outcome is Outcome.FAILED
     assert second_network in result.detail
-    assert map_states(hand.database) == {injection.id: "failed"}
+    assert map_states(injector.database) == {injection.id: "failed"}
     assert (await bed.snapshot_service("tikv1"))["networks"] == before["networks"]

@@ -18,14 +18,14 @@ from console.storage import Database
 
 from .bed import Bed
 from .crash_cases import crash_console
-from .fixtures import Hand, Sessions
+from .fixtures import Injector, Sessions
 from .shell import Shell
 
 HELPER_CASES = [("one-way", "tikv1"), ("bandwidth", "tikv1"), ("disk-full", "tikv1"), ("loss", "pd1")]
 
 
-async def skip_if_unavailable(hand: Hand, kind: str) -> None:
-    availability = (await hand.actor.list_availability())[kind]
+async def skip_if_unavailable(injector: Injector, kind: str) -> None:
+    availability = (await injector.actor.list_availability())[kind]
     if not availability.ok:
         pytest.skip(f"{kind} cannot work on this engine: {availability.reason}")
 
@@ -41,13 +41,13 @@ async def sweep_leftovers(bed: Bed, lab: DockerLab) -> list[str]:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), HELPER_CASES)
 async def test_orphans_are_found_without_a_journal(
-    bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch, kind: str, target: str
+    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch, kind: str, target: str
 ) -> None:
     """The helper was killed before cleanup and the database is lost, so only the markers identify its leftovers."""
-    await skip_if_unavailable(hand, kind)
+    await skip_if_unavailable(injector, kind)
     params = {"megabytes": 3.0} if kind == "disk-full" else {}
     before = await bed.snapshot_service(target)
-    injection = await hand.inject_or_fail(kind, target, duration_s=60, **params)
+    injection = await injector.inject_or_fail(kind, target, duration_s=60, **params)
     helper = (await bed.run_docker("ps", "-q", "--filter", f"label={HELPER_LABEL}={injection.id}")).split()
     assert helper
     await bed.run_docker("kill", *helper)  # SIGKILL: the helper cannot revert its fault
@@ -61,12 +61,12 @@ async def test_orphans_are_found_without_a_journal(
 
 @pytest.mark.thorough
 async def test_sweep_leaves_live_injections_alone(
-    bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
+    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Known injections keep their helpers and rules, and so does the lab of another project."""
-    await skip_if_unavailable(hand, "one-way")
+    await skip_if_unavailable(injector, "one-way")
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
-    injection: Injection = await hand.inject_or_fail("one-way", "tikv1", duration_s=60)
+    injection: Injection = await injector.inject_or_fail("one-way", "tikv1", duration_s=60)
     (target,) = injection.targets
     assert await orphans.sweep(lab, live_ids={injection.id}, skipped_container_ids={target.container_id}) == []
     assert await orphans.sweep(lab, live_ids={injection.id}, skipped_container_ids=()) == []
@@ -79,10 +79,10 @@ async def test_sweep_leaves_live_injections_alone(
 
 @pytest.mark.thorough
 async def test_console_sweeps_at_its_start(
-    bed: Bed, shell: Shell, hand: Hand, sessions: Sessions, tmp_path: Path
+    bed: Bed, shell: Shell, injector: Injector, sessions: Sessions, tmp_path: Path
 ) -> None:
     """The next console has its own state directory and finds a fault that only the dead one's journal has."""
-    await skip_if_unavailable(hand, "one-way")
+    await skip_if_unavailable(injector, "one-way")
     before = await bed.snapshot_service("tikv1")
     await crash_console(bed, shell, ("one-way", "store", "verified"), watched=False)
     assert len(await bed.list_helpers()) == 1
@@ -104,12 +104,12 @@ async def is_restored(bed: Bed, before: object) -> bool:
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["one-way", "bandwidth"])
 async def test_sweep_leaves_faults_of_another_data_directory_alone(
-    bed: Bed, lab: DockerLab, hand: Hand, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
+    bed: Bed, lab: DockerLab, injector: Injector, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     """Two users with separate data directories share an engine. Neither removes the other's unexpired fault."""
-    await skip_if_unavailable(hand, kind)
+    await skip_if_unavailable(injector, kind)
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
-    injection = await hand.inject_or_fail(kind, "tikv1", duration_s=60)
+    injection = await injector.inject_or_fail(kind, "tikv1", duration_s=60)
     other = DockerLab(lab.id, ComposeProject(lab.project, [Engine(find_endpoint(bed.docker_host))]))
     other.folder = tmp_path / "another"
     assert await orphans.sweep(other, live_ids=(), skipped_container_ids=()) == []
@@ -141,9 +141,11 @@ async def test_owner_is_known_by_its_folder_lock(tmp_path: Path, monkeypatch: py
 
 
 @pytest.mark.thorough
-async def test_failed_search_is_reported(bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_search_is_reported(
+    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A failed search is not reported as an empty one."""
-    await skip_if_unavailable(hand, "one-way")
+    await skip_if_unavailable(injector, "one-way")
 
     async def raise_timeout(*_: object) -> str:
         raise EngineError("the helper did not end in time")

@@ -23,7 +23,7 @@ from console.util.structs import replace
 from tests.support.marks import parametrize_first_quick
 
 from .bed import Bed
-from .fixtures import Hand, Hands, build_monitored_cluster, read_monitored_cluster
+from .fixtures import Injector, InjectorFactory, build_monitored_cluster, read_monitored_cluster
 from .journal_file import map_states
 
 NO_PARAMS: dict[str, float] = {}
@@ -53,107 +53,109 @@ def read_audit(database: Path) -> list[tuple[str, dict[str, Any]]]:
     ("code", "request_", "policy"), REFUSED_REQUESTS, ids=lambda v: v if isinstance(v, str) else ""
 )
 async def test_a_refusal_touches_nothing(
-    bed: Bed, hands: Hands, code: str, request_: InjectionRequest, policy: dict[str, Any]
+    bed: Bed, open_injector: InjectorFactory, code: str, request_: InjectionRequest, policy: dict[str, Any]
 ) -> None:
     """A refusal is audited, but causes no engine event or journal entry."""
-    hand = await hands(**policy)
+    injector = await open_injector(**policy)
     began = await bed.read_time()
-    refused = await hand.actor.inject(request_, read_monitored_cluster)
+    refused = await injector.actor.inject(request_, read_monitored_cluster)
     assert isinstance(refused, Refusal)
     assert refused.code == code
     assert await bed.list_changes(began) == []
-    assert map_states(hand.database) == {}
-    ((action, data),) = read_audit(hand.database)
+    assert map_states(injector.database) == {}
+    ((action, data),) = read_audit(injector.database)
     assert (action, data["code"]) == ("refused", code)
 
 
 @pytest.mark.thorough
-async def test_stopped_or_paused_target_is_refused(bed: Bed, hand: Hand) -> None:
+async def test_stopped_or_paused_target_is_refused(bed: Bed, injector: Injector) -> None:
     """No fault is injected into a target that is down or paused, whoever did that."""
     await bed.run_docker("pause", bed.name("tikv1"))
-    assert (await hand.inject("kill", "tikv1")).code == "NOT_RUNNING"
+    assert (await injector.inject("kill", "tikv1")).code == "NOT_RUNNING"
     await bed.run_docker("unpause", bed.name("tikv1"))
     await bed.run_docker("kill", bed.name("tikv2"))
-    assert (await hand.inject("pause", "tikv2")).code == "NOT_RUNNING"
+    assert (await injector.inject("pause", "tikv2")).code == "NOT_RUNNING"
 
 
 @pytest.mark.thorough
-async def test_conflict_and_blast_radius_are_refused(bed: Bed, hands: Hands) -> None:
+async def test_conflict_and_blast_radius_are_refused(bed: Bed, open_injector: InjectorFactory) -> None:
     """Each target can have one fault, and the default blast radius is one target."""
-    one = await hands()
+    one = await open_injector()
     await one.inject_or_fail("pause", "tikv1")
     assert (await one.inject("kill", "tikv1")).code == "CONFLICT"
     assert (await one.inject("kill", "pd1")).code == "BLAST_RADIUS"
-    wide = await hands(limit=2)
+    wide = await open_injector(limit=2)
     assert (await wide.inject("kill", "tikv1")).code == "CONFLICT"
     await wide.inject_or_fail("pause", "pd1")
 
 
-async def test_loss_of_the_majority_is_refused(bed: Bed, hand: Hand) -> None:
+async def test_loss_of_the_majority_is_refused(bed: Bed, injector: Injector) -> None:
     """With one member down for any reason, a fault on a second would lose quorum."""
     await bed.run_docker("kill", bed.name("pd0"))
     for kind in ("kill", "pause", "stop", "partition", "restart"):
-        refused = await hand.actor.inject(InjectionRequest(kind, "pd1", NO_PARAMS), read_monitored_cluster)
+        refused = await injector.actor.inject(InjectionRequest(kind, "pd1", NO_PARAMS), read_monitored_cluster)
         assert isinstance(refused, Refusal)
         assert refused.code == "QUORUM"
     assert (await bed.inspect("pd1"))["State"]["Status"] == "running"
 
 
 @pytest.mark.thorough
-async def test_injection_waits_for_fresh_monitoring(hand: Hand) -> None:
+async def test_injection_waits_for_fresh_monitoring(injector: Injector) -> None:
     """Data that comes late delays the injection, and leaves no refusal in the audit log."""
     stale = [Cluster()]
 
     def read_cluster() -> tuple[Cluster, float]:
         return stale.pop() if stale else build_monitored_cluster(), time.monotonic()
 
-    done = await hand.actor.inject(InjectionRequest("pause", "tikv1"), read_cluster, fresh_data_timeout_s=60)
+    done = await injector.actor.inject(InjectionRequest("pause", "tikv1"), read_cluster, fresh_data_timeout_s=60)
     assert not stale
     assert not isinstance(done, Refusal)
-    assert [row.action for row in await audit.read_rows(hand.actor.db)] == ["inject"]
+    assert [row.action for row in await audit.read_rows(injector.actor.db)] == ["inject"]
 
 
 @pytest.mark.thorough
-async def test_stale_monitoring_refuses_injection(bed: Bed, hand: Hand) -> None:
+async def test_stale_monitoring_refuses_injection(bed: Bed, injector: Injector) -> None:
     """Without fresh monitoring nothing is injected."""
     now = time.monotonic()
     old = SourceHealth("docker", ok=True, since=now - 60, at=now - 60, last_ok=now - 60)
     for cluster in (Cluster(), replace(build_monitored_cluster(), sources={"docker": old})):
-        refused = await hand.actor.inject(InjectionRequest("kill", "tikv1", NO_PARAMS), partial(tuple, (cluster, now)))
+        refused = await injector.actor.inject(
+            InjectionRequest("kill", "tikv1", NO_PARAMS), partial(tuple, (cluster, now))
+        )
         assert isinstance(refused, Refusal)
         assert refused.code == "STALE_MONITORING"
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "running"
 
 
 @pytest.mark.thorough
-async def test_missing_or_production_label_refuses_injection(bed: Bed, hand: Hand) -> None:
+async def test_missing_or_production_label_refuses_injection(bed: Bed, injector: Injector) -> None:
     """Injection is refused if the target lacks the allow label, or another container is labeled as production."""
     await bed.add_guest("tikv7", {})
     began = await bed.read_time()
-    assert (await hand.inject("kill", "tikv7")).code == "NOT_ALLOWED"
+    assert (await injector.inject("kill", "tikv7")).code == "NOT_ALLOWED"
     await bed.add_guest("tikv8", {ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "Production"})
     began = await bed.read_time()
     for target in ("tikv8", "tikv1"):
-        assert (await hand.inject("kill", target)).code == "ENV_PRODUCTION"
+        assert (await injector.inject("kill", target)).code == "ENV_PRODUCTION"
     assert await bed.list_changes(began) == []
 
 
 @pytest.mark.thorough
-async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, hands: Hands) -> None:
+async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, open_injector: InjectorFactory) -> None:
     """After the kill switch every console stays disarmed until somebody arms it with a reason."""
-    one, two = await hands(), await hands()
+    one, two = await open_injector(), await open_injector()
     await one.inject_or_fail("pause", "tikv1")
     (result,) = await one.actor.revert_all("smoke in the room", disarm=True)
     assert result.outcome is Outcome.COMPLETE
     began = await bed.read_time()
-    for hand in (one, two):
-        refused = await hand.inject("pause", "tikv1")
+    for injector in (one, two):
+        refused = await injector.inject("pause", "tikv1")
         assert (refused.code, "smoke in the room" in refused.reason) == ("DISARMED", True)
     assert await bed.list_changes(began) == []
     blank_refusal = await two.actor.arm("  ")
     assert blank_refusal is not None
     assert blank_refusal.code == "NO_REASON"
-    watcher = await hands(read_only="only looking")
+    watcher = await open_injector(read_only="only looking")
     read_only_refusal = await watcher.actor.arm("because")
     assert read_only_refusal is not None
     assert read_only_refusal.code == "READ_ONLY"
@@ -163,25 +165,27 @@ async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, hands: Ha
 
 
 @pytest.mark.thorough
-async def test_kill_switch_without_faults_only_disarms(bed: Bed, hand: Hand) -> None:
+async def test_kill_switch_without_faults_only_disarms(bed: Bed, injector: Injector) -> None:
     """Nothing is changed in the cluster, but the console is disarmed."""
     began = await bed.read_time()
-    assert await hand.actor.revert_all("to be sure", disarm=True) == ()
+    assert await injector.actor.revert_all("to be sure", disarm=True) == ()
     assert await bed.list_changes(began) == []
-    assert (await hand.inject("pause", "tikv1")).code == "DISARMED"
+    assert (await injector.inject("pause", "tikv1")).code == "DISARMED"
 
 
-async def test_killing_two_of_three_replicas_is_refused(bed: Bed, hands: Hands) -> None:
+async def test_killing_two_of_three_replicas_is_refused(bed: Bed, open_injector: InjectorFactory) -> None:
     """Quorum is calculated per region from PD's placement rules, not from the container count."""
-    hand = await hands(limit=3)
-    assert (await hand.actor.lab.pd_queries.read_placement()).layouts == Placement.from_count(3).layouts
-    refused = await hand.actor.inject(InjectionRequest("kill", "n-2", NO_PARAMS), read_monitored_cluster)
+    injector = await open_injector(limit=3)
+    assert (await injector.actor.lab.pd_queries.read_placement()).layouts == Placement.from_count(3).layouts
+    refused = await injector.actor.inject(InjectionRequest("kill", "n-2", NO_PARAMS), read_monitored_cluster)
     assert isinstance(refused, Refusal)
     assert (refused.code, "1 of 3 may be lost" in refused.reason) == ("QUORUM", True)
 
 
 @pytest.mark.parametrize("catches_up", [True, False])
-async def test_the_guard_waits_a_while_for_a_replica_that_lags(hand: Hand, monkeypatch, catches_up: bool) -> None:
+async def test_the_guard_waits_a_while_for_a_replica_that_lags(
+    injector: Injector, monkeypatch, catches_up: bool
+) -> None:
     lagging = RegionPeers((RegionVoters(12, frozenset({"tikv0", "tikv1", "tikv2"}), lagging=frozenset({"tikv2"})),))
     answers = chain([lagging, lagging], repeat(RegionPeers() if catches_up else lagging))
 
@@ -192,6 +196,6 @@ async def test_the_guard_waits_a_while_for_a_replica_that_lags(hand: Hand, monke
     monkeypatch.setattr(injection_planner, "SHARED_RESPONSE_S", 0.01)
     if not catches_up:
         monkeypatch.setattr(injection_planner, "REPLICA_WAIT_S", 0.05)
-    preview = await hand.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)
+    preview = await injector.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)
     assert (preview.refusal is None) == catches_up
     assert catches_up or "tikv2 is not up to date" in preview.refusal.reason

@@ -10,7 +10,7 @@ from console.platforms.docker.lab import DockerLab
 
 from .bed import Bed
 from .crash_cases import snapshot_cluster
-from .fixtures import Hands, read_monitored_cluster
+from .fixtures import InjectorFactory, read_monitored_cluster
 from .released_journal import build_same_request, map_rows_by_kind, revert_released, write_released_database
 
 ROWS_BY_KIND = map_rows_by_kind(on_pods=False)
@@ -19,15 +19,15 @@ ROWS_BY_KIND = map_rows_by_kind(on_pods=False)
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ROWS_BY_KIND)
 async def test_fault_from_released_journal_is_reverted(
-    bed: Bed, lab: DockerLab, hands: Hands, tmp_path: Path, kind: str
+    bed: Bed, lab: DockerLab, open_injector: InjectorFactory, tmp_path: Path, kind: str
 ) -> None:
     rows = ROWS_BY_KIND[kind]
     before = await snapshot_cluster(bed, kind)
-    hand = await hands(limit=len(rows))
-    injections = await hand.actor.inject(build_same_request(lab, rows), read_monitored_cluster)
+    injector = await open_injector(limit=len(rows))
+    injections = await injector.actor.inject(build_same_request(lab, rows), read_monitored_cluster)
     assert isinstance(injections, tuple), injections
     for injection in injections:
-        hand.actor.registry.forget(injection.id)  # From here on only the released journal knows of it.
+        injector.actor.registry.forget(injection.id)  # From here on only the released journal knows of it.
 
     write_released_database(tmp_path / "released.db", rows, injections)
     await revert_released(lab, tmp_path / "released.db", bed.pace)

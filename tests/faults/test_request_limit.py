@@ -10,7 +10,7 @@ from console.model.fault import InjectionRequest
 from console.util.structs import replace
 
 from .bed import Bed
-from .fixtures import Hands, read_monitored_cluster
+from .fixtures import InjectorFactory, read_monitored_cluster
 
 ALL_STORES = "all-stores"
 
@@ -28,11 +28,16 @@ ALL_STORES = "all-stores"
     ],
 )
 async def test_narrower_limit_applies(
-    bed: Bed, hands: Hands, console_limit: int, request_limit: int | None, selector: str, exceeded_limit: int | None
+    bed: Bed,
+    open_injector: InjectorFactory,
+    console_limit: int,
+    request_limit: int | None,
+    selector: str,
+    exceeded_limit: int | None,
 ) -> None:
-    hand = await hands(limit=console_limit)
+    injector = await open_injector(limit=console_limit)
     request = InjectionRequest("pause", selector, {}, allow_quorum_loss=True, limit=request_limit)
-    refusal = (await hand.actor.preview(request, read_monitored_cluster)).refusal
+    refusal = (await injector.actor.preview(request, read_monitored_cluster)).refusal
     assert (refusal is None) is (exceeded_limit is None), refusal
     if exceeded_limit is not None and refusal is not None:
         assert refusal.code == "BLAST_RADIUS"
@@ -42,9 +47,9 @@ async def test_narrower_limit_applies(
 @pytest.mark.thorough
 @pytest.mark.parametrize(("scratch", "code"), [(None, "BLAST_RADIUS"), (mock.sentinel.record, None)])
 async def test_only_a_scratch_lab_grants_the_whole_cluster(
-    bed: Bed, hands: Hands, scratch: object, code: str | None
+    bed: Bed, open_injector: InjectorFactory, scratch: object, code: str | None
 ) -> None:
-    actor = (await hands(limit=1)).actor
+    actor = (await open_injector(limit=1)).actor
     request = InjectionRequest("pause", ALL_STORES, allow_quorum_loss=True)
     with mock.patch.object(actor.lab, "find_scratch", return_value=scratch):
         wide = await actor.preview(replace(request, whole_cluster=True), read_monitored_cluster)

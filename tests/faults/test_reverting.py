@@ -12,28 +12,30 @@ from console.util.structs import replace
 from tests.support.marks import parametrize_first_quick
 
 from .bed import Bed
-from .fixtures import Hand, Hands
+from .fixtures import Injector, InjectorFactory
 from .journal_file import list_steps, map_states
 
 
-async def test_a_second_revert_changes_nothing(bed: Bed, hand: Hand) -> None:
+async def test_a_second_revert_changes_nothing(bed: Bed, injector: Injector) -> None:
     """The second revert returns the same result."""
-    injection = await hand.inject_or_fail("pause", "tikv1")
-    assert (await hand.actor.revert_injections([injection.id]))[0].outcome is Outcome.COMPLETE
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    assert (await injector.actor.revert_injections([injection.id]))[0].outcome is Outcome.COMPLETE
     began = await bed.read_time()
     snapshot = await bed.snapshot_service("tikv1")
-    again = await hand.actor.revert_injections([injection.id])
+    again = await injector.actor.revert_injections([injection.id])
     assert [r.outcome for r in again] == [Outcome.COMPLETE]
-    assert await hand.actor.revert_all("again", disarm=False) == ()
+    assert await injector.actor.revert_all("again", disarm=False) == ()
     assert await bed.list_changes(began) == []
     assert await bed.snapshot_service("tikv1") == snapshot
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1")])
-async def test_concurrent_reverts_all_complete(bed: Bed, hands: Hands, kind: str, target: str) -> None:
+async def test_concurrent_reverts_all_complete(
+    bed: Bed, open_injector: InjectorFactory, kind: str, target: str
+) -> None:
     """Two reverts from this console and one from another process all return COMPLETE."""
-    one, two = await hands(), await hands()
+    one, two = await open_injector(), await open_injector()
     snapshot = await bed.snapshot_service(target)
     injection = await one.inject_or_fail(kind, target)
     await two.actor.refresh()
@@ -59,12 +61,12 @@ MANUAL_REVERTS = [
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target", "docker_command"), MANUAL_REVERTS)
 async def test_revert_completes_after_a_manual_revert(
-    bed: Bed, hand: Hand, kind: str, target: str, docker_command: str
+    bed: Bed, injector: Injector, kind: str, target: str, docker_command: str
 ) -> None:
     """After `docker` in another terminal undid the fault, the revert has nothing to do and says COMPLETE."""
     snapshot = await bed.snapshot_service(target)
     ((network, endpoint),) = snapshot["networks"].items()
-    await hand.inject_or_fail(kind, target)
+    await injector.inject_or_fail(kind, target)
     network_args = (
         [w for a in endpoint["aliases"] for w in ("--alias", a)] + [network]
         if docker_command == "network connect"
@@ -72,46 +74,46 @@ async def test_revert_completes_after_a_manual_revert(
     )
     await bed.run_docker(*docker_command.split(), *network_args, bed.name(target))
     began = await bed.read_time()
-    (result,) = await hand.actor.revert_all("too late", disarm=False)
+    (result,) = await injector.actor.revert_all("too late", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.list_changes(began) == []
     assert await bed.snapshot_service(target) == snapshot
 
 
 @pytest.mark.thorough
-async def test_revert_of_a_pause_leaves_a_killed_process_alone(bed: Bed, hand: Hand) -> None:
+async def test_revert_of_a_pause_leaves_a_killed_process_alone(bed: Bed, injector: Injector) -> None:
     """An external kill ends the pause. The console did not inject the kill, so it does not revert it."""
-    injection = await hand.inject_or_fail("pause", "tikv1")
+    injection = await injector.inject_or_fail("pause", "tikv1")
     await bed.run_docker("kill", bed.name("tikv1"))
     await bed.wait_for_status("tikv1", "exited")
-    (result,) = await hand.actor.revert_all("too late", disarm=False)
+    (result,) = await injector.actor.revert_all("too late", disarm=False)
     assert result.outcome is Outcome.COMPLETE
-    assert map_states(hand.database) == {injection.id: "gone-with-target"}
+    assert map_states(injector.database) == {injection.id: "gone-with-target"}
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "exited"
 
 
 @pytest.mark.thorough
-async def test_revert_restores_the_alias_after_a_manual_reconnect(bed: Bed, hand: Hand) -> None:
+async def test_revert_restores_the_alias_after_a_manual_reconnect(bed: Bed, injector: Injector) -> None:
     """Attached again by hand, the container lacks its alias until the revert restores it."""
     snapshot = await bed.snapshot_service("tikv1")
-    await hand.inject_or_fail("partition", "tikv1")
+    await injector.inject_or_fail("partition", "tikv1")
     (network,) = snapshot["networks"]
     await bed.run_docker("network", "connect", network, bed.name("tikv1"))
     assert (await bed.snapshot_service("tikv1"))["networks"][network]["aliases"] == []
-    (result,) = await hand.actor.revert_all("half done", disarm=False)
+    (result,) = await injector.actor.revert_all("half done", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == snapshot
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["pause", "kill", "stop", "partition", "restart"])
-async def test_revert_completes_after_the_container_was_removed(bed: Bed, hand: Hand, kind: str) -> None:
+async def test_revert_completes_after_the_container_was_removed(bed: Bed, injector: Injector, kind: str) -> None:
     """Removing the container also removes the fault."""
-    injection = await hand.inject_or_fail(kind, "tikv1")
+    injection = await injector.inject_or_fail(kind, "tikv1")
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE
-    assert map_states(hand.database) == {injection.id: "gone-with-target"}
+    assert map_states(injector.database) == {injection.id: "gone-with-target"}
     assert "removed" in result.detail
 
 
@@ -122,73 +124,73 @@ async def _has_left_network(bed: Bed, since: float) -> bool:
 
 
 @parametrize_first_quick("kind", ["pause", "kill", "partition"])
-async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, hand: Hand, kind: str) -> None:
+async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, injector: Injector, kind: str) -> None:
     """Targets are identified by container ID, not by name."""
-    injection = await hand.inject_or_fail(kind, "tikv1")
+    injection = await injector.inject_or_fail(kind, "tikv1")
     recreating = await bed.read_time()
     await bed.recreate_container("tikv1")
     await bed.run_docker("stop", "-t", "0", bed.name("tikv1"))  # if it were taken for the target, it would be started
     await bed.wait_until(lambda: _has_left_network(bed, recreating), "the end of the new one")
     began = await bed.read_time()
     before = await bed.inspect("tikv1")
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE
-    assert map_states(hand.database) == {injection.id: "gone-with-target"}
+    assert map_states(injector.database) == {injection.id: "gone-with-target"}
     after = await bed.inspect("tikv1")
     assert (after["Id"], after["State"]) == (before["Id"], before["State"])
     assert await bed.list_changes(began) == []
 
 
 @pytest.mark.thorough
-async def test_revert_is_partial_if_the_process_dies_again(bed: Bed, hands: Hands) -> None:
+async def test_revert_is_partial_if_the_process_dies_again(bed: Bed, open_injector: InjectorFactory) -> None:
     """The start succeeded but the process died a moment later: PARTIAL, not COMPLETE."""
     await bed.make_short_lived("tikv1")
-    hand = await hands(pace=RevertPace(undo_s=10, verify_s=5, stable_s=2, poll_s=0.05))
-    injection = await hand.inject_or_fail("kill", "tikv1")
-    (result,) = await hand.actor.revert_injections([injection.id])
+    injector = await open_injector(pace=RevertPace(undo_s=10, verify_s=5, stable_s=2, poll_s=0.05))
+    injection = await injector.inject_or_fail("kill", "tikv1")
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.PARTIAL
     assert "tikv1" in result.detail
-    assert map_states(hand.database) == {injection.id: "partial"}
-    assert list_steps(hand.database, injection.id)[-2:] == ["reverting", "partial"]
-    refused = await hand.inject("pause", "tikv2")
+    assert map_states(injector.database) == {injection.id: "partial"}
+    assert list_steps(injector.database, injection.id)[-2:] == ["reverting", "partial"]
+    refused = await injector.inject("pause", "tikv2")
     assert isinstance(refused, Refusal)
     assert (refused.code, injection.id in refused.reason) == ("STUCK", True)
 
 
 @pytest.mark.thorough
-async def test_failed_revert_does_not_stop_the_others(bed: Bed, hands: Hands) -> None:
+async def test_failed_revert_does_not_stop_the_others(bed: Bed, open_injector: InjectorFactory) -> None:
     """One of two reverts fails: the other succeeds, and each has its own result."""
-    hand = await hands(pace=replace(bed.pace, verify_s=12, stable_s=1), limit=2)
+    injector = await open_injector(pace=replace(bed.pace, verify_s=12, stable_s=1), limit=2)
     await bed.make_short_lived("tikv1")
-    failing = await hand.inject_or_fail("kill", "tikv1")
-    recoverable = await hand.inject_or_fail("pause", "tikv2")
-    results = {r.injection: r.outcome for r in await hand.actor.revert_all("both", disarm=False)}
+    failing = await injector.inject_or_fail("kill", "tikv1")
+    recoverable = await injector.inject_or_fail("pause", "tikv2")
+    results = {r.injection: r.outcome for r in await injector.actor.revert_all("both", disarm=False)}
     assert results == {failing.id: Outcome.PARTIAL, recoverable.id: Outcome.COMPLETE}
     assert (await bed.snapshot_service("tikv2"))["status"] == "running"
 
 
 @pytest.mark.thorough
-async def test_kill_switch_reverts_a_stop_in_progress(bed: Bed, hand: Hand) -> None:
+async def test_kill_switch_reverts_a_stop_in_progress(bed: Bed, injector: Injector) -> None:
     """The kill switch does not wait for the grace period, and later effects of the stop are reverted too."""
     await bed.make_stubborn("tikv1")  # It ignores SIGTERM.
     began = await bed.read_time()
-    injecting = asyncio.create_task(hand.inject("stop", "tikv1", grace=9))
+    injecting = asyncio.create_task(injector.inject("stop", "tikv1", grace=9))
 
     async def is_signalled() -> bool:
         return any(c.startswith("kill") for c in await bed.list_changes(began))
 
     await bed.wait_until(is_signalled, "SIGTERM")
-    (result,) = await hand.actor.revert_all("the kill switch", disarm=False)
+    (result,) = await injector.actor.revert_all("the kill switch", disarm=False)
     refused = await injecting
     assert isinstance(refused, Refusal) or result.outcome is Outcome.COMPLETE
 
     async def is_settled() -> bool:
         state = (await bed.inspect("tikv1"))["State"]
-        done = hand.actor.injections[-1].state is InjectionState.REVERTED
-        return bool(state["Running"] and done and hand.actor.idle)
+        done = injector.actor.injections[-1].state is InjectionState.REVERTED
+        return bool(state["Running"] and done and injector.actor.idle)
 
     await bed.wait_until(is_settled, "tikv1 running and nothing under way")
     events = [change.split()[0] for change in await bed.list_changes(began) if change.endswith(bed.name("tikv1"))]
     assert [event for event in events if event in ("die", "start")] == ["die", "start"]
     assert (await bed.snapshot_service("tikv1"))["status"] == "running"
-    assert map_states(hand.database) == {result.injection: "reverted"}
+    assert map_states(injector.database) == {result.injection: "reverted"}

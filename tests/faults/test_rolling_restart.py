@@ -16,7 +16,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.util.structs import replace
 
-from .fixtures import Hand, read_monitored_cluster
+from .fixtures import Injector, read_monitored_cluster
 
 LEADERS = 20_000
 STORE_ID = 1  # tikv1, the restarted store
@@ -104,8 +104,8 @@ async def test_unreadable_store_list_is_not_a_store_failure(monkeypatch: pytest.
 
 
 @pytest.mark.parametrize(("leader", "order"), [("pd0", "pd1 pd2 pd0 tikv0"), ("pd2", "pd0 pd1 pd2 tikv0")])
-async def test_pd_leader_restarts_after_its_followers(hand: Hand, leader: str, order: str) -> None:
+async def test_pd_leader_restarts_after_its_followers(injector: Injector, leader: str, order: str) -> None:
     cluster, now = read_monitored_cluster()
     request = InjectionRequest("rolling-restart", "tikv0,pd0,pd1,pd2")
-    preview = await hand.actor.preview(request, lambda: (replace(cluster, leader=leader), now))
+    preview = await injector.actor.preview(request, lambda: (replace(cluster, leader=leader), now))
     assert [target.service for target in preview.targets] == order.split()

@@ -16,13 +16,13 @@ from console.util.structs import replace
 
 from .bed import Bed
 from .cases import check_refusal
-from .fixtures import Hand
+from .fixtures import Injector
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", [kind for kind, fault in FAULTS.items() if fault.needs_scratch])
-async def test_ordinary_lab_refuses_destructive_faults(bed: Bed, hand: Hand, kind: str) -> None:
-    await check_refusal(bed, hand, kind, "tikv1", "UNAVAILABLE", "requires a scratch lab")
+async def test_ordinary_lab_refuses_destructive_faults(bed: Bed, injector: Injector, kind: str) -> None:
+    await check_refusal(bed, injector, kind, "tikv1", "UNAVAILABLE", "requires a scratch lab")
 
 
 async def test_destructive_fault_requires_original_scratch_container(

@@ -18,7 +18,7 @@ from console.model.platform import PlatformError
 from console.platforms.docker.engine import EngineError
 
 from .bed import Bed, SimBed
-from .fixtures import Hand
+from .fixtures import Injector
 
 STORE_7_EVICTED = json.loads(  # PD v8.5.7, after the disk of store 7 had been slow for 45 s
     '{"disabled": false, "recovery-duration": 1800, "evict-stores": [7], "enable-network-slow-store": false, '
@@ -92,65 +92,65 @@ async def set_recovery(lab: Lab, seconds: int) -> Any:
     return await read_config(lab)
 
 
-async def cause_eviction(bed: Bed, lab: Lab, hand: Hand) -> str:
+async def cause_eviction(bed: Bed, lab: Lab, injector: Injector) -> str:
     """Slow tikv1's disk until PD evicts it, and return the injection ID."""
 
     async def is_evicted() -> bool:
         return bool((await read_config(lab))["evict-stores"])
 
-    injection = await hand.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
+    injection = await injector.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
     await bed.wait_until(is_evicted, "the eviction", 60)
     return injection.id
 
 
 @pytest.mark.thorough
-async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab: Lab, hand: Hand) -> None:
+async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab: Lab, injector: Injector) -> None:
     before = await set_recovery(lab, 900)
-    (result,) = await hand.actor.revert_injections([await cause_eviction(bed, lab, hand)])
+    (result,) = await injector.actor.revert_injections([await cause_eviction(bed, lab, injector)])
     assert (result.outcome, result.remains) == (Outcome.COMPLETE, "")
     assert "has released tikv1" in result.verified[-1]
     assert await read_config(lab) == before
 
 
 @pytest.mark.thorough
-async def test_external_scheduler_changes_are_kept_and_reported(bed: Bed, lab: Lab, hand: Hand) -> None:
-    injection = await cause_eviction(bed, lab, hand)
+async def test_external_scheduler_changes_are_kept_and_reported(bed: Bed, lab: Lab, injector: Injector) -> None:
+    injection = await cause_eviction(bed, lab, injector)
     external_config = await set_recovery(lab, 700)
-    (changed,) = await hand.actor.revert_injections([injection])
-    (older,) = await hand.actor.revert_injections([await cause_eviction(bed, lab, hand)])
+    (changed,) = await injector.actor.revert_injections([injection])
+    (older,) = await injector.actor.revert_injections([await cause_eviction(bed, lab, injector)])
     assert all("keeps its leaders evicted" in result.remains for result in (changed, older))
     assert await read_config(lab) == external_config
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("was_added", [False, True])
-async def test_interrupted_release_is_finished(lab: Lab, hand: Hand, was_added: bool) -> None:
+async def test_interrupted_release_is_finished(lab: Lab, injector: Injector, was_added: bool) -> None:
     before = await set_recovery(lab, 900)
-    injection = await hand.inject_or_fail("cpu", "tikv1")
+    injection = await injector.inject_or_fail("cpu", "tikv1")
     await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{SCHEDULER}")
     if was_added:
         await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": SCHEDULER})
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE
     assert await read_config(lab) == before
 
 
 @pytest.mark.thorough
-async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: Lab, hand: Hand) -> None:
-    injection = await hand.inject_or_fail("hot-keys", "load")
+async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: Lab, injector: Injector) -> None:
+    injection = await injector.inject_or_fail("hot-keys", "load")
     store = await lab.pd_queries.find_store_id("tikv2")
 
     def evict_store(world: Any) -> None:
         world.pd.schedule.slow_hold.store = store
 
     bed.server.call(evict_store)
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert "has released tikv2" in result.verified[-1]
     assert not (await read_config(lab))["evict-stores"]
 
 
 @pytest.mark.thorough
-async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, hand: Hand) -> None:
+async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, injector: Injector) -> None:
     def hide_and_read_eviction(world: Any) -> Any:
         world.pd.schedule.slow_hold.is_reported = False
         return world.pd.schedule.slow_hold.store
@@ -159,9 +159,9 @@ async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, hand
         return bed.server.call(hide_and_read_eviction) is not None
 
     assert not await is_evicted()
-    injection = await hand.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
+    injection = await injector.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
     await bed.wait_until(is_evicted, "the eviction", 60)
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert "has released tikv1" in result.verified[-1]
     assert not result.remains
     assert not await is_evicted()

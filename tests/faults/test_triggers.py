@@ -33,7 +33,7 @@ from tests.experiments.stored_runs import load_experiment
 
 from .bed import SimBed
 from .crash_cases import crash_console, snapshot_cluster, wait_until_restored, wait_until_reverted
-from .fixtures import Hand
+from .fixtures import Injector
 from .journal_file import map_states
 from .shell import Shell
 
@@ -112,11 +112,11 @@ def test_disk_hang_is_diagnosed(target: str) -> None:
 
 
 @pytest.mark.thorough
-async def test_revert_restarts_store_that_exited(bed: SimBed, hand: Hand) -> None:
-    injection = await hand.inject_or_fail("disk-hang", "tikv1")
+async def test_revert_restarts_store_that_exited(bed: SimBed, injector: Injector) -> None:
+    injection = await injector.inject_or_fail("disk-hang", "tikv1")
     await wait_in_world(bed, lambda world: not world.find_container("tikv1").alive)
     assert (await bed.inspect("tikv1"))["State"]["ExitCode"] == 1
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.probe_port("tikv1") == 200
 
@@ -166,23 +166,23 @@ def set_repair(bed: SimBed, *, is_on: bool) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, hand: Hand) -> None:
-    injection = await hand.inject_or_fail("scale-out", "tikv1")
+async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, injector: Injector) -> None:
+    injection = await injector.inject_or_fail("scale-out", "tikv1")
     # The added store has the highest ID.
     await wait_in_world(bed, lambda world: world.pd.count_regions(max(world.stores)) > 0)
     set_repair(bed, is_on=False)
-    lab = hand.actor.lab
+    lab = injector.actor.lab
     pace = replace(bed.pace, undo_s=2, verify_s=0.1)
-    result = await revert_one(lab, hand.actor.journal, injection, "the test", pace=pace)
+    result = await revert_one(lab, injector.actor.journal, injection, "the test", pace=pace)
     assert (result.outcome, "still holds" in result.detail) == (Outcome.PARTIAL, True), result.detail
-    assert map_states(hand.database) == {injection.id: InjectionState.REVERTING}
+    assert map_states(injector.database) == {injection.id: InjectionState.REVERTING}
     (row,) = await lab.engine.list_containers({"chaos-console.store-address": None})
     with pytest.raises(RevertUnderWayError, match="still holds"):  # the sweep after a lost journal
         await remove_helper(lab, row)
     assert (await bed.inspect_named(row["Id"]))["State"]["Running"]
 
     set_repair(bed, is_on=True)
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert bed.server.call(list_states) == [StoreState.UP] * 3
     assert bed.server.call(lambda world: {len(region.peers) for region in world.raft.regions.values()}) == {3}
@@ -191,7 +191,7 @@ async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, hand: H
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("is_labelled", [True, False])
-async def test_revert_keeps_new_store_at_reused_address(bed: SimBed, hand: Hand, is_labelled: bool) -> None:
+async def test_revert_keeps_new_store_at_reused_address(bed: SimBed, injector: Injector, is_labelled: bool) -> None:
     def replace_store(world: World) -> None:
         added = world.pd.stores.metas[max(world.stores)]
         added.state = StoreState.TOMBSTONE
@@ -200,11 +200,11 @@ async def test_revert_keeps_new_store_at_reused_address(bed: SimBed, hand: Hand,
         world.pd.stores.metas = {9001: successor, **world.pd.stores.metas}
 
     set_strict_labels(bed, is_on=not is_labelled)
-    injection = await hand.inject_or_fail("scale-out", "tikv1")
+    injection = await injector.inject_or_fail("scale-out", "tikv1")
     bed.server.call(replace_store)
-    (row,) = await hand.actor.lab.engine.list_containers({"chaos-console.store-address": None})
-    await remove_helper(hand.actor.lab, row)  # the sweep
-    (result,) = await hand.actor.revert_injections([injection.id])
+    (row,) = await injector.actor.lab.engine.list_containers({"chaos-console.store-address": None})
+    await remove_helper(injector.actor.lab, row)  # the sweep
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert "store 9001 at the same address was kept" in result.verified[-1]
     assert bed.server.call(list_states) == [StoreState.UP] * 4
@@ -216,12 +216,12 @@ def set_strict_labels(bed: SimBed, *, is_on: bool) -> None:
 
 
 @pytest.mark.thorough
-async def test_unlabeled_added_store_is_found_and_removed(bed: SimBed, hand: Hand) -> None:
+async def test_unlabeled_added_store_is_found_and_removed(bed: SimBed, injector: Injector) -> None:
     set_strict_labels(bed, is_on=True)
-    injection = await hand.inject_or_fail("scale-out", "tikv1")
+    injection = await injector.inject_or_fail("scale-out", "tikv1")
     assert bed.server.call(lambda world: world.pd.stores.metas[max(world.stores)].labels) == {"host": "tikv1"}
-    assert (await hand.actor.lab.find_added_store("tikv3:20160")).service == "tikv3"
-    (result,) = await hand.actor.revert_injections([injection.id])
+    assert (await injector.actor.lab.find_added_store("tikv3:20160")).service == "tikv3"
+    (result,) = await injector.actor.revert_injections([injection.id])
     assert (result.outcome, bed.server.call(list_states)) == (Outcome.COMPLETE, [StoreState.UP] * 3), result.detail
 
 
@@ -230,10 +230,10 @@ def test_added_store_inherits_security_config() -> None:
     assert tomllib.loads(_format_config({"security": security}, {}))["security"] == security
 
 
-async def test_scale_out_is_refused_if_tombstone_exists(bed: SimBed, hand: Hand) -> None:
+async def test_scale_out_is_refused_if_tombstone_exists(bed: SimBed, injector: Injector) -> None:
     tombstone = StoreMeta(99, "old:20160", "old:20180", state=StoreState.TOMBSTONE)
     bed.server.call(lambda world: world.pd.stores.metas.update({99: tombstone}))
-    refusal = await hand.inject("scale-out", "tikv1")
+    refusal = await injector.inject("scale-out", "tikv1")
     assert isinstance(refusal, Refusal)
     assert "one exists for store 99" in refusal.reason
 

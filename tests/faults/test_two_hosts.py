@@ -25,7 +25,7 @@ from console.session.options import Options
 from console.sim.server import SimServer
 from console.util.structs import replace
 
-from .doorway import Doorway
+from .engine_proxy import EngineProxy
 from .journal_file import kill_watchdog, map_states
 from .shell import ROOT
 
@@ -40,7 +40,7 @@ class TwoHosts:
 
     server: SimServer
     address: str
-    proxy: Doorway
+    proxy: EngineProxy
     home: Path
     project: str
 
@@ -54,7 +54,7 @@ async def hosts(tmp_path: Path) -> AsyncIterator[TwoHosts]:
     server = SimServer(seed=3, speed=10.0, warmup=30.0, hosts=2)
     addresses = server.start()
     first, second = (e.partition("=")[2] for e in addresses.docker_host.split())
-    proxy = Doorway(second, tmp_path)
+    proxy = EngineProxy(second, tmp_path)
     await proxy.open()
     yield TwoHosts(server, f"a={first} b={proxy.url}", proxy, tmp_path / "state", addresses.project)
     await proxy.shut()

@@ -18,7 +18,7 @@ from console.util.structs import replace
 
 from .bed import SERVICES, Bed
 from .crash_cases import TARGET_BY_ROLE
-from .fixtures import KINDS, Hand
+from .fixtures import KINDS, Injector
 from .journal_file import map_states
 
 
@@ -60,35 +60,37 @@ async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: Docke
 
 @pytest.mark.thorough
 async def test_reverting_an_intent_makes_no_engine_call(
-    bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
+    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refuse_call(*_: Any) -> None:
         raise AssertionError("the engine was asked to undo what was never done")
 
-    done = await hand.inject_or_fail("pause", "tikv1")
-    journal: Journal = hand.actor.journal
-    await hand.actor.db.execute("UPDATE injections SET state = 'intent'")
+    done = await injector.inject_or_fail("pause", "tikv1")
+    journal: Journal = injector.actor.journal
+    await injector.actor.db.execute("UPDATE injections SET state = 'intent'")
     intent = replace(done, state=InjectionState.INTENT)
     with monkeypatch.context() as patch:
         patch.setattr(revert_procedure, "_try_undo", refuse_call)
         result = await revert_procedure.revert_one(lab, journal, intent)
     assert (result.outcome, result.detail) == (Outcome.COMPLETE, revert_procedure.NOT_BEGUN_REASON)
-    assert map_states(hand.database) == {done.id: "reverted"}
+    assert map_states(injector.database) == {done.id: "reverted"}
     await bed.run_docker("unpause", bed.name("tikv1"))
 
 
 @pytest.mark.thorough
-async def test_intent_applied_concurrently_is_reverted(bed: Bed, lab: DockerLab, hand: Hand) -> None:
+async def test_intent_applied_concurrently_is_reverted(bed: Bed, lab: DockerLab, injector: Injector) -> None:
     """The injection starts between being read as an intent and being closed."""
-    done = await hand.inject_or_fail("pause", "tikv1")
+    done = await injector.inject_or_fail("pause", "tikv1")
     stale = replace(done, state=InjectionState.INTENT)
-    result = await revert_procedure.revert_one(lab, hand.actor.journal, stale, pace=bed.pace)
+    result = await revert_procedure.revert_one(lab, injector.actor.journal, stale, pace=bed.pace)
     assert result.detail == "reverted and verified"
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
 
 
 @pytest.mark.thorough
-async def test_intent_closed_first_is_not_applied(bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_intent_closed_first_is_not_applied(
+    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The reverse case: another process closes the intent first, and nothing is injected."""
     begin = Journal.begin
 
@@ -98,31 +100,31 @@ async def test_intent_closed_first_is_not_applied(bed: Bed, hand: Hand, monkeypa
 
     monkeypatch.setattr(Journal, "begin", begin_and_revert)
     since = await bed.read_time()
-    refused = await hand.inject("pause", "tikv1")
+    refused = await injector.inject("pause", "tikv1")
     assert isinstance(refused, Refusal)
     assert "changed by another process in the meantime" in refused.reason
     assert await bed.list_changes(since) == []
 
 
 @pytest.mark.thorough
-async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: DockerLab, hand: Hand) -> None:
-    done = await hand.inject_or_fail("pause", "tikv1")
-    await hand.actor.db.execute("UPDATE injections SET undo = '{\"cont'")
-    (damaged,) = await hand.actor.journal.list_live()
-    result = await revert_procedure.revert_one(lab, hand.actor.journal, damaged)
+async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: DockerLab, injector: Injector) -> None:
+    done = await injector.inject_or_fail("pause", "tikv1")
+    await injector.actor.db.execute("UPDATE injections SET undo = '{\"cont'")
+    (damaged,) = await injector.actor.journal.list_live()
+    result = await revert_procedure.revert_one(lab, injector.actor.journal, damaged)
     assert result.outcome is Outcome.FAILED
     assert "revert it manually" in result.detail
-    assert [i.id for i in await hand.actor.journal.list_live()] == [done.id]
-    await hand.actor.revert_injections([done.id])
+    assert [i.id for i in await injector.actor.journal.list_live()] == [done.id]
+    await injector.actor.revert_injections([done.id])
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("platform", "name"), [("processes", "the host"), ("kubernetes", "the API server")])
 async def test_a_revert_has_priority_and_its_timeout_names_the_platform(
-    hand: Hand, monkeypatch: pytest.MonkeyPatch, platform: str, name: str
+    injector: Injector, monkeypatch: pytest.MonkeyPatch, platform: str, name: str
 ) -> None:
-    injection = await hand.inject_or_fail("pause", "tikv1")
-    lab = hand.actor.lab
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    lab = injector.actor.lab
     kind = revert_procedure.find_kind(lab, injection)
 
     async def hang(*_: object) -> None:
@@ -134,6 +136,6 @@ async def test_a_revert_has_priority_and_its_timeout_names_the_platform(
         patch.setattr(type(kind), "revert", hang)
         patch.setattr(type(lab), "platform", platform)
         pace = revert_procedure.RevertPace(undo_s=0.1)
-        result = await revert_procedure.revert_one(lab, hand.actor.journal, injection, pace=pace)
+        result = await revert_procedure.revert_one(lab, injector.actor.journal, injection, pace=pace)
     assert f"timed out after 0.1s waiting for {name}" in result.detail
     assert "engine" not in result.detail

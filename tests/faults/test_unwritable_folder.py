@@ -16,7 +16,7 @@ from console.storage.labs import remember_lab
 from tests.conftest import SmallDisk
 
 from .bed import Bed
-from .fixtures import Hand, Sessions
+from .fixtures import Injector, Sessions
 
 
 @pytest.mark.thorough
@@ -33,9 +33,9 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     home = small_disk.folder / "state"
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(home))
     db = await Database.open_in(home)
-    hand = Hand(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), home)
+    injector = Injector(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), home)
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
-    done = await hand.inject_or_fail("pause", "tikv1")
+    done = await injector.inject_or_fail("pause", "tikv1")
     await db.close()
     getattr(small_disk, disk_failure)()
     assert [i.id for i in await list_injections(everything=False)] == [done.id]

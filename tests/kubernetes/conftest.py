@@ -47,7 +47,7 @@ async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
 
 
 @pytest_asyncio.fixture
-async def front(pki: Path, tmp_path: Path) -> AsyncIterator[LoginServer]:  # noqa: F811
+async def login_server(pki: Path, tmp_path: Path) -> AsyncIterator[LoginServer]:  # noqa: F811
     started = LoginServer(pki, tmp_path)
     await started.start()
     yield started

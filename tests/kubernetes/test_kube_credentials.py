@@ -34,15 +34,21 @@ def client(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-async def send(client: str, front: LoginServer, user: dict[str, Any], cluster: dict[str, Any] | None = None) -> Any:
+async def send(
+    client: str, login_server: LoginServer, user: dict[str, Any], cluster: dict[str, Any] | None = None
+) -> Any:
     """Send one request, and return (identity headers, whether a client certificate was presented)."""
-    api = front.open_api(user, cluster)
+    api = login_server.open_api(user, cluster)
     if client == "console":
         await api.request("GET", "/version")
     else:
-        environment = {"PATH": os.environ["PATH"], "HOME": str(front.folder), "KUBECONFIG": str(front.config)}
+        environment = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(login_server.folder),
+            "KUBECONFIG": str(login_server.config),
+        }
         await (await asyncio.create_subprocess_exec("kubectl", "version", env=environment)).wait()
-    return front.seen[-1][1:]
+    return login_server.seen[-1][1:]
 
 
 @pytest.mark.thorough
@@ -59,63 +65,75 @@ async def send(client: str, front: LoginServer, user: dict[str, Any], cluster: d
     ],
 )
 async def test_user_credentials_are_sent(
-    client: str, front: LoginServer, user: dict[str, Any], headers: list[str], has_certificate: bool
+    client: str, login_server: LoginServer, user: dict[str, Any], headers: list[str], has_certificate: bool
 ) -> None:
-    (front.folder / "token").write_text("filed\n")
-    assert await send(client, front, user) == (headers, has_certificate)
+    (login_server.folder / "token").write_text("filed\n")
+    assert await send(client, login_server, user) == (headers, has_certificate)
 
 
-async def test_a_server_without_tls_gets_no_credentials(client: str, front: LoginServer) -> None:
-    credentials = await send(client, front, {**TOKEN, "as": "viewer"}, {"server": front.plain_address})
+async def test_a_server_without_tls_gets_no_credentials(client: str, login_server: LoginServer) -> None:
+    credentials = await send(client, login_server, {**TOKEN, "as": "viewer"}, {"server": login_server.plain_address})
     assert credentials == (["impersonate-user: viewer"], False)
 
 
-async def test_server_with_path_prefix_and_skip_tls_verify(client: str, front: LoginServer) -> None:
-    cluster = {"server": f"{front.url}/k8s/c-1/", "insecure-skip-tls-verify": True, "certificate-authority": None}
-    await send(client, front, TOKEN, cluster)
-    assert front.seen[-1][0] == "/k8s/c-1/version"
+async def test_server_with_path_prefix_and_skip_tls_verify(client: str, login_server: LoginServer) -> None:
+    cluster = {
+        "server": f"{login_server.url}/k8s/c-1/",
+        "insecure-skip-tls-verify": True,
+        "certificate-authority": None,
+    }
+    await send(client, login_server, TOKEN, cluster)
+    assert login_server.seen[-1][0] == "/k8s/c-1/version"
 
 
-async def test_ca_data_may_contain_comments_and_line_breaks(client: str, front: LoginServer) -> None:
-    bundle = "# Autorité\r\n".encode() + (front.folder / "ca.pem").read_bytes().replace(b"\n", b"\r\n")
+async def test_ca_data_may_contain_comments_and_line_breaks(client: str, login_server: LoginServer) -> None:
+    bundle = "# Autorité\r\n".encode() + (login_server.folder / "ca.pem").read_bytes().replace(b"\n", b"\r\n")
     cluster = {"certificate-authority": "", "certificate-authority-data": base64.encodebytes(bundle).decode()}
-    assert await send(client, front, TOKEN, cluster) == ([BEARER], False)
+    assert await send(client, login_server, TOKEN, cluster) == ([BEARER], False)
 
 
 @pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
-async def test_proxy_credentials_are_sent(client: str, front: LoginServer, scheme: str) -> None:
-    assert await send(client, front, TOKEN, {"proxy-url": await front.start_proxy(scheme)}) == ([BEARER], False)
-    handshake = b"".join(front.proxied)
+async def test_proxy_credentials_are_sent(client: str, login_server: LoginServer, scheme: str) -> None:
+    assert await send(client, login_server, TOKEN, {"proxy-url": await login_server.start_proxy(scheme)}) == (
+        [BEARER],
+        False,
+    )
+    handshake = b"".join(login_server.proxied)
     # SOCKS5 prefixes the username and the password with their lengths.
     assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in handshake
     assert b"Bearer" not in handshake
 
 
-async def test_tls_server_name_overrides_hostname(client: str, front: LoginServer) -> None:
-    cluster = {"server": f"https://localhost:{front.port}", "tls-server-name": "127.0.0.1"}
-    assert await send(client, front, TOKEN, cluster) == ([BEARER], False)
+async def test_tls_server_name_overrides_hostname(client: str, login_server: LoginServer) -> None:
+    cluster = {"server": f"https://localhost:{login_server.port}", "tls-server-name": "127.0.0.1"}
+    assert await send(client, login_server, TOKEN, cluster) == ([BEARER], False)
 
 
-async def test_plugin_receives_its_cluster_info(client: str, front: LoginServer) -> None:
+async def test_plugin_receives_its_cluster_info(client: str, login_server: LoginServer) -> None:
     script = f'echo "[\\"$1\\", \\"$NAME\\", $KUBERNETES_EXEC_INFO]" > told; {format_answer(token="own")}'
-    user = front.write_plugin(script, args=["a b"], env=[{"name": "NAME", "value": "c"}], provideClusterInfo=True)
+    user = login_server.write_plugin(
+        script, args=["a b"], env=[{"name": "NAME", "value": "c"}], provideClusterInfo=True
+    )
     extensions = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "lab"}}]
-    assert await send(client, front, user, {"extensions": extensions, "disable-compression": True}) == ([BEARER], False)
-    argument, variable, info = json.loads((front.folder / "told").read_text())
+    assert await send(client, login_server, user, {"extensions": extensions, "disable-compression": True}) == (
+        [BEARER],
+        False,
+    )
+    argument, variable, info = json.loads((login_server.folder / "told").read_text())
     cluster = {
-        "server": front.url,
-        "certificate-authority-data": base64.b64encode((front.folder / "ca.pem").read_bytes()).decode(),
+        "server": login_server.url,
+        "certificate-authority-data": base64.b64encode((login_server.folder / "ca.pem").read_bytes()).decode(),
         "disable-compression": True,
         "config": {"audience": "lab"},
     }
     assert (argument, variable, info["spec"]) == ("a b", "c", {"interactive": False, "cluster": cluster})
 
 
-async def test_plugin_provides_client_certificate(client: str, front: LoginServer) -> None:
-    certificate, key = ((front.folder / name).read_text() for name in CERTIFICATE.values())
-    user = front.write_plugin(format_answer(clientCertificateData=certificate, clientKeyData=key))
-    assert await send(client, front, user) == ([], True)
+async def test_plugin_provides_client_certificate(client: str, login_server: LoginServer) -> None:
+    certificate, key = ((login_server.folder / name).read_text() for name in CERTIFICATE.values())
+    user = login_server.write_plugin(format_answer(clientCertificateData=certificate, clientKeyData=key))
+    assert await send(client, login_server, user) == ([], True)
 
 
-async def test_token_takes_precedence_over_plugin(client: str, front: LoginServer) -> None:
-    assert await send(client, front, {**TOKEN, **front.write_plugin("exit 1")}) == ([BEARER], False)
+async def test_token_takes_precedence_over_plugin(client: str, login_server: LoginServer) -> None:
+    assert await send(client, login_server, {**TOKEN, **login_server.write_plugin("exit 1")}) == ([BEARER], False)

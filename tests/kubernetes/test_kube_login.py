@@ -44,81 +44,85 @@ def build_token_script(expiry: float) -> str:
 
 
 @pytest.mark.thorough
-async def test_plugin_token_is_cached_until_expiry(front: LoginServer, clock: SimpleNamespace) -> None:
-    api = front.open_api(front.write_plugin(build_token_script(clock.now + 25)))
+async def test_plugin_token_is_cached_until_expiry(login_server: LoginServer, clock: SimpleNamespace) -> None:
+    api = login_server.open_api(login_server.write_plugin(build_token_script(clock.now + 25)))
     # Cached at 20s and renewed at 26s. The new token has also expired, but is not renewed again at 27s.
     for advance_s, total_plugin_runs in ((0, 1), (20, 1), (6, 2), (1, 2)):
         clock.now += advance_s
-        assert (await collect_request_errors(api), front.count_runs()) == ([], total_plugin_runs)
+        assert (await collect_request_errors(api), login_server.count_runs()) == ([], total_plugin_runs)
 
 
 @pytest.mark.thorough
-async def test_old_token_is_used_during_early_renewal(front: LoginServer, clock: SimpleNamespace) -> None:
-    api = front.open_api(front.write_plugin(build_token_script(clock.now + 60)))
+async def test_old_token_is_used_during_early_renewal(login_server: LoginServer, clock: SimpleNamespace) -> None:
+    api = login_server.open_api(login_server.write_plugin(build_token_script(clock.now + 60)))
     await collect_request_errors(api)
-    front.write_plugin("echo waiting >&2; exec sleep 600")
+    login_server.write_plugin("echo waiting >&2; exec sleep 600")
     clock.now += 59  # 1s before expiry
     renewal_started = asyncio.Event()
     with show_prompts_by(lambda _: renewal_started.set()):
         assert await collect_request_errors(api) == []
         await renewal_started.wait()
-        assert (await collect_request_errors(api), front.count_runs()) == ([], 2)
+        assert (await collect_request_errors(api), login_server.count_runs()) == ([], 2)
 
 
 @pytest.mark.thorough
-async def test_401_renews_credentials_with_backoff(front: LoginServer, clock: SimpleNamespace) -> None:
-    api = front.open_api(front.write_plugin(format_answer(token="a")))
+async def test_401_renews_credentials_with_backoff(login_server: LoginServer, clock: SimpleNamespace) -> None:
+    api = login_server.open_api(login_server.write_plugin(format_answer(token="a")))
     await collect_request_errors(api)
-    front.token = "b"
+    login_server.token = "b"
     error = "the API server rejected the credentials of the plugin ./plugin (HTTP 401, Unauthorized)"
     # The first 401 reruns the plugin immediately. The backoff is then 1s, 2s and 4s.
     for advance_s, total_plugin_runs in ((0, 2), (0.5, 2), (0.5, 3), (1, 3), (1, 4)):
         clock.now += advance_s
         assert await collect_request_errors(api) == [error]
-        assert front.count_runs() == total_plugin_runs
-    front.write_plugin(format_answer(token="b"))
+        assert login_server.count_runs() == total_plugin_runs
+    login_server.write_plugin(format_answer(token="b"))
     clock.now += 4
     assert await collect_request_errors(api) == []
 
 
-async def test_plugin_failure_is_reported_and_retried_with_backoff(front: LoginServer, clock: SimpleNamespace) -> None:
-    api = front.open_api(front.write_plugin("printf 'log in first\\nusage: x\\n  -h  help\\n' >&2; exit 3"))
+async def test_plugin_failure_is_reported_and_retried_with_backoff(
+    login_server: LoginServer, clock: SimpleNamespace
+) -> None:
+    api = login_server.open_api(
+        login_server.write_plugin("printf 'log in first\\nusage: x\\n  -h  help\\n' >&2; exit 3")
+    )
     # The plugin runs at 0s, 1s and 3s. At 6s, the 4s backoff has not ended.
     for advance_s, total_plugin_runs in ((0, 1), (0, 1), (1, 2), (1, 2), (1, 3), (3, 3)):
         clock.now += advance_s
         (error,) = await collect_request_errors(api)
         assert error == "the kubeconfig plugin ./plugin failed with exit code 3: log in first … -h  help"
-        assert front.count_runs() == total_plugin_runs
+        assert login_server.count_runs() == total_plugin_runs
 
 
 @pytest.mark.thorough
-async def test_401_reloads_kubeconfig(front: LoginServer, clock: SimpleNamespace) -> None:
-    api = front.open_api({"token": "a\n"})
-    front.token = "b"
-    front.write_config({"token": "b"}, {"server": f"{front.url}/another"})
+async def test_401_reloads_kubeconfig(login_server: LoginServer, clock: SimpleNamespace) -> None:
+    api = login_server.open_api({"token": "a\n"})
+    login_server.token = "b"
+    login_server.write_config({"token": "b"}, {"server": f"{login_server.url}/another"})
     assert "points to a different server" in (await collect_request_errors(api))[0]
-    front.write_config({"token": "b", **CERTIFICATE})
+    login_server.write_config({"token": "b", **CERTIFICATE})
     clock.now += 1
     assert await collect_request_errors(api) == []
-    assert front.seen[-1] == ("/version", ["authorization: Bearer b"], True)  # path, headers, has certificate
+    assert login_server.seen[-1] == ("/version", ["authorization: Bearer b"], True)  # path, headers, has certificate
 
 
 async def test_login_prompt_is_shown_and_ignores_request_deadline(
-    front: LoginServer, capfd: pytest.CaptureFixture
+    login_server: LoginServer, capfd: pytest.CaptureFixture
 ) -> None:
-    api = front.open_api(front.write_plugin("printf 'code AB-12: \\033[2J' >&2; sleep 0.2; exit 1"))
+    api = login_server.open_api(login_server.write_plugin("printf 'code AB-12: \\033[2J' >&2; sleep 0.2; exit 1"))
     with pytest.raises(PlatformError, match="plugin failed"):
         await api.request("GET", "/version", deadline_s=0.05)
     assert capfd.readouterr().err == "code AB-12: "
 
 
 @pytest.mark.thorough
-async def test_login_before_ui_start_is_reused(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    user = front.write_plugin(format_answer(token="a"))
-    front.write_config(user)
-    monkeypatch.setenv("KUBECONFIG", str(front.config))
+async def test_login_before_ui_start_is_reused(login_server: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    user = login_server.write_plugin(format_answer(token="a"))
+    login_server.write_config(user)
+    monkeypatch.setenv("KUBECONFIG", str(login_server.config))
     await log_in_ahead("")
-    assert (await collect_request_errors(front.open_api(user)), front.count_runs()) == ([], 1)
+    assert (await collect_request_errors(login_server.open_api(user)), login_server.count_runs()) == ([], 1)
 
 
 @pytest.mark.parametrize(
@@ -137,17 +141,17 @@ async def test_login_before_ui_start_is_reused(front: LoginServer, monkeypatch: 
     ],
 )
 async def test_invalid_plugin_is_reported(
-    front: LoginServer, script: str, fields: dict[str, str], message: str
+    login_server: LoginServer, script: str, fields: dict[str, str], message: str
 ) -> None:
     with pytest.raises(PlatformError, match=message):
-        await front.open_api(front.write_plugin(script, **fields)).request("GET", "/version")
+        await login_server.open_api(login_server.write_plugin(script, **fields)).request("GET", "/version")
 
 
-async def test_silent_plugin_times_out(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_silent_plugin_times_out(login_server: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("SILENT_TIMEOUT_S", "ATTENDED_TIMEOUT_S"):
         monkeypatch.setattr(credential_plugin, name, 0.1)
     with pytest.raises(PlatformError, match="returned no credentials within"):
-        await front.open_api(front.write_plugin("exec sleep 600")).request("GET", "/version")
+        await login_server.open_api(login_server.write_plugin("exec sleep 600")).request("GET", "/version")
 
 
 SIGN_IN_PAGE = {
@@ -167,19 +171,19 @@ SIGN_IN_PAGE = {
         ({"text": "welcome"}, "HTTP 200: welcome"),
     ],
 )
-async def test_gateway_error_is_named_and_retryable(front: LoginServer, response: dict, message: str) -> None:
-    front.answer = lambda: web.Response(**response)
-    with pytest.raises(PlatformError, match=f"^a gateway at {front.url} .*{message}") as failed:
-        await front.open_api({}).request("GET", "/version")
+async def test_gateway_error_is_named_and_retryable(login_server: LoginServer, response: dict, message: str) -> None:
+    login_server.answer = lambda: web.Response(**response)
+    with pytest.raises(PlatformError, match=f"^a gateway at {login_server.url} .*{message}") as failed:
+        await login_server.open_api({}).request("GET", "/version")
     assert failed.value.retryable
     assert not failed.value.missing  # a revert would take its object for gone
 
 
-async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
-    front.answer = lambda: web.Response(status=302, headers={"Location": "/login"})
+async def test_a_websocket_follows_no_redirect(login_server: LoginServer) -> None:
+    login_server.answer = lambda: web.Response(status=302, headers={"Location": "/login"})
     with pytest.raises(PlatformError, match="a redirect to /login"):
-        await front.open_api({}).connect("/forward", {}, "v4").__aenter__()
-    assert len(front.seen) == 1
+        await login_server.open_api({}).connect("/forward", {}, "v4").__aenter__()
+    assert len(login_server.seen) == 1
 
 
 @pytest.mark.parametrize(
@@ -192,17 +196,21 @@ async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
     ],
     ids=["HTTP login rejected", "SOCKS login rejected", "HTTP port closed", "SOCKS port closed"],
 )
-async def test_proxy_failure_identifies_proxy(front: LoginServer, scheme: str, refusal: bytes, message: str) -> None:
+async def test_proxy_failure_identifies_proxy(
+    login_server: LoginServer, scheme: str, refusal: bytes, message: str
+) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         proxy = (
-            await front.start_proxy(scheme, refusal) if refusal else f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
+            await login_server.start_proxy(scheme, refusal)
+            if refusal
+            else f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
         )
         with pytest.raises(PlatformError, match=rf"^the proxy {scheme}://127.0.0.1:\d+ {message}"):
-            await front.open_api({}, {"proxy-url": proxy}).request("GET", "/version")
+            await login_server.open_api({}, {"proxy-url": proxy}).request("GET", "/version")
 
 
 @pytest.mark.parametrize(("field", "value"), [("tls-server-name", "other.test"), ("certificate-authority", "cert.pem")])
-async def test_certificate_error_names_kubeconfig_field(front: LoginServer, field: str, value: str) -> None:
+async def test_certificate_error_names_kubeconfig_field(login_server: LoginServer, field: str, value: str) -> None:
     with pytest.raises(PlatformError, match=f"certificate was rejected .* the kubeconfig {field}"):
-        await front.open_api({}, {field: value}).request("GET", "/version")
+        await login_server.open_api({}, {field: value}).request("GET", "/version")

@@ -87,9 +87,9 @@ async def test_bridge_rejects_other_users_and_browser_requests(url: str, monkeyp
 
 @pytest.mark.parametrize("loop_iterations", range(6))
 async def test_a_connection_that_arrives_as_the_bridge_closes_is_closed_too(
-    front: LoginServer, loop_iterations: int
+    login_server: LoginServer, loop_iterations: int
 ) -> None:
-    bridge = PortBridge(front.open_api({}))  # `front` is a mock API server
+    bridge = PortBridge(login_server.open_api({}))  # `front` is a mock API server
     port = await bridge.open("/api/v1/namespaces/tidb/pods/pd0", 2379)
     with warnings.catch_warnings(record=True) as caught, socket.create_connection(("127.0.0.1", port)):
         gc.collect()

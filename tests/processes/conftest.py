@@ -73,7 +73,7 @@ def nftables(own_network: bool) -> None:
         pytest.skip("it needs root, iproute2 and nftables")
 
 
-class StandIns:
+class MockServers:
     """Sets up mock servers, which a test can start directly, under a playground or from `build_command`.
 
     `hosts` gives the IP address of each store. PD uses the first address.
@@ -178,8 +178,8 @@ class StandIns:
 
 
 @pytest.fixture
-def servers(own_network: bool, tmp_path: Path) -> Iterator[StandIns]:
-    made = StandIns(tmp_path)
+def servers(own_network: bool, tmp_path: Path) -> Iterator[MockServers]:
+    made = MockServers(tmp_path)
     yield made
     made.close()
 
@@ -244,7 +244,7 @@ def write_meta(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topology: dict, 
     return folder
 
 
-def install_unit(servers: StandIns, name: str) -> dict:
+def install_unit(servers: MockServers, name: str) -> dict:
     """Write the unit of a server, and return its row of `meta.yaml`."""
     host, _, port = servers.address[name].partition(":")
     (servers.bin / f"{host}-{name[:-1]}-{port}.service").write_text(f"exec {shlex.join(servers.build_command(name))}")
@@ -254,17 +254,17 @@ def install_unit(servers: StandIns, name: str) -> dict:
     return row | {"port": int(port), "status_port": int(servers.status[name].partition(":")[2])}
 
 
-def control_unit(servers: StandIns, verb: str, name: str) -> None:
+def control_unit(servers: MockServers, verb: str, name: str) -> None:
     host, _, port = servers.address[name].partition(":")
     command = [servers.bin / "systemctl", verb, f"{name[:-1]}-{port}.service"]
     subprocess.run(command, env={"PATH": os.defpath, "SSH_CONNECTION": f"- - {host}"}, check=True)
 
 
 @pytest.fixture
-def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[StandIns]:
+def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[MockServers]:
     if not SSHD_PATH or not Path("/proc").exists():
         pytest.skip("it needs Linux and sshd")
-    servers = StandIns(tmp_path, HOST_ADDRESSES)
+    servers = MockServers(tmp_path, HOST_ADDRESSES)
     port = servers.reserve_port()
 
     shutil.copy(Path(__file__).with_name("systemctl"), servers.bin)

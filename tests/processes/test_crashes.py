@@ -19,10 +19,10 @@ from console.platforms.processes.shell import Shell
 from console.session.live import Session
 from tests.tikv.crash_logs import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_WORDS
 
-from .conftest import DEADLINE_S, StandIns, inject, open_console, revert, wait_for_name
+from .conftest import DEADLINE_S, MockServers, inject, open_console, revert, wait_for_name
 
 
-def crash(servers: StandIns, name: str, file: str, output_text: str) -> None:
+def crash(servers: MockServers, name: str, file: str, output_text: str) -> None:
     """Append text to one of the server's output files, then kill the server."""
     with (servers.folder[name] / file).open("a") as output:
         output.write(output_text)
@@ -43,7 +43,7 @@ async def list_summaries(session: Session) -> list[str]:
 
 
 @pytest.mark.thorough
-async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) -> None:
+async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         await wait_for_log_offsets(session)
@@ -61,7 +61,7 @@ async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) ->
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("has_panicked", [True, False])
-async def test_go_panic_is_read_from_stderr(servers: StandIns, has_panicked: bool) -> None:
+async def test_go_panic_is_read_from_stderr(servers: MockServers, has_panicked: bool) -> None:
     errors = servers.folder["tikv2"] / "errors"
     errors.write_text(GO_PANIC.replace("nil map", "a map of an earlier process"))
     servers.start("pd0", "tikv0", "tikv1")
@@ -75,7 +75,7 @@ async def test_go_panic_is_read_from_stderr(servers: StandIns, has_panicked: boo
 
 
 @pytest.mark.thorough
-async def test_crash_before_the_session_is_reported(servers: StandIns) -> None:
+async def test_crash_before_the_session_is_reported(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}"):
         pass
@@ -85,7 +85,7 @@ async def test_crash_before_the_session_is_reported(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-async def test_systemd_unit_panic_is_read_from_its_host(hosts: StandIns) -> None:
+async def test_systemd_unit_panic_is_read_from_its_host(hosts: MockServers) -> None:
     async with open_console("tiup://lab") as session:
         await wait_for_log_offsets(session)
         crash(hosts, "tikv1", "tikv_stderr.log", GO_PANIC)
@@ -136,7 +136,7 @@ def test_exit_signal_is_read_without_reaping_process(is_reaped: bool) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
-async def test_sigabrt_is_reported_as_crash(servers: StandIns) -> None:
+async def test_sigabrt_is_reported_as_crash(servers: MockServers) -> None:
     servers.start("pd0", "tikv0", "tikv1")
     with subprocess.Popen(servers.build_command("tikv2"), cwd=servers.folder["tikv2"]) as server:
         servers.wait()

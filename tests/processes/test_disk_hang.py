@@ -17,17 +17,17 @@ from console.platforms.processes import host_fault
 from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
-from .conftest import StandIns, inject, open_console, revert, wait_until
+from .conftest import MockServers, inject, open_console, revert, wait_until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("strace"), reason="it needs root and strace")
 
 
-def is_traced(servers: StandIns, name: str) -> bool:
+def is_traced(servers: MockServers, name: str) -> bool:
     return "TracerPid:\t0\n" not in Path(f"/proc/{servers.find(name).pid}/status").read_text()
 
 
 @pytest.mark.thorough
-async def test_disk_hang_blocks_syncs_and_revert_restarts_dead_store(servers: StandIns) -> None:
+async def test_disk_hang_blocks_syncs_and_revert_restarts_dead_store(servers: MockServers) -> None:
     servers.start()
     url = f"http://{servers.status['tikv1']}"
     async with open_console(f"local://{servers.id}") as session, httpx.AsyncClient(trust_env=False) as client:
@@ -46,7 +46,7 @@ async def test_disk_hang_blocks_syncs_and_revert_restarts_dead_store(servers: St
 
 
 @pytest.mark.thorough
-async def test_disk_hang_ends_without_the_console(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_disk_hang_ends_without_the_console(servers: MockServers, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(host_fault, "TIMER_MARGIN_S", 0)
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)

@@ -26,12 +26,12 @@ from console.platforms.processes.ports import locate_instance
 from console.tikv.tls import NO_TLS
 from console.util.structs import replace
 
-from .conftest import DEADLINE_S, STORES, StandIns, is_listening, open_console, wait_until
+from .conftest import DEADLINE_S, STORES, MockServers, is_listening, open_console, wait_until
 
 pytestmark = pytest.mark.thorough
 
 
-async def discover_servers(servers: StandIns) -> dict[str, InstanceFacts]:
+async def discover_servers(servers: MockServers) -> dict[str, InstanceFacts]:
     lab = await find_local_lab(servers.id, NO_TLS)
     listed = await lab.list_instances()
     await lab.disconnect()
@@ -39,7 +39,7 @@ async def discover_servers(servers: StandIns) -> dict[str, InstanceFacts]:
 
 
 @contextmanager
-def run_idle_program(servers: StandIns, command_line: str) -> Iterator[None]:
+def run_idle_program(servers: MockServers, command_line: str) -> Iterator[None]:
     """Run a process that has this command line and does nothing, for discovery to find."""
     program, *options = command_line.split()
     (servers.bin.parent / program).write_text("print(flush=True); input()")
@@ -56,14 +56,14 @@ def run_idle_program(servers: StandIns, command_line: str) -> Iterator[None]:
     ids=["this PD", "embedded storage", "another PD"],
 )
 async def test_a_tidb_belongs_to_the_cluster_whose_data_it_serves(
-    servers: StandIns, options: str, is_member: bool
+    servers: MockServers, options: str, is_member: bool
 ) -> None:
     servers.start("pd0")
     with run_idle_program(servers, f"tidb-server {options.format(pd=servers.address['pd0'])}"):
         assert ("tidb0" in await discover_servers(servers)) == is_member
 
 
-async def test_pd_microservice_is_reported_as_unmonitored(servers: StandIns) -> None:
+async def test_pd_microservice_is_reported_as_unmonitored(servers: MockServers) -> None:
     servers.start("pd0")
     with run_idle_program(servers, f"pd-server services tso --backend-endpoints=http://{servers.address['pd0']}"):
         lab = await find_local_lab(servers.id, NO_TLS)
@@ -72,14 +72,14 @@ async def test_pd_microservice_is_reported_as_unmonitored(servers: StandIns) -> 
     assert lab.list_notes() == ["PD microservices are not monitored: tso"]
 
 
-async def test_member_number_comes_from_pd_name(servers: StandIns) -> None:
+async def test_member_number_comes_from_pd_name(servers: MockServers) -> None:
     servers.pd_name = "pd-2"
     servers.update_pd()
     servers.start("pd0")
     assert list(await discover_servers(servers)) == ["pd2"]
 
 
-async def test_listen_and_advertised_addresses_may_differ(servers: StandIns) -> None:
+async def test_listen_and_advertised_addresses_may_differ(servers: MockServers) -> None:
     servers.advertised = {name: f"127.0.0.9:{servers.reserve_port()}" for name in servers.address}
     servers.update_pd()
     servers.start()
@@ -92,7 +92,7 @@ async def test_listen_and_advertised_addresses_may_differ(servers: StandIns) -> 
         assert await session.wait_until(lambda: list_healthy() == ["pd0", *STORES], DEADLINE_S), list_healthy()
 
 
-async def test_shared_status_port_does_not_affect_other_store(servers: StandIns) -> None:
+async def test_shared_status_port_does_not_affect_other_store(servers: MockServers) -> None:
     servers.status["tikv1"] = servers.status["tikv0"]
     servers.start("pd0", "tikv0", "tikv2")
     servers.start("tikv1")  # starts last, so tikv0 owns the status port
@@ -107,7 +107,7 @@ async def test_shared_status_port_does_not_affect_other_store(servers: StandIns)
     assert list_notes(cluster)[0].endswith("no dedicated status port, so monitored by process and PD state only: tikv1")
 
 
-async def test_tombstone_store_is_removed_from_view(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_tombstone_store_is_removed_from_view(servers: MockServers, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0.1)
     monkeypatch.setattr(local, "URGENT_SEARCH_PERIOD_S", 0.1)
     servers.start()
@@ -121,7 +121,7 @@ async def test_tombstone_store_is_removed_from_view(servers: StandIns, monkeypat
 
 
 async def test_tombstone_address_is_ignored_until_store_is_up(
-    servers: StandIns, monkeypatch: pytest.MonkeyPatch
+    servers: MockServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0.1)
     monkeypatch.setattr(local, "SEARCH_PERIOD_S", 0.1)
@@ -135,7 +135,7 @@ async def test_tombstone_address_is_ignored_until_store_is_up(
         assert await session.wait_until(lambda: "tikv2" in session.view().cluster.instances, DEADLINE_S)
 
 
-async def test_store_with_deleted_config_is_identified_by_port(servers: StandIns) -> None:
+async def test_store_with_deleted_config_is_identified_by_port(servers: MockServers) -> None:
     servers.start("pd0")
     command = [word for word in servers.build_command("tikv1") if not word.startswith(("--addr", "--advertise-addr"))]
     # The mock listens on STANDIN_ADDR, so neither its command line nor a config file reveals the address.
@@ -148,7 +148,7 @@ async def test_store_with_deleted_config_is_identified_by_port(servers: StandIns
     assert [facts.id for facts in listed.values() if facts.pid == store.pid] == [f"store@{servers.address['tikv1']}"]
 
 
-async def test_member_is_probed_at_its_bound_address(servers: StandIns) -> None:
+async def test_member_is_probed_at_its_bound_address(servers: MockServers) -> None:
     port = servers.address["pd0"].partition(":")[2]
     servers.address["pd0"] = servers.status["pd0"] = f"127.0.0.7:{port}"
     servers.update_pd()
@@ -167,7 +167,7 @@ async def test_member_is_probed_at_its_bound_address(servers: StandIns) -> None:
     ids=["most stores are remote", "a remote store is down"],
 )
 async def test_quorum_guard_counts_stores_on_other_hosts(
-    servers: StandIns, local_stores: list[str], remote_state: str, reason: str
+    servers: MockServers, local_stores: list[str], remote_state: str, reason: str
 ) -> None:
     servers.advertised["remote"] = "127.0.0.9:7"
     servers.states["remote"] = remote_state
@@ -179,7 +179,7 @@ async def test_quorum_guard_counts_stores_on_other_hosts(
     assert reason in refusal.reason
 
 
-async def test_discovery_waits_for_starting_pd(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_discovery_waits_for_starting_pd(servers: MockServers, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster_id = servers.id
     servers.id = ""  # the mock PD acts as if it were still starting
     servers.update_pd()

@@ -22,10 +22,10 @@ from console.platforms.processes.local import LocalLab
 from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
-from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
+from .conftest import MockServers, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
 
-async def test_killed_store_is_diagnosed_and_restarted_without_secrets(servers: StandIns) -> None:
+async def test_killed_store_is_diagnosed_and_restarted_without_secrets(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         injection = await inject(session, "kill", "tikv1")
@@ -39,7 +39,7 @@ async def test_killed_store_is_diagnosed_and_restarted_without_secrets(servers: 
 
 
 @pytest.mark.thorough
-async def test_pause_and_stop_are_distinguished(servers: StandIns) -> None:
+async def test_pause_and_stop_are_distinguished(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         await inject(session, "pause", "tikv0")
@@ -54,7 +54,7 @@ async def test_pause_and_stop_are_distinguished(servers: StandIns) -> None:
     assert all(map(is_listening, servers.status.values()))
 
 
-async def test_consent_applies_to_one_cluster_id(servers: StandIns) -> None:
+async def test_consent_applies_to_one_cluster_id(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}", is_allowed=False) as session:
         assert "`chaos-console allow --local" in await refuse(session, "pause", "tikv0")
@@ -67,7 +67,7 @@ async def test_consent_applies_to_one_cluster_id(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-def test_allow_requires_confirmation_and_is_audited(servers: StandIns, capsys: pytest.CaptureFixture[str]) -> None:
+def test_allow_requires_confirmation_and_is_audited(servers: MockServers, capsys: pytest.CaptureFixture[str]) -> None:
     servers.start()
     consent = get_cluster_folder() / f"{servers.id}.allowed"
     args = ["allow", "--local", servers.id]
@@ -80,7 +80,7 @@ def test_allow_requires_confirmation_and_is_audited(servers: StandIns, capsys: p
     assert all(word in printed for word in ('"allow"', '"revoke"', servers.id))
 
 
-async def test_process_with_a_reused_pid_gets_no_signal(servers: StandIns) -> None:
+async def test_process_with_a_reused_pid_gets_no_signal(servers: MockServers) -> None:
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)
     store = (await lab.list_instances())[-1]
@@ -101,7 +101,7 @@ async def test_process_with_a_reused_pid_gets_no_signal(servers: StandIns) -> No
 
 
 @pytest.mark.thorough
-async def test_restarted_server_ends_with_the_playground(servers: StandIns) -> None:
+async def test_restarted_server_ends_with_the_playground(servers: MockServers) -> None:
     playground = servers.start_playground("tiup-playground")
     async with open_console(f"local://{servers.id}") as session:
         assert session.view().project == "lab"
@@ -113,7 +113,7 @@ async def test_restarted_server_ends_with_the_playground(servers: StandIns) -> N
 
 
 @pytest.mark.thorough
-async def test_faults_that_would_end_playground_are_refused(servers: StandIns) -> None:
+async def test_faults_that_would_end_playground_are_refused(servers: MockServers) -> None:
     servers.start_playground("tiup-playground-ng")
     async with open_console(f"local://{servers.id}") as session:
         for kind, target in (("kill", "pd0"), ("rolling-restart", "all-stores")):
@@ -123,7 +123,7 @@ async def test_faults_that_would_end_playground_are_refused(servers: StandIns) -
 
 
 @pytest.mark.thorough
-def test_documented_quick_start_is_repeatable(servers: StandIns) -> None:
+def test_documented_quick_start_is_repeatable(servers: MockServers) -> None:
     page = (Path(__file__).parents[2] / "docs/connect.md").read_text().partition("## TiUP and bare processes")[2]
     lines = [shlex.split(line, comments=True) for line in page.split("```")[1].strip().splitlines()]
     allow, kill, status, revert_all = (args[1:] for args in lines if args[0] == "chaos-console")
@@ -138,7 +138,7 @@ def test_documented_quick_start_is_repeatable(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-def test_watchdog_restarts_server_after_console_is_killed(servers: StandIns) -> None:
+def test_watchdog_restarts_server_after_console_is_killed(servers: MockServers) -> None:
     servers.start()
     assert run(["allow", "--local", servers.id, "--yes"]) == ExitCode.OK
     args = ("inject", "kill", "tikv2", "--local", servers.id, "--watch", "--allow-quorum-loss")
@@ -159,7 +159,7 @@ def test_watchdog_restarts_server_after_console_is_killed(servers: StandIns) -> 
 
 
 @pytest.mark.thorough
-async def test_store_using_pd_alias_is_discovered(servers: StandIns) -> None:
+async def test_store_using_pd_alias_is_discovered(servers: MockServers) -> None:
     servers.start("pd0", "tikv0", "tikv1")
     command = [
         word.replace("--pd-endpoints=127.0.0.1", "--pd-endpoints=db1") for word in servers.build_command("tikv2")
@@ -175,8 +175,8 @@ async def test_store_using_pd_alias_is_discovered(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-async def test_multiple_clusters_require_a_choice(servers: StandIns, tmp_path: Path) -> None:
-    other = StandIns(tmp_path / "other")
+async def test_multiple_clusters_require_a_choice(servers: MockServers, tmp_path: Path) -> None:
+    other = MockServers(tmp_path / "other")
     servers.start()
     other.start()
     try:

@@ -17,7 +17,7 @@ from console.platforms.processes import host_fault
 from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
-from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
+from .conftest import MockServers, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
 pytestmark = pytest.mark.usefixtures("nftables")
 CONNECTED, BLOCKED = [True, True], [False, False]  # over the old connection, and over a new one
@@ -29,11 +29,11 @@ def read_ruleset() -> str:
     return subprocess.run(["nft", "list", "ruleset"], capture_output=True, text=True, check=True).stdout
 
 
-def read_cgroups(servers: StandIns) -> list[str]:
+def read_cgroups(servers: MockServers) -> list[str]:
     return [Path(f"/proc/{servers.find(name).pid}/cgroup").read_text() for name in servers.address]
 
 
-async def list_blocked_links(servers: StandIns, links: tuple[tuple[str, str], ...] = LINKS) -> set[tuple[str, str]]:
+async def list_blocked_links(servers: MockServers, links: tuple[tuple[str, str], ...] = LINKS) -> set[tuple[str, str]]:
     found = await asyncio.gather(*(asyncio.to_thread(servers.probe_link, a, servers.address[b]) for a, b in links))
     assert all(answers in (CONNECTED, BLOCKED) for answers in found), found
     return {link for link, answers in zip(links, found, strict=True) if answers == BLOCKED}
@@ -49,7 +49,7 @@ async def list_blocked_links(servers: StandIns, links: tuple[tuple[str, str], ..
         ("cut-between", "tikv0~tikv1", {("tikv0", "tikv1"), ("tikv1", "tikv0")}),
     ],
 )
-async def test_partition_isolates_only_its_servers(servers: StandIns, kind: str, target: str, blocked: set) -> None:
+async def test_partition_isolates_only_its_servers(servers: MockServers, kind: str, target: str, blocked: set) -> None:
     servers.start()
     original_cgroups = read_cgroups(servers)
     urls = [f"http://{address}/status" for address in servers.address.values()]
@@ -66,7 +66,7 @@ async def test_partition_isolates_only_its_servers(servers: StandIns, kind: str,
 
 
 @pytest.mark.thorough
-async def test_partitioned_zone_stays_connected_internally(servers: StandIns) -> None:
+async def test_partitioned_zone_stays_connected_internally(servers: MockServers) -> None:
     servers.start()
     assert await list_blocked_links(servers) == set()
     original_cgroups = read_cgroups(servers)
@@ -94,7 +94,7 @@ async def test_partitioned_zone_stays_connected_internally(servers: StandIns) ->
 
 
 @pytest.mark.thorough
-async def test_delay_affects_one_process(servers: StandIns) -> None:
+async def test_delay_affects_one_process(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         await inject(session, "latency", "tikv0", delay=1500)  # longer than the mock server's timeout
@@ -105,7 +105,7 @@ async def test_delay_affects_one_process(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-async def test_cpu_limit_is_diagnosed_and_reverted(servers: StandIns) -> None:
+async def test_cpu_limit_is_diagnosed_and_reverted(servers: MockServers) -> None:
     servers.start()
     original_cgroups = read_cgroups(servers)
     async with open_console(f"local://{servers.id}") as session:
@@ -119,7 +119,7 @@ async def test_cpu_limit_is_diagnosed_and_reverted(servers: StandIns) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("has_timer", [True, False])
 async def test_a_partition_ends_without_the_console(
-    servers: StandIns, monkeypatch: pytest.MonkeyPatch, has_timer: bool
+    servers: MockServers, monkeypatch: pytest.MonkeyPatch, has_timer: bool
 ) -> None:
     """The timer removes the rules. If it is killed too, they expire in the kernel."""
     monkeypatch.setattr(host_fault, "TIMER_MARGIN_S", 0)
@@ -142,7 +142,7 @@ async def test_a_partition_ends_without_the_console(
 
 
 @pytest.mark.thorough
-async def test_memory_limit_requires_dedicated_cgroup(servers: StandIns) -> None:
+async def test_memory_limit_requires_dedicated_cgroup(servers: MockServers) -> None:
     servers.start()
     current_cgroup = (
         Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text().partition(":memory:")[2].partition("\n")[0]

@@ -46,7 +46,7 @@ from console.session import scratch_labs
 from console.session.live import Session
 from console.settings import get_state_dir
 
-from .conftest import StandIns, inject, open_console, refuse, revert, wait_until
+from .conftest import MockServers, inject, open_console, refuse, revert, wait_until
 
 OWNER_UID = 4001
 OTHER_UID = 4002
@@ -404,7 +404,7 @@ async def test_disk_error_revert_restarts_store_with_its_data(programs: Path) ->
 
 
 @pytest.mark.thorough
-async def test_other_clusters_refuse_destructive_faults(servers: StandIns) -> None:
+async def test_other_clusters_refuse_destructive_faults(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         for kind in (kind for kind, fault in FAULTS.items() if fault.needs_scratch):

@@ -24,7 +24,7 @@ from console.platforms.processes.local_choice import find_local_lab
 from console.platforms.processes.users import User, find_account, open_as
 from console.tikv.tls import NO_TLS
 
-from .conftest import StandIns, wait_until
+from .conftest import MockServers, wait_until
 from .plans import plan_fault
 
 SYSTEM_PYTHON = "/usr/bin/python3"  # other users may not be able to reach that of the tests
@@ -45,7 +45,7 @@ def users() -> Iterator[list[User]]:
         yield [find_account(name) for name in names]
 
 
-class SharedHost(StandIns):
+class SharedHost(MockServers):
     """Mock servers owned by the first of two users. Only root can access the `private` directory."""
 
     def __init__(self, folder: Path, owner: User, stranger: User) -> None:

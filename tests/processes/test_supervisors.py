@@ -24,14 +24,14 @@ from console.platforms.processes.local_choice import find_local_lab
 from console.settings import get_state_dir
 from console.tikv.tls import NO_TLS
 
-from .conftest import StandIns, inject, open_console, revert, wait_until
+from .conftest import MockServers, inject, open_console, revert, wait_until
 from .plans import plan_fault
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
 
 
 @pytest.fixture
-def unit(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+def unit(servers: MockServers, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """Run tikv0 in a service's cgroup under the mock systemctl, and yield the unit's state file."""
     name = f"tikv-{servers.id}.service"
     roots = (Path(control_groups.MOUNT, "unified"), Path(control_groups.MOUNT))
@@ -55,7 +55,7 @@ def unit(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     (root / name).rmdir()
 
 
-async def end_and_revert(servers: StandIns, fault_type: str) -> psutil.Process:
+async def end_and_revert(servers: MockServers, fault_type: str) -> psutil.Process:
     """Return the process of tikv0 after a fault and its revert."""
     lab = await find_local_lab(servers.id, NO_TLS)
     kind = load_platform("processes").kinds[fault_type]
@@ -76,13 +76,13 @@ async def end_and_revert(servers: StandIns, fault_type: str) -> psutil.Process:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault_type", ["kill", "restart"])
-async def test_restarted_unit_stays_under_systemd(servers: StandIns, unit: Path, fault_type: str) -> None:
+async def test_restarted_unit_stays_under_systemd(servers: MockServers, unit: Path, fault_type: str) -> None:
     after = await end_and_revert(servers, fault_type)
     assert f"pid={after.pid} " in unit.read_text()
 
 
 @pytest.mark.thorough
-async def test_fault_is_refused_if_systemctl_fails(servers: StandIns, unit: Path) -> None:
+async def test_fault_is_refused_if_systemctl_fails(servers: MockServers, unit: Path) -> None:
     (servers.bin / "systemctl").write_text("#!/bin/sh\necho no bus >&2; exit 1")
     assert "systemctl failed (no bus); try --tiup" in await find_refusal(servers)
 
@@ -90,7 +90,7 @@ async def test_fault_is_refused_if_systemctl_fails(servers: StandIns, unit: Path
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault_type", ["kill", "stop"])
 @pytest.mark.parametrize("program", ["runsv", "supervisord"])
-async def test_restarted_server_stays_under_its_supervisor(servers: StandIns, program: str, fault_type: str) -> None:
+async def test_restarted_server_stays_under_its_supervisor(servers: MockServers, program: str, fault_type: str) -> None:
     if not shutil.which(program):
         pytest.skip(f"it needs {program}")
     folder = servers.folder["tikv0"]
@@ -114,7 +114,7 @@ async def test_restarted_server_stays_under_its_supervisor(servers: StandIns, pr
             supervisor.kill()
 
 
-async def find_refusal(servers: StandIns) -> str:
+async def find_refusal(servers: MockServers) -> str:
     lab = await find_local_lab(servers.id, NO_TLS)
     try:
         with pytest.raises(PlatformError) as refused:
@@ -132,7 +132,7 @@ async def find_refusal(servers: StandIns) -> str:
         ('echo >made.toml; "$@" --config made.toml & rm made.toml; wait', "can no longer read made.toml"),
     ],
 )
-async def test_kill_without_a_revert_is_refused(servers: StandIns, script: str, reason: str) -> None:
+async def test_kill_without_a_revert_is_refused(servers: MockServers, script: str, reason: str) -> None:
     servers.start("pd0", "tikv1", "tikv2")
     with subprocess.Popen(
         ["sh", "-c", script, "sh", *servers.build_command("tikv0")], cwd=servers.folder["tikv0"]
@@ -149,7 +149,7 @@ async def test_kill_without_a_revert_is_refused(servers: StandIns, script: str, 
 
 
 @pytest.mark.thorough
-async def test_command_line_secret_is_stored_only_until_revert(servers: StandIns) -> None:
+async def test_command_line_secret_is_stored_only_until_revert(servers: MockServers) -> None:
     build_plain_command = servers.build_command
     servers.build_command = lambda name: [*build_plain_command(name), "--storage.s3.secret_access_key=hunter2"]
     servers.start()

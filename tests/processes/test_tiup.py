@@ -33,7 +33,7 @@ from tests.support.ports import reserve_port
 from .conftest import (
     DEADLINE_S,
     HOST_ADDRESSES,
-    StandIns,
+    MockServers,
     control_unit,
     inject,
     install_unit,
@@ -56,7 +56,7 @@ def edit_topology() -> Iterator[dict]:
 
 
 @pytest.mark.thorough
-async def test_kill_and_revert_use_one_ssh_connection_per_host(hosts: StandIns, tmp_path: Path) -> None:
+async def test_kill_and_revert_use_one_ssh_connection_per_host(hosts: MockServers, tmp_path: Path) -> None:
     async with open_console("tiup://lab") as session:
         await inject(session, "kill", "tikv1")
         assert hosts.find("tikv1") is None
@@ -67,7 +67,7 @@ async def test_kill_and_revert_use_one_ssh_connection_per_host(hosts: StandIns, 
 
 
 @pytest.mark.thorough
-async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: StandIns) -> None:
+async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: MockServers) -> None:
     async with open_console("tiup://lab") as session:
 
         async def wait_for(condition: Callable[[Cluster], object]) -> None:
@@ -104,7 +104,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: StandIn
 
 @pytest.mark.thorough
 async def test_tombstone_store_is_left_out_until_its_address_is_reused(
-    hosts: StandIns, monkeypatch: pytest.MonkeyPatch
+    hosts: MockServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0)
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
@@ -118,7 +118,7 @@ async def test_tombstone_store_is_left_out_until_its_address_is_reused(
 
 
 @pytest.mark.thorough
-async def test_server_is_probed_at_the_address_that_this_machine_reaches(hosts: StandIns) -> None:
+async def test_server_is_probed_at_the_address_that_this_machine_reaches(hosts: MockServers) -> None:
     with edit_topology() as topology:
         row = topology["tikv_servers"][0]
         row |= {"manage_host": row["host"], "host": "127.0.0.5", "advertise_addr": "db1.example:7"}
@@ -170,7 +170,7 @@ async def test_corrupt_topology_and_unknown_roles_are_reported(tmp_path: Path, m
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault_type", ["pause", "stop"])
-async def test_remote_timer_reverts_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, fault_type: str) -> None:
+async def test_remote_timer_reverts_fault(hosts: MockServers, monkeypatch: pytest.MonkeyPatch, fault_type: str) -> None:
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds[fault_type]
@@ -183,7 +183,7 @@ async def test_remote_timer_reverts_fault(hosts: StandIns, monkeypatch: pytest.M
 
 
 @pytest.mark.thorough
-async def test_unfinished_stop_keeps_timer_until_revert(hosts: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unfinished_stop_keeps_timer_until_revert(hosts: MockServers, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(platform, "LAST_GRACE_S", 0)
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds["stop"]
@@ -224,7 +224,7 @@ def test_ssh_directory_is_removed_when_console_is_killed() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.usefixtures("nftables")
-async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: StandIns) -> None:
+async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: MockServers) -> None:
     async with open_console("tiup://lab") as session:
         await inject(session, "cut-between", "tikv1~tikv2")
         links = [hosts.probe_link("tikv2", hosts.address[name]) for name in ("tikv1", "tikv0")]
@@ -243,7 +243,7 @@ async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: Stand
 
 
 @pytest.mark.thorough
-async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, tmp_path: Path) -> None:
+async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: MockServers, tmp_path: Path) -> None:
     (tmp_path / "known").write_text("")
     checks = await load_platform("processes").check_setup("tiup://lab", Settings())
     assert {c.ok for c in checks} == {False}

@@ -149,14 +149,14 @@ def test_unwritable_path_fails_before_run(tmp_path: Path) -> None:
         collect_results("x", tmp_path / "file" / "junit.xml", None, lambda _: pytest.fail("it ran"))
 
 
-async def test_stopped_campaign_reports_outage_and_skipped_runs(stage: CampaignSession) -> None:
-    stage.ends = {
+async def test_stopped_campaign_reports_outage_and_skipped_runs(campaign_session: CampaignSession) -> None:
+    campaign_session.ends = {
         "tier-client": {"outage": "Nothing was served for 3 s", "outage_s": 3.0},
         "domain-n-1": {"outage": "Nothing was served for 10 s", "outage_s": 10.0},
     }
-    await begin_campaign(stage, build_campaign(budget={"time": 120}))
-    await create_runner(stage).run()
-    record = await read_campaign_record(stage)
+    await begin_campaign(campaign_session, build_campaign(budget={"time": 120}))
+    await create_runner(campaign_session).run()
+    record = await read_campaign_record(campaign_session)
     results = Results("")
     results.add_campaign(record)
     root = fromstring(build_junit(results))

@@ -174,13 +174,13 @@ def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
     keys = [*"nfFyCeRAazv3jk", "enter", "enter", "escape", "escape", "escape", "space", "tab", "right"]
 
     async def script(session):
-        async with open_app(session, size=(80, 24)) as d:
+        async with open_app(session, size=(80, 24)) as ui:
             await start_test(session, "store-kill")
-            d.app.tick()
+            ui.app.tick()
             while not any(row.phase == "rejoining" for row in session.view().checklist.rows):
-                d.app.post_message(Key(chance.choice(keys), None))
+                ui.app.post_message(Key(chance.choice(keys), None))
                 await asyncio.sleep(0.4)
-            assert not d.app.error_places
+            assert not ui.app.error_places
         assert (await wait_for_result(session)).verdict == "PASS"
         assert len(session.actor.injections) == 1
 

@@ -112,8 +112,8 @@ def test_summary_marks_data_as_not_checked() -> None:
 
 async def test_save_key_writes_svg_and_markdown(tmp_path) -> None:
     view = (await asyncio.to_thread(play, *STEPS))[-1]
-    async with open_app(view=view, screenshot_dir=tmp_path / "cards") as d:
-        await d.press("S")
+    async with open_app(view=view, screenshot_dir=tmp_path / "cards") as ui:
+        await ui.press("S")
     page, picture = sorted((tmp_path / "cards").iterdir())
     assert f"]({picture.name})" in page.read_text()
     assert "| 1 | kill tikv1 | 22s | 0.1s |" in page.read_text()

@@ -14,44 +14,44 @@ from .fake_session import FakeSession
 
 
 async def test_a_check_starts_only_after_its_preview() -> None:
-    async with open_app(size=(80, 24)) as d:
-        await d.press("C")
-        assert "chaos-console-check." in d.screen_text
-        assert not d.session.list_calls("start check")
-        await d.press("enter")
-        assert d.session.list_calls("start check") == [(CheckRequest(),)]
+    async with open_app(size=(80, 24)) as ui:
+        await ui.press("C")
+        assert "chaos-console-check." in ui.screen_text
+        assert not ui.session.list_calls("start check")
+        await ui.press("enter")
+        assert ui.session.list_calls("start check") == [(CheckRequest(),)]
 
 
 async def test_a_refused_check_says_why_and_cannot_be_started() -> None:
-    async with open_app(FakeSession(refusal=Refusal("CHECK", "a TiDB has registered")), size=(80, 24)) as d:
-        await d.press("C", "enter")
-        assert "a TiDB has registered" in d.screen_text
-        assert not d.session.list_calls("start check")
+    async with open_app(FakeSession(refusal=Refusal("CHECK", "a TiDB has registered")), size=(80, 24)) as ui:
+        await ui.press("C", "enter")
+        assert "a TiDB has registered" in ui.screen_text
+        assert not ui.session.list_calls("start check")
 
 
 async def test_a_wide_bar_has_the_longest_write_gap() -> None:
-    async with open_app(size=(120, 40), view=fakes.build_checking()) as d:
-        await d.press("C")
-        assert "longest write gap 12.0s" in d.screen_text
+    async with open_app(size=(120, 40), view=fakes.build_checking()) as ui:
+        await ui.press("C")
+        assert "longest write gap 12.0s" in ui.screen_text
 
 
 async def test_bar_shows_counts_and_check_screen_keys_work() -> None:
-    async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
-        assert "4,812 operations checked, 7 writes got no response, no violation" in d.read_text("#throughput")
-        await d.press("C", "S", "x")  # Open the check, enable stale reads, and stop it.
-        assert " kill on tik" in d.screen_text
-        assert (d.session.list_calls("stale reads"), d.session.list_calls("stop check")) == ([(True,)], [()])
-        await d.press("C")
-        assert d.is_screen(Dashboard)
+    async with open_app(size=(80, 24), view=fakes.build_checking()) as ui:
+        assert "4,812 operations checked, 7 writes got no response, no violation" in ui.read_text("#throughput")
+        await ui.press("C", "S", "x")  # Open the check, enable stale reads, and stop it.
+        assert " kill on tik" in ui.screen_text
+        assert (ui.session.list_calls("stale reads"), ui.session.list_calls("stop check")) == ([(True,)], [()])
+        await ui.press("C")
+        assert ui.is_screen(Dashboard)
 
 
 async def test_violation_details_open_consistency_screen() -> None:
-    async with open_app(size=(80, 24), view=fakes.build_checking(is_violated=True)) as d:
-        d.app.show_details("data")
-        await d.wait_until_idle()
-        assert d.is_screen(ConsistencyScreen)
-        assert "write 44 at tikv0, 291.880 to 291.900s" in d.screen_text
-        assert "read 41 at tikv2, 294.400 to 294.410s" in d.screen_text
+    async with open_app(size=(80, 24), view=fakes.build_checking(is_violated=True)) as ui:
+        ui.app.show_details("data")
+        await ui.wait_until_idle()
+        assert ui.is_screen(ConsistencyScreen)
+        assert "write 44 at tikv0, 291.880 to 291.900s" in ui.screen_text
+        assert "read 41 at tikv2, 294.400 to 294.410s" in ui.screen_text
 
 
 def test_violation_stays_marked_at_its_time() -> None:

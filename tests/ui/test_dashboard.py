@@ -26,113 +26,113 @@ from .fake_session import FakeSession
 TOPOLOGY, THROUGHPUT, FAULTS, DETECTION, DIAGNOSIS = range(5)  # pane indexes
 
 
-def get_opened_pane(d: object) -> int:
-    return d.app.current.open_pane  # type: ignore[attr-defined,no-any-return]
+def get_opened_pane(ui: object) -> int:
+    return ui.app.current.open_pane  # type: ignore[attr-defined,no-any-return]
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_tab_and_digits_choose_the_pane(size: tuple[int, int]) -> None:
-    async with open_app(size=size) as d:
-        seen = [get_opened_pane(d)]
+    async with open_app(size=size) as ui:
+        seen = [get_opened_pane(ui)]
         for _ in range(5):
-            await d.press("tab")
-            seen.append(get_opened_pane(d))
+            await ui.press("tab")
+            seen.append(get_opened_pane(ui))
         assert seen == [TOPOLOGY, THROUGHPUT, FAULTS, DETECTION, DIAGNOSIS, TOPOLOGY]
-        await d.press("shift+tab")
-        assert get_opened_pane(d) == DIAGNOSIS
+        await ui.press("shift+tab")
+        assert get_opened_pane(ui) == DIAGNOSIS
         for digit in "13524":
-            await d.press(digit)
-            assert get_opened_pane(d) == int(digit) - 1
-            assert isinstance(d.app.focused, Pane)
-            assert d.app.focused.number == int(digit)
+            await ui.press(digit)
+            assert get_opened_pane(ui) == int(digit) - 1
+            assert isinstance(ui.app.focused, Pane)
+            assert ui.app.focused.number == int(digit)
 
 
 async def test_compact_shows_all_five_panes() -> None:
-    async with open_app(size=(80, 24), view=fakes.build_detected()) as d:
+    async with open_app(size=(80, 24), view=fakes.build_detected()) as ui:
         for n in range(1, 6):
-            await d.press(str(n))
-            heights = [p.size.height for p in d.app.current.panes]  # type: ignore[attr-defined]
+            await ui.press(str(n))
+            heights = [p.size.height for p in ui.app.current.panes]  # type: ignore[attr-defined]
             assert heights == [12, 7, 1, 1, 12]  # Faults and detection collapse to one line.
             for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
-                assert title in d.screen_text
-            assert "ctrl+r" in d.screen_text.splitlines()[0]
+                assert title in ui.screen_text
+            assert "ctrl+r" in ui.screen_text.splitlines()[0]
 
 
 @pytest.mark.parametrize("size", [(40, 10), (80, 24), (160, 48)])
 async def test_zoom_shows_pane_full_screen_until_esc(size: tuple[int, int]) -> None:
-    async with open_app(size=size, view=fakes.build_diagnosed()) as d:
-        diagnosis = d.app.current.query_one("#diagnosis")
-        await d.press("tab", "tab", "tab", "tab")
+    async with open_app(size=size, view=fakes.build_diagnosed()) as ui:
+        diagnosis = ui.app.current.query_one("#diagnosis")
+        await ui.press("tab", "tab", "tab", "tab")
         before = diagnosis.size
-        await d.press("z")
-        assert diagnosis.size == (size[0], size[1] - d.app.current.query_one("Bars").size.height - 2)
-        assert "Topology" not in d.screen_text
-        await d.press("tab")
-        assert "Diagnosis" not in d.screen_text
-        assert "Topology" in d.screen_text
-        await d.press("5", "escape")
+        await ui.press("z")
+        assert diagnosis.size == (size[0], size[1] - ui.app.current.query_one("Bars").size.height - 2)
+        assert "Topology" not in ui.screen_text
+        await ui.press("tab")
+        assert "Diagnosis" not in ui.screen_text
+        assert "Topology" in ui.screen_text
+        await ui.press("5", "escape")
         assert diagnosis.size == before
 
 
 @pytest.mark.parametrize("key", ["enter", "z"])
 async def test_collapsed_panes_open_full_screen(key: str) -> None:
-    async with open_app(size=(40, 10), view=fakes.build_detected()) as d:
+    async with open_app(size=(40, 10), view=fakes.build_detected()) as ui:
         for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
-            assert title in d.screen_text
+            assert title in ui.screen_text
         for number, inside in (("1", "tikv0"), ("4", "0.3s"), ("5", "No incident")):
-            await d.press(number)
-            assert inside in d.screen_text
-        await d.press("escape", "tab")
-        assert "open" in d.read_text("Footer")
-        assert "tikv2" not in d.screen_text
-        await d.press(key)
-        assert "tikv2" in d.screen_text
-        assert "open" not in d.read_text("Footer")
+            await ui.press(number)
+            assert inside in ui.screen_text
+        await ui.press("escape", "tab")
+        assert "open" in ui.read_text("Footer")
+        assert "tikv2" not in ui.screen_text
+        await ui.press(key)
+        assert "tikv2" in ui.screen_text
+        assert "open" not in ui.read_text("Footer")
 
 
 @pytest.mark.thorough
 async def test_h_and_l_switch_columns() -> None:
-    async with open_app() as d:
-        await d.press("l")
-        assert get_opened_pane(d) == DIAGNOSIS
-        await d.press("h")
-        assert get_opened_pane(d) == TOPOLOGY
-        await d.press("3", "right")
-        assert get_opened_pane(d) == DIAGNOSIS
+    async with open_app() as ui:
+        await ui.press("l")
+        assert get_opened_pane(ui) == DIAGNOSIS
+        await ui.press("h")
+        assert get_opened_pane(ui) == TOPOLOGY
+        await ui.press("3", "right")
+        assert get_opened_pane(ui) == DIAGNOSIS
 
 
 async def test_the_cursor_begins_at_a_store_and_moves_with_jk_and_arrows() -> None:
-    async with open_app() as d:
-        pane = d.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
+    async with open_app() as ui:
+        pane = ui.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
         assert pane.cursor == "tikv0"
-        await d.press("j")
+        await ui.press("j")
         assert pane.cursor == "tikv1"
-        await d.press("down", "k", "up")
+        await ui.press("down", "k", "up")
         assert pane.cursor == "tikv0"
-        await d.press("g")
+        await ui.press("g")
         assert pane.cursor == "pd0"
-        await d.press("G")
+        await ui.press("G")
         assert pane.cursor == "ycsb"
 
 
 async def test_default_cursor_moves_to_first_store_when_it_appears() -> None:
     full_view = fakes.build_view()
     pd_only = replace(full_view.cluster, stores={}, instances={})
-    async with open_app(view=replace(full_view, cluster=pd_only)) as d:
-        pane = d.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
+    async with open_app(view=replace(full_view, cluster=pd_only)) as ui:
+        pane = ui.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
         assert pane.cursor == "pd0"
-        await d.show(full_view)
+        await ui.show(full_view)
         assert pane.cursor == "tikv0"
 
 
 async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
     full_view = fakes.build_view()
     pd_only = replace(full_view.cluster, stores={}, instances={})
-    async with open_app(view=replace(full_view, cluster=pd_only)) as d:
-        pane = d.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
-        await d.press("j")
-        await d.show(full_view)
+    async with open_app(view=replace(full_view, cluster=pd_only)) as ui:
+        pane = ui.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
+        await ui.press("j")
+        await ui.show(full_view)
         assert pane.cursor == "pd1"
 
 
@@ -147,176 +147,176 @@ async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
     ],
 )
 async def test_keys_call_session_actions(keys: tuple[str, ...], call: tuple[str, tuple[object, ...]]) -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press(*keys)
-        assert call in d.session.calls
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press(*keys)
+        assert call in ui.session.calls
 
 
 async def test_notices_appear_in_the_footer_and_expire() -> None:
-    async with open_app() as d:
-        await d.press("d")
-        assert d.notice == "diagnosing inc-3"
-        d.app.clear_notice()
-        await d.wait_until_idle()
-        assert "inject" in d.read_text("Footer")
+    async with open_app() as ui:
+        await ui.press("d")
+        assert ui.notice == "diagnosing inc-3"
+        ui.app.clear_notice()
+        await ui.wait_until_idle()
+        assert "inject" in ui.read_text("Footer")
 
 
 async def test_filters_belong_to_their_pane() -> None:
-    async with open_app() as d:
-        await d.press("slash")
-        await d.type_text("tikv2")
-        assert "tikv2" in d.read_text("#topology")
-        assert "tikv1" not in d.read_text("#topology")
-        await d.press("enter")
-        assert d.overlay is None
-        assert "/tikv2" in d.read_text("#topology")
-        await d.press("2", "slash")
-        await d.type_text("!probe")
-        await d.press("enter")
-        assert "pd0 does not respond" not in d.read_text("#strip")
-        assert "PD leader is pd0" in d.read_text("#strip")
-        assert "tikv1" not in d.read_text("#topology")  # still its own filter
-        await d.press("1", "escape")
-        assert "tikv1" in d.read_text("#topology")
+    async with open_app() as ui:
+        await ui.press("slash")
+        await ui.type_text("tikv2")
+        assert "tikv2" in ui.read_text("#topology")
+        assert "tikv1" not in ui.read_text("#topology")
+        await ui.press("enter")
+        assert ui.overlay is None
+        assert "/tikv2" in ui.read_text("#topology")
+        await ui.press("2", "slash")
+        await ui.type_text("!probe")
+        await ui.press("enter")
+        assert "pd0 does not respond" not in ui.read_text("#strip")
+        assert "PD leader is pd0" in ui.read_text("#strip")
+        assert "tikv1" not in ui.read_text("#topology")  # still its own filter
+        await ui.press("1", "escape")
+        assert "tikv1" in ui.read_text("#topology")
 
 
 @pytest.mark.thorough
 async def test_esc_in_the_filter_clears_it() -> None:
-    async with open_app() as d:
-        await d.press("slash")
-        await d.type_text("tikv1")
-        assert "tikv2" not in d.read_text("#topology")
-        await d.press("escape")
-        assert "tikv2" in d.read_text("#topology")
+    async with open_app() as ui:
+        await ui.press("slash")
+        await ui.type_text("tikv1")
+        assert "tikv2" not in ui.read_text("#topology")
+        await ui.press("escape")
+        assert "tikv2" in ui.read_text("#topology")
 
 
 async def test_esc_cancels_a_streaming_diagnosis_first_and_never_quits() -> None:
     session = FakeSession(fakes.build_diagnosing(), streaming=True)
-    async with open_app(session) as d:
-        await d.press("5", "z", "escape")
-        assert d.notice == "diagnosis canceled"
-        assert d.app.current.zoomed  # type: ignore[attr-defined]
-        await d.press("escape", "escape", "escape")
-        assert not d.app.current.zoomed  # type: ignore[attr-defined]
-        assert d.app.is_running
+    async with open_app(session) as ui:
+        await ui.press("5", "z", "escape")
+        assert ui.notice == "diagnosis canceled"
+        assert ui.app.current.zoomed  # type: ignore[attr-defined]
+        await ui.press("escape", "escape", "escape")
+        assert not ui.app.current.zoomed  # type: ignore[attr-defined]
+        assert ui.app.is_running
 
 
 async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
-    async with open_app(view=fakes.build_diagnosing(), size=(60, 17)) as d:
-        pane = d.app.current.panes[DIAGNOSIS]  # type: ignore[attr-defined]
-        await d.press("5")
+    async with open_app(view=fakes.build_diagnosing(), size=(60, 17)) as ui:
+        pane = ui.app.current.panes[DIAGNOSIS]  # type: ignore[attr-defined]
+        await ui.press("5")
         assert pane.follow
-        await d.press("k")
+        await ui.press("k")
         assert not pane.follow
         longer = fakes.build_diagnosing()
         run = longer.diagnosis
         assert run is not None
 
-        await d.show(replace(longer, seq=50, diagnosis=replace(run, text=run.text + "\nmore " * 30)))
+        await ui.show(replace(longer, seq=50, diagnosis=replace(run, text=run.text + "\nmore " * 30)))
         assert "new" in get_plain_text(pane.build_footer())
-        assert "paused" in d.read_text("#diagnosis")
-        await d.press("end")
+        assert "paused" in ui.read_text("#diagnosis")
+        await ui.press("end")
         assert pane.follow
         assert pane.new_rows == 0
-        await d.press("space")
+        await ui.press("space")
         assert not pane.follow
 
 
 async def test_read_only_disables_fault_keys_with_notice() -> None:
-    async with open_app(view=fakes.build_read_only()) as d:
-        assert "READ-ONLY" in d.read_text("Header")
-        inject = next(s for s in d.app.current.query_one("Footer").rows_shown[0] if s[0] == "f")  # type: ignore[attr-defined]
+    async with open_app(view=fakes.build_read_only()) as ui:
+        assert "READ-ONLY" in ui.read_text("Header")
+        inject = next(s for s in ui.app.current.query_one("Footer").rows_shown[0] if s[0] == "f")  # type: ignore[attr-defined]
         assert inject[1] == "key-off"
         for key in ("f", "y", "A"):
-            d.app.clear_notice()
-            await d.press(key)
-            assert d.overlay is None
-            assert d.notice.startswith("READ-ONLY")
-        await d.press("3", "enter")
-        assert d.overlay is None
-        assert not d.session.list_calls("toggle_load")
-        await d.press("ctrl+r")  # the kill switch works all the same
-        assert d.session.list_calls("revert_all")
+            ui.app.clear_notice()
+            await ui.press(key)
+            assert ui.overlay is None
+            assert ui.notice.startswith("READ-ONLY")
+        await ui.press("3", "enter")
+        assert ui.overlay is None
+        assert not ui.session.list_calls("toggle_load")
+        await ui.press("ctrl+r")  # the kill switch works all the same
+        assert ui.session.list_calls("revert_all")
 
 
 async def test_read_only_option_is_shown() -> None:
-    async with open_app(read_only=True) as d:
-        assert "READ-ONLY" in d.read_text("Header")
-        await d.press("colon")
-        await d.type_text("inject kill tikv1")
-        await d.press("enter")
-        assert d.notice.startswith("READ-ONLY")
-        assert d.overlay is None
+    async with open_app(read_only=True) as ui:
+        assert "READ-ONLY" in ui.read_text("Header")
+        await ui.press("colon")
+        await ui.type_text("inject kill tikv1")
+        await ui.press("enter")
+        assert ui.notice.startswith("READ-ONLY")
+        assert ui.overlay is None
 
 
 async def test_copy_takes_the_recommended_commands_to_clipboard_and_file(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     file = tmp_path / "data" / "copied.txt"
-    async with open_app(view=fakes.build_diagnosed(), copied_file=file) as d:
+    async with open_app(view=fakes.build_diagnosed(), copied_file=file) as ui:
         copied: list[str] = []
-        monkeypatch.setattr(d.app, "copy_to_clipboard", copied.append)
-        await d.press("5", "c")
+        monkeypatch.setattr(ui.app, "copy_to_clipboard", copied.append)
+        await ui.press("5", "c")
         assert copied == ["docker start tikvlab-tikv1-1\ndocker logs --tail 50 tikvlab-tikv1-1"]
         assert file.read_text() == copied[0] + "\n"
-        assert str(file) in d.notice
+        assert str(file) in ui.notice
 
 
 async def test_copy_refuses_symlink_and_reports_failure(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").write_text("as it was")
     (tmp_path / "copied.txt").symlink_to(tmp_path / "elsewhere")
-    async with open_app(view=fakes.build_diagnosed(), copied_file=tmp_path / "copied.txt") as d:
-        await d.press("5", "c")
-        assert "failed to write" in d.notice
+    async with open_app(view=fakes.build_diagnosed(), copied_file=tmp_path / "copied.txt") as ui:
+        await ui.press("5", "c")
+        assert "failed to write" in ui.notice
     assert (tmp_path / "elsewhere").read_text() == "as it was"
 
 
 @pytest.mark.thorough
 async def test_a_screenshot_is_saved_without_secrets(tmp_path: Path) -> None:
     view = fakes.build_view(project="sk-ant-abcdefgh1234")
-    async with open_app(view=view, screenshot_dir=tmp_path / "deep") as d:
-        await d.press("s")
+    async with open_app(view=view, screenshot_dir=tmp_path / "deep") as ui:
+        await ui.press("s")
         (picture,) = (tmp_path / "deep").iterdir()
         assert picture.suffix == ".svg"
         assert "sk-ant-abc" not in picture.read_text()
-        assert str(picture) in d.notice
+        assert str(picture) in ui.notice
 
 
 async def test_a_screenshot_that_cannot_be_saved_says_so(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    async with open_app(screenshot_dir=tmp_path / "file") as d:
-        await d.press("s")
-        assert d.notice.startswith("failed to save screenshot")
+    async with open_app(screenshot_dir=tmp_path / "file") as ui:
+        await ui.press("s")
+        assert ui.notice.startswith("failed to save screenshot")
 
 
 async def test_resizing_changes_the_arrangement_and_back() -> None:
-    async with open_app(size=(120, 40)) as d:
-        await d.pilot.resize_terminal(80, 24)
-        await d.wait_until_idle()
-        assert [p.size.height for p in d.app.current.panes].count(1) == 2  # type: ignore[attr-defined]
-        await d.pilot.resize_terminal(160, 48)
-        await d.wait_until_idle()
-        assert all(p.size.height > 5 for p in d.app.current.panes)  # type: ignore[attr-defined]
-        await d.pilot.resize_terminal(30, 6)
-        await d.wait_until_idle()
-        assert "ctrl+r" in d.screen_text
+    async with open_app(size=(120, 40)) as ui:
+        await ui.pilot.resize_terminal(80, 24)
+        await ui.wait_until_idle()
+        assert [p.size.height for p in ui.app.current.panes].count(1) == 2  # type: ignore[attr-defined]
+        await ui.pilot.resize_terminal(160, 48)
+        await ui.wait_until_idle()
+        assert all(p.size.height > 5 for p in ui.app.current.panes)  # type: ignore[attr-defined]
+        await ui.pilot.resize_terminal(30, 6)
+        await ui.wait_until_idle()
+        assert "ctrl+r" in ui.screen_text
 
 
 async def test_back_to_back_resizes_do_not_loop() -> None:
-    async with open_app(size=(120, 40)) as d, asyncio.timeout(60):
+    async with open_app(size=(120, 40)) as ui, asyncio.timeout(60):
         for size in (Size(80, 24), Size(120, 40)):
-            d.app.screen.post_message(events.Resize(size, size))
-            d.app.screen.post_message(events.Blur())  # Textual would merge two resizes in a row
-        await d.pilot.pause()  # until no message is queued
-        assert d.app.screen.size == (120, 40)
+            ui.app.screen.post_message(events.Resize(size, size))
+            ui.app.screen.post_message(events.Blur())  # Textual would merge two resizes in a row
+        await ui.pilot.pause()  # until no message is queued
+        assert ui.app.screen.size == (120, 40)
 
 
 async def test_resized_screen_is_repainted_once_it_has_settled(monkeypatch: pytest.MonkeyPatch) -> None:
     """Output rendered for the old size may still be in flight, and can wrap onto any line."""
-    async with open_app() as d:
+    async with open_app() as ui:
         redrawn = asyncio.Event()
-        monkeypatch.setattr(d.app, "action_redraw", redrawn.set)
-        await d.pilot.resize_terminal(90, 30)
+        monkeypatch.setattr(ui.app, "action_redraw", redrawn.set)
+        await ui.pilot.resize_terminal(90, 30)
         async with asyncio.timeout(20):
             await redrawn.wait()
 
@@ -324,7 +324,7 @@ async def test_resized_screen_is_repainted_once_it_has_settled(monkeypatch: pyte
 async def test_an_unchanged_view_repaints_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     from console.ui.widgets.board import Board
 
-    async with open_app() as d:
+    async with open_app() as ui:
         refreshes: list[object] = []
         original = Board.refresh
 
@@ -333,57 +333,59 @@ async def test_an_unchanged_view_repaints_nothing(monkeypatch: pytest.MonkeyPatc
             return original(self, *args, **options)
 
         monkeypatch.setattr(Board, "refresh", refresh)
-        for board in d.app.current.query(Board):
+        for board in ui.app.current.query(Board):
             board.rebuild()
         assert refreshes == []
 
 
 @pytest.mark.thorough
 async def test_a_click_selects_and_focuses() -> None:
-    async with open_app() as d:
-        await d.pilot.click("#faults", offset=(5, 6))
-        await d.wait_until_idle()
-        assert get_opened_pane(d) == FAULTS
-        await d.pilot.click("Header", offset=(115, 0))  # the kill switch badge
-        await d.wait_until_idle()
-        assert d.session.list_calls("revert_all")
+    async with open_app() as ui:
+        await ui.pilot.click("#faults", offset=(5, 6))
+        await ui.wait_until_idle()
+        assert get_opened_pane(ui) == FAULTS
+        await ui.pilot.click("Header", offset=(115, 0))  # the kill switch badge
+        await ui.wait_until_idle()
+        assert ui.session.list_calls("revert_all")
 
 
 async def test_drawing_stops_while_the_screens_close(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy host, closing the screens can take longer than one frame."""
     ticks: list[bool] = []
-    async with open_app(size=(80, 24)) as d:
-        close_all = d.app._close_all
+    async with open_app(size=(80, 24)) as ui:
+        close_all = ui.app._close_all
 
         async def close_slowly() -> None:
-            monkeypatch.setattr(d.app, "tick", lambda: ticks.append(True))
+            monkeypatch.setattr(ui.app, "tick", lambda: ticks.append(True))
             await asyncio.sleep(3 * CHECK_PERIOD_S)
             await close_all()
 
-        monkeypatch.setattr(d.app, "_close_all", close_slowly)
+        monkeypatch.setattr(ui.app, "_close_all", close_slowly)
     assert ticks == []
 
 
 async def test_unsent_critical_alert_is_shown_under_the_header() -> None:
-    async with open_app(view=fakes.build_view(unsent_alert="alert not sent for kill of tikv1: oncall: error 404")) as d:
-        assert "ALERT NOT SENT  kill of tikv1: oncall: error 404" in d.read_text("Bars")
-        await d.show(fakes.build_view())
-        assert not d.app.current.query_one("Bars").display
+    async with open_app(
+        view=fakes.build_view(unsent_alert="alert not sent for kill of tikv1: oncall: error 404")
+    ) as ui:
+        assert "ALERT NOT SENT  kill of tikv1: oncall: error 404" in ui.read_text("Bars")
+        await ui.show(fakes.build_view())
+        assert not ui.app.current.query_one("Bars").display
 
 
 @pytest.mark.parametrize("pane", "12345")
 async def test_x_reverts_the_fault_from_every_pane(pane: str) -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press(pane, "x")
-        assert d.session.list_calls("revert") == [("inj-7",)]
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press(pane, "x")
+        assert ui.session.list_calls("revert") == [("inj-7",)]
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_x_asks_for_selection_with_two_active_faults(size) -> None:
     view = fakes.build_detected()
     second = replace(view.injections[0], id="inj-8")
-    async with open_app(view=replace(view, injections=(*view.injections, second)), size=size) as d:
-        await d.press("x")
-        assert d.session.list_calls("revert") == []
-        await d.press("j", "x")
-        assert d.session.list_calls("revert") == [("inj-8",)]
+    async with open_app(view=replace(view, injections=(*view.injections, second)), size=size) as ui:
+        await ui.press("x")
+        assert ui.session.list_calls("revert") == []
+        await ui.press("j", "x")
+        assert ui.session.list_calls("revert") == [("inj-8",)]

@@ -22,19 +22,19 @@ def build_contradicting_view() -> View:
 
 
 async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
-    async with open_app(size=(120, 40), view=build_contradicting_view()) as d:
-        await d.press("5", "z")  # Zoom the diagnosis pane.
-        text = d.read_text("#diagnosis")
+    async with open_app(size=(120, 40), view=build_contradicting_view()) as ui:
+        await ui.press("5", "z")  # Zoom the diagnosis pane.
+        text = ui.read_text("#diagnosis")
         for expected in ("pause on tikv1 or partition on tikv1?", "does its own address answer", "runs this"):
             assert expected in text
-        await d.press("enter")
-        assert d.session.list_calls("decide") == [()]
-        assert "tikv1 is paused" in d.notice
+        await ui.press("enter")
+        assert ui.session.list_calls("decide") == [()]
+        assert "tikv1 is paused" in ui.notice
 
 
 async def test_decide_command_works_from_anywhere() -> None:
-    async with open_app(size=(80, 24), view=build_contradicting_view()) as d:
-        await d.press("colon")
-        await d.type_text("decide")
-        await d.press("enter")
-        assert d.session.list_calls("decide") == [()]
+    async with open_app(size=(80, 24), view=build_contradicting_view()) as ui:
+        await ui.press("colon")
+        await ui.type_text("decide")
+        await ui.press("enter")
+        assert ui.session.list_calls("decide") == [()]

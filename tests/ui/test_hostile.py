@@ -34,14 +34,14 @@ def is_harmless(text: str) -> bool:
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (200, 60)])
 async def test_hostile_text_reaches_no_screen(size: tuple[int, int]) -> None:
     session = FakeSession(fakes.build_hostile(), log=(f"{HOSTILE_TEXT}\x1b[2J[/]\x9b31m", "x" * 5000))
-    async with open_app(session, size=size) as d:
+    async with open_app(session, size=size) as ui:
         for keys in ((), ("5",), ("3",), ("f",), ("escape", "t"), ("escape", "i"), ("escape", "1", "enter")):
-            await d.press(*keys)
-            text = d.screen_text
+            await ui.press(*keys)
+            text = ui.screen_text
             assert is_harmless(text)
             assert "\x1b" not in text
             assert all(len(row) <= size[0] for row in text.splitlines())
-        assert "[bold]" in d.screen_text  # markup is shown, not parsed
+        assert "[bold]" in ui.screen_text  # markup is shown, not parsed
 
 
 async def test_a_failure_to_connect_is_cleaned_and_redacted() -> None:
@@ -106,10 +106,10 @@ async def test_unknown_container_does_not_break_the_screen() -> None:
     broken = replace(
         base.cluster, instances={**base.cluster.instances, "weird": unknown, "tikv0": replace(unknown, service="tikv0")}
     )
-    async with open_app(view=replace(base, cluster=broken)) as d:
-        await d.press("v")
-        assert "removed" in d.read_text("#topology")
-        assert Where.TOPOLOGY in d.app.current.list_places()
+    async with open_app(view=replace(base, cluster=broken)) as ui:
+        await ui.press("v")
+        assert "removed" in ui.read_text("#topology")
+        assert Where.TOPOLOGY in ui.app.current.list_places()
 
 
 async def test_hostile_details_are_sanitized() -> None:
@@ -117,9 +117,9 @@ async def test_hostile_details_are_sanitized() -> None:
         async def inspect_component(self, component: str) -> ComponentDetails:
             return ComponentDetails(component, HOSTILE_TEXT, (HOSTILE_TEXT * 3,), "", ((HOSTILE_TEXT, HOSTILE_TEXT),))
 
-    async with open_app(HostileSession()) as d:
-        await d.press("enter")
-        assert is_harmless(d.screen_text)
+    async with open_app(HostileSession()) as ui:
+        await ui.press("enter")
+        assert is_harmless(ui.screen_text)
 
 
 async def test_failed_frame_does_not_end_the_console() -> None:
@@ -129,10 +129,10 @@ async def test_failed_frame_does_not_end_the_console() -> None:
                 raise ValueError("the number broke")
             return super().view()
 
-    async with open_failing_app(session := FailingSession()) as d:
+    async with open_failing_app(session := FailingSession()) as ui:
         session.fail_on = "view"
-        await d.show(fakes.build_view())
-        assert "the number broke" in d.notice
+        await ui.show(fakes.build_view())
+        assert "the number broke" in ui.notice
         session.fail_on = ""
-        await d.press("ctrl+r")
+        await ui.press("ctrl+r")
         assert session.list_calls("revert_all")

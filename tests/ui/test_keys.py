@@ -98,33 +98,33 @@ def test_keymap_cannot_unbind_kill_switch() -> None:
 
 
 async def test_first_help_page_fits_80x24_and_points_to_second() -> None:
-    async with open_app(size=(80, 24)) as d:
-        await d.press("question_mark")
-        text = d.read_text("#help")
+    async with open_app(size=(80, 24)) as ui:
+        await ui.press("question_mark")
+        text = ui.read_text("#help")
         assert set(text.split()) >= {"j/k", "ctrl+r", "f", "x", "d", "y", "r", "C", "q"}
         assert text.index("Navigate") < text.index("j/k") < text.index("Faults") < text.index(" f ")
         assert "tab all keys and commands" in text
-        await d.press("pagedown")
-        assert d.read_text("#help") == text
+        await ui.press("pagedown")
+        assert ui.read_text("#help") == text
 
 
 async def test_help_in_a_replay_leaves_out_keys_that_need_a_cluster() -> None:
-    async with open_app(view=fakes.build_replay(), size=(160, 100)) as d:
-        await d.press("question_mark")
-        first_page = d.read_text("#help")
-        await d.press("tab")
-        for text in (first_page, d.read_text("#help")):
+    async with open_app(view=fakes.build_replay(), size=(160, 100)) as ui:
+        await ui.press("question_mark")
+        first_page = ui.read_text("#help")
+        await ui.press("tab")
+        for text in (first_page, ui.read_text("#help")):
             assert "play or pause the replay" in text
             assert not set(text.split()) & {"f", "x", "C", "y", "ctrl+r"}
 
 
 async def test_help_lists_all_context_keys_and_commands() -> None:
-    async with open_app() as d:
-        await d.press("question_mark", "tab")
+    async with open_app() as ui:
+        await ui.press("question_mark", "tab")
         shown: list[str] = []
         for _ in range(6):
-            shown.append(d.read_text("#help"))
-            await d.press("pagedown")
+            shown.append(ui.read_text("#help"))
+            await ui.press("pagedown")
         text = "\n".join(shown)
         for where in (Where.APP, Where.SCREEN, Where.DASHBOARD, Where.TOPOLOGY, Where.LIST, Where.DIALOG):
             assert where.value in text
@@ -137,7 +137,7 @@ async def test_help_lists_all_context_keys_and_commands() -> None:
 
 @pytest.mark.thorough
 async def test_a_users_keymap_is_used_and_shown() -> None:
-    async with open_app(keymap={"inject": "n"}) as d:
-        assert "n inject" in d.read_text("Footer")
-        await d.press("n")
-        assert d.overlay is not None
+    async with open_app(keymap={"inject": "n"}) as ui:
+        assert "n inject" in ui.read_text("Footer")
+        await ui.press("n")
+        assert ui.overlay is not None

@@ -39,32 +39,32 @@ KEYS_BY_PLACE = {
 
 @parametrize_first_quick("keys", KEYS_BY_PLACE.values(), ids=KEYS_BY_PLACE.keys())
 async def test_kill_switch_works_everywhere(keys: tuple[str, ...]) -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press(*keys)
-        await d.press("ctrl+r")
-        assert d.session.list_calls("revert_all") == [("kill switch",)]
-        assert isinstance(d.overlay, RevertOverlay)
-        assert "COMPLETE" in d.read_text("Sheet")
-        assert "status port responds" in d.read_text("Sheet")
-        await d.press("escape")
-        assert d.overlay is None
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press(*keys)
+        await ui.press("ctrl+r")
+        assert ui.session.list_calls("revert_all") == [("kill switch",)]
+        assert isinstance(ui.overlay, RevertOverlay)
+        assert "COMPLETE" in ui.read_text("Sheet")
+        assert "status port responds" in ui.read_text("Sheet")
+        await ui.press("escape")
+        assert ui.overlay is None
 
 
 async def test_kill_switch_badge_is_red_only_during_fault() -> None:
-    async with open_app() as d:
-        header = d.app.current.query_one("Header")
+    async with open_app() as ui:
+        header = ui.app.current.query_one("Header")
         assert header.rows_shown[0][-1] == (" ctrl+r revert all ", "kill-idle")  # type: ignore[attr-defined]
-        await d.show(fakes.build_detected())
+        await ui.show(fakes.build_detected())
         assert header.rows_shown[0][-1] == (" ctrl+r revert all ", "kill")  # type: ignore[attr-defined]
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (60, 20), (100, 30), (200, 60)])
 async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> None:
-    async with open_app(size=size) as d:
+    async with open_app(size=size) as ui:
         for state in ("stuck", "hostile", "demo", "blind", "starting"):
-            await d.show(fakes.STATES[state])
-            header = d.screen_text.splitlines()[0]
+            await ui.show(fakes.STATES[state])
+            header = ui.screen_text.splitlines()[0]
             assert "ctrl+r" in header
             assert " SIM" in header or " LIVE " in header
             assert any(w in header for w in ("NOT REVERTED", "FAULT ACTIVE", "UNKNOWN", "STARTING"))
@@ -80,61 +80,61 @@ async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> N
     ],
 )
 async def test_narrow_header_keeps_essential_fields(columns: int, words: tuple[str, ...]) -> None:
-    async with open_app(size=(columns, 10)) as d:
-        await d.show(fakes.STATES["detected"])
-        header = d.screen_text.splitlines()[0]
+    async with open_app(size=(columns, 10)) as ui:
+        await ui.show(fakes.STATES["detected"])
+        header = ui.screen_text.splitlines()[0]
         assert all(word in header for word in (*words, "FAULT ACTIVE", "ctrl+r")), header
 
 
 async def test_progress_is_shown_and_cannot_be_stopped() -> None:
     session = FakeSession(fakes.build_reverting(), results=(COMPLETE_REVERT, PARTIAL_REVERT), hold=asyncio.Event())
-    async with open_app(session) as d:
-        await d.press("ctrl+r")
-        assert "1 of 2 done" in d.read_text("Sheet")
-        assert "reverting 1 injection" in d.read_text("Sheet")
-        await d.press("escape")
-        assert isinstance(d.overlay, RevertOverlay)
-        assert "cannot be canceled" in d.notice
-        await d.press("ctrl+r")
-        assert d.notice == "already reverting"
+    async with open_app(session) as ui:
+        await ui.press("ctrl+r")
+        assert "1 of 2 done" in ui.read_text("Sheet")
+        assert "reverting 1 injection" in ui.read_text("Sheet")
+        await ui.press("escape")
+        assert isinstance(ui.overlay, RevertOverlay)
+        assert "cannot be canceled" in ui.notice
+        await ui.press("ctrl+r")
+        assert ui.notice == "already reverting"
         assert len(session.list_calls("revert_all")) == 1
         assert session.hold is not None
         session.hold.set()
-        await d.wait_until_idle()
-        text = d.read_text("Sheet")
+        await ui.wait_until_idle()
+        text = ui.read_text("Sheet")
         assert "PARTIAL" in text
         assert "one qdisc is left on eth0" in text
-        assert "revert incomplete" in d.notice
+        assert "revert incomplete" in ui.notice
 
 
 @parametrize_first_quick("size", [(14, 24), (14, 4), (10, 3), (4, 2), (1, 1)])
 async def test_kill_switch_works_on_any_terminal_size(size: tuple[int, int]) -> None:
     session = FakeSession(fakes.build_reverting(), results=(COMPLETE_REVERT, PARTIAL_REVERT), hold=asyncio.Event())
-    async with open_app(session) as d:
-        await d.press("ctrl+r")
-        await d.pilot.resize_terminal(*size)
-        await d.wait_until_idle()
+    async with open_app(session) as ui:
+        await ui.press("ctrl+r")
+        await ui.pilot.resize_terminal(*size)
+        await ui.wait_until_idle()
         assert session.hold is not None
         session.hold.set()
-        await d.wait_until_idle()
-        assert "revert incomplete" in d.notice
+        await ui.wait_until_idle()
+        assert "revert incomplete" in ui.notice
 
 
 @pytest.mark.thorough
 async def test_finished_dialog_offers_rearm_key() -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press("ctrl+r")
-        assert "Press A to re-arm" in d.read_text("Sheet")
-        await d.press("A")
-        assert isinstance(d.overlay, ArmPrompt)
-        await d.press("A", "B", "enter")
-        assert d.session.list_calls("arm") == [("AB",)]
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press("ctrl+r")
+        assert "Press A to re-arm" in ui.read_text("Sheet")
+        await ui.press("A")
+        assert isinstance(ui.overlay, ArmPrompt)
+        await ui.press("A", "B", "enter")
+        assert ui.session.list_calls("arm") == [("AB",)]
 
 
 async def test_dialog_says_that_nothing_was_injected() -> None:
-    async with open_app(FakeSession(results=())) as d:
-        await d.press("ctrl+r")
-        assert "no active faults to revert" in d.read_text("Sheet")
+    async with open_app(FakeSession(results=())) as ui:
+        await ui.press("ctrl+r")
+        assert "no active faults to revert" in ui.read_text("Sheet")
 
 
 @pytest.mark.thorough
@@ -150,13 +150,13 @@ async def test_kill_switch_before_the_session_is_remembered() -> None:
 
     app = ConsoleApp(connect, theme="chaos")
     async with app.run_test(size=(120, 40)) as pilot:
-        d = Driver(app, pilot, session)
-        await d.wait_until_idle()
-        await d.press("ctrl+r")
-        assert "runs once connected" in d.notice
+        ui = Driver(app, pilot, session)
+        await ui.wait_until_idle()
+        await ui.press("ctrl+r")
+        assert "runs once connected" in ui.notice
         gate.set()
-        await d.wait_until_idle()
-        await d.wait_until_idle()
+        await ui.wait_until_idle()
+        await ui.wait_until_idle()
         assert session.list_calls("revert_all")
 
 
@@ -165,72 +165,72 @@ async def test_kill_switch_before_the_session_is_remembered() -> None:
 
 @pytest.mark.parametrize("key", ["q", "ctrl+q", "ctrl+c"])
 async def test_quit_closes_session(key: str) -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press(key)
-        assert d.session.list_calls("close") == [("quit",)]
-        assert d.app.return_code == ExitCode.OK
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press(key)
+        assert ui.session.list_calls("close") == [("quit",)]
+        assert ui.app.return_code == ExitCode.OK
 
 
 @parametrize_first_quick("keys", [("f",), ("colon", "x"), ("t",), ("question_mark",)])
 async def test_ctrl_q_quits_from_anywhere(keys: tuple[str, ...]) -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press(*keys)
-        await d.press("ctrl+q")
-        assert d.session.list_calls("close") == [("quit",)]
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press(*keys)
+        await ui.press("ctrl+q")
+        assert ui.session.list_calls("close") == [("quit",)]
 
 
 @pytest.mark.thorough
 async def test_q_types_in_input_and_closes_dialog() -> None:
-    async with open_app() as d:
-        await d.press("colon", "q")
-        assert d.overlay.input.value == "q"
-        await d.press("escape", "f", "q")
-        assert d.overlay.typed == "q"
-        await d.press("backspace", "enter", "q")
-        assert not hasattr(d.overlay, "fault")
-        assert not d.session.list_calls("close")
+    async with open_app() as ui:
+        await ui.press("colon", "q")
+        assert ui.overlay.input.value == "q"
+        await ui.press("escape", "f", "q")
+        assert ui.overlay.typed == "q"
+        await ui.press("backspace", "enter", "q")
+        assert not hasattr(ui.overlay, "fault")
+        assert not ui.session.list_calls("close")
 
 
 async def test_esc_does_not_cancel_quit() -> None:
     session = FakeSession(fakes.build_reverting(), hold=asyncio.Event())
-    async with open_app(session) as d:
-        await d.press("q")
-        assert isinstance(d.overlay, QuitOverlay)
-        assert "Quitting" in d.read_text("Sheet")
-        assert "1 of 2 done" in d.read_text("Sheet")
-        await d.press("escape", "q", "ctrl+c")
-        assert isinstance(d.overlay, QuitOverlay)
-        assert d.app.is_running
+    async with open_app(session) as ui:
+        await ui.press("q")
+        assert isinstance(ui.overlay, QuitOverlay)
+        assert "Quitting" in ui.read_text("Sheet")
+        assert "1 of 2 done" in ui.read_text("Sheet")
+        await ui.press("escape", "q", "ctrl+c")
+        assert isinstance(ui.overlay, QuitOverlay)
+        assert ui.app.is_running
         assert session.hold is not None
         session.hold.set()
-        await d.wait_until_idle()
-        assert d.app.return_code == ExitCode.OK
+        await ui.wait_until_idle()
+        assert ui.app.return_code == ExitCode.OK
         assert len(session.list_calls("close")) == 1
 
 
 @pytest.mark.thorough
 async def test_failed_revert_stays_on_screen_until_it_is_read() -> None:
     session = FakeSession(fakes.build_detected(), results=(PARTIAL_REVERT,))
-    async with open_app(session) as d:
-        await d.press("q")
-        assert isinstance(d.overlay, QuitOverlay)
-        assert "one qdisc is left on eth0" in d.read_text("Sheet")
-        assert "watchdog" in d.read_text("Sheet")
-        await d.press("enter")
-        assert d.app.return_code == ExitCode.ROLLBACK
+    async with open_app(session) as ui:
+        await ui.press("q")
+        assert isinstance(ui.overlay, QuitOverlay)
+        assert "one qdisc is left on eth0" in ui.read_text("Sheet")
+        assert "watchdog" in ui.read_text("Sheet")
+        await ui.press("enter")
+        assert ui.app.return_code == ExitCode.ROLLBACK
 
 
 async def test_hanging_close_is_abandoned_after_the_deadline() -> None:
     session = FakeSession(fakes.build_detected(), hold=asyncio.Event())
-    async with open_app(session, close_deadline_s=0.05) as d:
-        await d.press("q")
-        await d.pilot.pause(0.2)
-        assert "did not close within" in d.notice
-        await d.press("enter")
-        assert d.app.return_code == ExitCode.ROLLBACK
+    async with open_app(session, close_deadline_s=0.05) as ui:
+        await ui.press("q")
+        await ui.pilot.pause(0.2)
+        assert "did not close within" in ui.notice
+        await ui.press("enter")
+        assert ui.app.return_code == ExitCode.ROLLBACK
 
 
 async def test_failed_injection_keeps_not_reverted_in_the_header() -> None:
-    async with open_app(view=fakes.build_stuck()) as d:
-        assert d.app.view.active[0].state is InjectionState.FAILED
-        assert "NOT REVERTED" in d.read_text("Header")
+    async with open_app(view=fakes.build_stuck()) as ui:
+        assert ui.app.view.active[0].state is InjectionState.FAILED
+        assert "NOT REVERTED" in ui.read_text("Header")

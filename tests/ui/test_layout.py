@@ -56,17 +56,17 @@ def test_single_pane_fills_the_screen(columns: int, rows: int, opened: int) -> N
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_map_chart_and_diagnosis_stay_visible_with_any_focus(size) -> None:
     view = fakes.build_explained()
-    async with open_app(size=size, view=view) as d:
+    async with open_app(size=size, view=view) as ui:
         for pane in "12345":
-            await d.press(pane)
-            assert "down" in d.read_text("#topology")
-            assert "┴05:00" in d.read_text("#throughput")
-            assert "tikv1 was killed" in d.read_text("#diagnosis")
+            await ui.press(pane)
+            assert "down" in ui.read_text("#topology")
+            assert "┴05:00" in ui.read_text("#throughput")
+            assert "tikv1 was killed" in ui.read_text("#diagnosis")
 
 
 async def test_enter_expands_collapsed_pane_and_escape_closes_it() -> None:
-    async with open_app(size=(80, 24), view=fakes.build_explained()) as d:
-        await d.press("4", "enter")
-        assert "to detect" in d.screen_text
-        await d.press("escape")
-        assert "Topology" in d.screen_text
+    async with open_app(size=(80, 24), view=fakes.build_explained()) as ui:
+        await ui.press("4", "enter")
+        assert "to detect" in ui.screen_text
+        await ui.press("escape")
+        assert "Topology" in ui.screen_text

@@ -31,72 +31,72 @@ class LoggingSession(FakeSession):
         return ComponentDetails(component, "docker", LOG)
 
 
-async def drag(d: Driver, selector: str, start: tuple[int, int], end: tuple[int, int]) -> None:
-    await d.pilot.mouse_down(selector, offset=start)
-    await d.pilot.hover(selector, offset=end)
-    await d.pilot.mouse_up(selector, offset=end)
-    await d.wait_until_idle()
+async def drag(ui: Driver, selector: str, start: tuple[int, int], end: tuple[int, int]) -> None:
+    await ui.pilot.mouse_down(selector, offset=start)
+    await ui.pilot.hover(selector, offset=end)
+    await ui.pilot.mouse_up(selector, offset=end)
+    await ui.wait_until_idle()
 
 
-def find_row(d: Driver, text: str) -> int:
-    return next(y for y, row in enumerate(d.read_text("#log").splitlines()) if text in row)
+def find_row(ui: Driver, text: str) -> int:
+    return next(y for y, row in enumerate(ui.read_text("#log").splitlines()) if text in row)
 
 
 @pytest.mark.parametrize("key", ["ctrl+c", "c"])
 async def test_keyboard_selection_copies_original_lines(key: str, tmp_path: Path) -> None:
-    async with open_app(LoggingSession(), copied_file=tmp_path / "copied.txt") as d:
-        await d.press("enter", "v", "up", "up")
-        assert "paused" in d.read_text("#log"), "the rows hold still"
-        await d.press(key)
+    async with open_app(LoggingSession(), copied_file=tmp_path / "copied.txt") as ui:
+        await ui.press("enter", "v", "up", "up")
+        assert "paused" in ui.read_text("#log"), "the rows hold still"
+        await ui.press(key)
         text = f"line 39\n{LONG_LINE}\nthe last line"
-        assert d.app.clipboard == text
+        assert ui.app.clipboard == text
         assert (tmp_path / "copied.txt").read_text() == f"{text}\n"
-        assert d.notice.startswith("3 lines copied to the clipboard")
-        assert not d.app.current.selections
-        assert "following" in d.read_text("#log")
+        assert ui.notice.startswith("3 lines copied to the clipboard")
+        assert not ui.app.current.selections
+        assert "following" in ui.read_text("#log")
 
 
 async def test_selection_can_shrink_and_extend_beyond_screen() -> None:
-    async with open_app(LoggingSession()) as d:
-        await d.press("enter", "v", "up", "up", "down")
-        assert d.app.current.get_selected_text() == f"{LONG_LINE}\nthe last line"
-        await d.press("g")
-        assert d.app.current.get_selected_text() == "\n".join(LOG)
-        assert "line 0" in d.read_text("#log")
-        await d.press("G")
-        assert d.app.current.get_selected_text() == "the last line"
+    async with open_app(LoggingSession()) as ui:
+        await ui.press("enter", "v", "up", "up", "down")
+        assert ui.app.current.get_selected_text() == f"{LONG_LINE}\nthe last line"
+        await ui.press("g")
+        assert ui.app.current.get_selected_text() == "\n".join(LOG)
+        assert "line 0" in ui.read_text("#log")
+        await ui.press("G")
+        assert ui.app.current.get_selected_text() == "the last line"
 
 
 @pytest.mark.thorough
 async def test_mouse_selects_partial_lines() -> None:
-    async with open_app(LoggingSession()) as d:
-        await d.press("enter")
-        y = find_row(d, "line 37")
-        await drag(d, "#log", (TEXT_COLUMN + len("line "), y), (TEXT_COLUMN + len("line") - 1, y + 1))
-        assert d.app.current.get_selected_text() == "37\nline"
-        await d.press("ctrl+c")
-        assert d.app.clipboard == "37\nline"
-        await drag(d, "#log", (5, 0), (3, y))
-        text = d.app.current.get_selected_text()
+    async with open_app(LoggingSession()) as ui:
+        await ui.press("enter")
+        y = find_row(ui, "line 37")
+        await drag(ui, "#log", (TEXT_COLUMN + len("line "), y), (TEXT_COLUMN + len("line") - 1, y + 1))
+        assert ui.app.current.get_selected_text() == "37\nline"
+        await ui.press("ctrl+c")
+        assert ui.app.clipboard == "37\nline"
+        await drag(ui, "#log", (5, 0), (3, y))
+        text = ui.app.current.get_selected_text()
         assert text is not None
         assert text.endswith("line 36\nli"), "the text starts at the first visible line"
-        wrapped = find_row(d, "word1 ")
-        await drag(d, "#log", (TEXT_COLUMN, wrapped), (TEXT_COLUMN + 3, wrapped + 1))
-        text = d.app.current.get_selected_text()
+        wrapped = find_row(ui, "word1 ")
+        await drag(ui, "#log", (TEXT_COLUMN, wrapped), (TEXT_COLUMN + 3, wrapped + 1))
+        text = ui.app.current.get_selected_text()
         assert text is not None
         assert LONG_LINE.startswith(text), "no break where the row was wrapped"
 
 
 async def test_selected_cells_are_highlighted() -> None:
-    async with open_app(LoggingSession()) as d:
-        await d.press("enter")
-        log = d.app.current.query_one(LogTail)
-        y = find_row(d, "line 39")
+    async with open_app(LoggingSession()) as ui:
+        await ui.press("enter")
+        log = ui.app.current.query_one(LogTail)
+        y = find_row(ui, "line 39")
         plain = log.render_line(y)
         row = log.first_row + y - 1
-        d.app.current.selections = {log: Selection(Offset(5, row), Offset(7, row))}
-        await d.wait_until_idle()
-        marked = log.render_line(find_row(d, "line 39"))
+        ui.app.current.selections = {log: Selection(Offset(5, row), Offset(7, row))}
+        await ui.wait_until_idle()
+        marked = log.render_line(find_row(ui, "line 39"))
         assert marked.text == plain.text
         background = {s.text: s.style.bgcolor for s in marked if s.style is not None}
         assert background["39"] != background["line "]
@@ -104,41 +104,41 @@ async def test_selected_cells_are_highlighted() -> None:
 
 @pytest.mark.thorough
 async def test_escape_clears_selection_before_leaving_screen() -> None:
-    async with open_app(LoggingSession()) as d:
-        await d.press("enter", "v", "escape")
-        assert not d.app.current.selections
-        assert isinstance(d.app.screen, DetailsScreen)
-        await d.press("escape")
-        assert isinstance(d.app.screen, Dashboard)
+    async with open_app(LoggingSession()) as ui:
+        await ui.press("enter", "v", "escape")
+        assert not ui.app.current.selections
+        assert isinstance(ui.app.screen, DetailsScreen)
+        await ui.press("escape")
+        assert isinstance(ui.app.screen, Dashboard)
 
 
 async def test_without_selection_c_shows_hint_and_ctrl_c_quits() -> None:
-    async with open_app(LoggingSession()) as d:
-        await d.press("enter", "c")
-        assert "nothing selected" in d.notice
-        assert not d.session.list_calls("close")
-        await d.press("ctrl+c")
-        assert d.app.shutdown.begun
+    async with open_app(LoggingSession()) as ui:
+        await ui.press("enter", "c")
+        assert "nothing selected" in ui.notice
+        assert not ui.session.list_calls("close")
+        await ui.press("ctrl+c")
+        assert ui.app.shutdown.begun
 
 
 async def test_ctrl_c_does_not_quit_if_quit_is_rebound() -> None:
-    async with open_app(LoggingSession(), keymap={"quit": "ctrl+x"}) as d:
-        await d.press("ctrl+c")
-        assert not d.app.shutdown.begun
-        await d.press("ctrl+x")
-        assert d.app.shutdown.begun
+    async with open_app(LoggingSession(), keymap={"quit": "ctrl+x"}) as ui:
+        await ui.press("ctrl+c")
+        assert not ui.app.shutdown.begun
+        await ui.press("ctrl+x")
+        assert ui.app.shutdown.begun
 
 
 async def test_timeline_selection_survives_events_but_not_filter_change() -> None:
     view = fakes.build_detected()
-    async with open_app(view=view) as d:
-        await d.press("t", "v")
-        marked = d.app.current.get_selected_text()
+    async with open_app(view=view) as ui:
+        await ui.press("t", "v")
+        marked = ui.app.current.get_selected_text()
         assert marked is not None
         assert marked.endswith(view.timeline[-1].text)
         new_event = TimelineEvent(view.now, "docker", "something new", "info")
-        await d.show(replace(view, timeline=(*view.timeline, new_event)))
-        assert d.app.current.get_selected_text() == marked
-        d.app.current.query_one(EventList).set_filter("new")
-        await d.wait_until_idle()
-        assert not d.app.current.selections
+        await ui.show(replace(view, timeline=(*view.timeline, new_event)))
+        assert ui.app.current.get_selected_text() == marked
+        ui.app.current.query_one(EventList).set_filter("new")
+        await ui.wait_until_idle()
+        assert not ui.app.current.selections

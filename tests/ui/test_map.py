@@ -73,13 +73,13 @@ async def test_map_shows_leader_loss_and_reelection() -> None:
 @pytest.mark.thorough
 async def test_link_partition_is_marked_and_revertible_by_name() -> None:
     view = await play_to_end("cut-between tikv0~tikv1", 3)
-    async with open_app(view=view) as d:
-        assert strip_border(d.read_text("#topology")).count("◆") == 3
-        assert "Not detected yet: cut-between tikv0~tikv1" in d.read_text("#diagnosis")
-        await d.press("colon")
-        await d.type_text("revert tikv1~tikv0")
-        await d.press("enter")
-        assert "no active faults" not in d.notice
+    async with open_app(view=view) as ui:
+        assert strip_border(ui.read_text("#topology")).count("◆") == 3
+        assert "Not detected yet: cut-between tikv0~tikv1" in ui.read_text("#diagnosis")
+        await ui.press("colon")
+        await ui.type_text("revert tikv1~tikv0")
+        await ui.press("enter")
+        assert "no active faults" not in ui.notice
 
 
 @pytest.mark.thorough
@@ -89,10 +89,10 @@ async def test_blind_mode_still_marks_fault_on_map() -> None:
 
 async def test_drill_hides_the_link_and_the_state() -> None:
     view = await play_to_end("isolate-peers tikv1", 25)
-    async with open_app(view=replace(remove_opinion(view), injections=())) as d:
-        assert not {"✖", "┏", "?"} & set(d.read_text("#topology"))
-        assert "HEALTHY" not in d.read_text(Header)
-        assert not any(word in d.read_text(Header) for word in ("LOST", "DOWN"))
+    async with open_app(view=replace(remove_opinion(view), injections=())) as ui:
+        assert not {"✖", "┏", "?"} & set(ui.read_text("#topology"))
+        assert "HEALTHY" not in ui.read_text(Header)
+        assert not any(word in ui.read_text(Header) for word in ("LOST", "DOWN"))
 
 
 @pytest.mark.thorough
@@ -120,9 +120,9 @@ async def test_a_narrow_store_shows_a_star_for_each_leader() -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("size", "keys"), [((160, 48), ()), ((120, 40), ("z",)), ((160, 48), ("z",))])
 async def test_a_large_pane_is_filled_with_a_tile_for_each_region(size, keys) -> None:
-    async with open_app(view=await play_to_end("kill tikv1", 3), size=size) as d:
-        await d.press(*keys)
-        rows = [row[1:-1] for row in strip_border(d.read_text("#topology")).splitlines()]
+    async with open_app(view=await play_to_end("kill tikv1", 3), size=size) as ui:
+        await ui.press(*keys)
+        rows = [row[1:-1] for row in strip_border(ui.read_text("#topology")).splitlines()]
     assert len(re.findall("│ +[★·?] +│", "\n".join(rows).replace("│", "││"))) == 3 * 12  # 3 stores, 12 regions
     assert sum(bool(row.strip()) for row in rows) > 0.7 * len(rows)
     assert max(len(row.strip()) for row in rows) > 0.9 * len(rows[0])
@@ -204,13 +204,13 @@ async def test_tidb_is_drawn_above_clients() -> None:
 
 
 async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
-    async with open_app(view=fakes.build_view()) as d:
-        await d.press("j")
-        assert "▸ tikv1" in d.read_text("#topology")
-        await d.press("v")
-        assert "PD STATE" in d.read_text("#topology")
-        await d.press("v", "f")
-        assert d.overlay.target == "tikv1"
+    async with open_app(view=fakes.build_view()) as ui:
+        await ui.press("j")
+        assert "▸ tikv1" in ui.read_text("#topology")
+        await ui.press("v")
+        assert "PD STATE" in ui.read_text("#topology")
+        await ui.press("v", "f")
+        assert ui.overlay.target == "tikv1"
 
 
 @pytest.mark.thorough
@@ -218,41 +218,41 @@ async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
 async def test_a_zone_or_host_can_be_selected_and_faulted(level: str, key: str) -> None:
     view = fakes.build_view()
     instances = {name: replace(each, **{level: f"n{name[-1]}"}) for name, each in view.cluster.instances.items()}
-    async with open_app(view=replace(view, cluster=replace(view.cluster, instances=instances))) as d:
-        await d.press(key)
-        text = d.read_text("#topology")
+    async with open_app(view=replace(view, cluster=replace(view.cluster, instances=instances))) as ui:
+        await ui.press(key)
+        text = ui.read_text("#topology")
         assert all(part in text for part in (f"▸ {level} n2", "▸pd2", "═ ▸tikv2 ═"))
-        await d.press("f", *"kill", "enter")
-        assert d.overlay.build_request().selector == f"{level}:n2"
-        d.overlay.show_preview(replace(d.overlay.preview, needs_confirmation=True, faulted=("tikv0",)))
-        await d.press("o")
-        assert d.overlay.build_request().alongside == ("tikv0",)
-        await d.press("escape", "escape", "v", "f")
-        assert d.overlay.target == "tikv2"
+        await ui.press("f", *"kill", "enter")
+        assert ui.overlay.build_request().selector == f"{level}:n2"
+        ui.overlay.show_preview(replace(ui.overlay.preview, needs_confirmation=True, faulted=("tikv0",)))
+        await ui.press("o")
+        assert ui.overlay.build_request().alongside == ("tikv0",)
+        await ui.press("escape", "escape", "v", "f")
+        assert ui.overlay.target == "tikv2"
 
 
 async def test_selection_pointer_and_hint_remain_with_stale_source() -> None:
     view = fakes.build_view()
     sources = {name: replace(source, ok=False, last_ok=view.now - 9) for name, source in view.cluster.sources.items()}
-    async with open_app(view=replace(view, cluster=replace(view.cluster, sources=sources))) as d:
-        await d.press("j")
-        text = d.read_text("#topology")
+    async with open_app(view=replace(view, cluster=replace(view.cluster, sources=sources))) as ui:
+        await ui.press("j")
+        text = ui.read_text("#topology")
         assert re.findall("╭─+ ▸(.*?) ─+╮", text) == ["tikv1"]
         assert re.search(r"▸ tikv1 · \S+ stale 9s", text)
 
 
 async def test_a_demo_highlights_no_box_until_the_presenter_selects_one() -> None:
-    async with open_app(view=replace(fakes.build_demo(), is_presented=True)) as d:
-        assert "▸tikv" not in d.read_text("#topology")
-        await d.press("j")
-        assert "▸tikv" in d.read_text("#topology")
+    async with open_app(view=replace(fakes.build_demo(), is_presented=True)) as ui:
+        assert "▸tikv" not in ui.read_text("#topology")
+        await ui.press("j")
+        assert "▸tikv" in ui.read_text("#topology")
 
 
 async def test_a_click_selects_a_box() -> None:
-    async with open_app(view=fakes.build_view()) as d:
-        y, row = next((y, row) for y, row in enumerate(d.read_text("#topology").splitlines()) if "─ tikv2" in row)
-        await d.pilot.click("#topology", offset=(row.index("tikv2"), y + 1))
-        assert d.app.current.target == "tikv2"
+    async with open_app(view=fakes.build_view()) as ui:
+        y, row = next((y, row) for y, row in enumerate(ui.read_text("#topology").splitlines()) if "─ tikv2" in row)
+        await ui.pilot.click("#topology", offset=(row.index("tikv2"), y + 1))
+        assert ui.app.current.target == "tikv2"
 
 
 def test_stars_of_large_stores_keep_their_proportions() -> None:

@@ -32,14 +32,14 @@ from .playing import play
 
 
 async def read_pane(view: View, selector: str, size: tuple[int, int] = (120, 40)) -> str:
-    async with open_app(view=view, size=size) as d:
-        return d.read_text(selector)
+    async with open_app(view=view, size=size) as ui:
+        return ui.read_text(selector)
 
 
 async def read_table(view: View, size: tuple[int, int] = (120, 40)) -> str:
-    async with open_app(view=view, size=size) as d:
-        await d.press("v")
-        return d.read_text("#topology")
+    async with open_app(view=view, size=size) as ui:
+        await ui.press("v")
+        return ui.read_text("#topology")
 
 
 @pytest.mark.thorough
@@ -66,22 +66,22 @@ async def test_row_order_is_independent_of_response_order() -> None:
 
 
 async def test_thirty_stores_scroll_and_keep_the_cursor() -> None:
-    async with open_app(view=fakes.build_crowded(30)) as d:
-        pane = d.app.current.query_one("#topology")
-        await d.press("G")
-        assert "tikv29" in d.read_text("#topology") or "ycsb" in d.read_text("#topology")
+    async with open_app(view=fakes.build_crowded(30)) as ui:
+        pane = ui.app.current.query_one("#topology")
+        await ui.press("G")
+        assert "tikv29" in ui.read_text("#topology") or "ycsb" in ui.read_text("#topology")
         before = pane.cursor  # type: ignore[attr-defined]
-        await d.show(replace(fakes.build_crowded(30), seq=77, now=NOW + 1))
+        await ui.show(replace(fakes.build_crowded(30), seq=77, now=NOW + 1))
         assert pane.cursor == before  # type: ignore[attr-defined]
 
 
 async def test_stale_source_shows_age_and_error_and_is_dimmed() -> None:
-    async with open_app(view=fakes.build_blind()) as d:
-        await d.press("v")
-        text = d.read_text("#topology")
+    async with open_app(view=fakes.build_blind()) as ui:
+        await ui.press("v")
+        text = ui.read_text("#topology")
         assert "docker stale 14s" in text
         assert "connection refused" in text
-        row = next(r for r in d.app.current.query_one("#topology").rows_shown if "tikv0" in get_plain_text(r))  # type: ignore[attr-defined]
+        row = next(r for r in ui.app.current.query_one("#topology").rows_shown if "tikv0" in get_plain_text(r))  # type: ignore[attr-defined]
         assert ("running", "faint") in row
 
 
@@ -209,17 +209,17 @@ def test_without_symptoms_in_its_metrics_pd_has_not_noticed(pd_sees: bool, headl
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_timer_shows_when_pd_noticed(size: tuple[int, int]) -> None:
-    async with open_app(view=fakes.build_explained(), size=size) as d:
-        await d.press("4", "enter")
-        assert re.search(r"PD noticed[ ━●]+17\.2s", d.read_text("#timer"))
+    async with open_app(view=fakes.build_explained(), size=size) as ui:
+        await ui.press("4", "enter")
+        assert re.search(r"PD noticed[ ━●]+17\.2s", ui.read_text("#timer"))
 
 
 async def test_diagnosis_streams_then_ranks() -> None:
-    async with open_app(view=fakes.build_diagnosing(), size=(160, 60)) as d:
-        assert "streaming" in d.read_text("#diagnosis")
-        assert "tikv1 is down, not slow" in d.read_text("#diagnosis")
-        await d.show(replace(fakes.build_diagnosed(), fault_records=()))
-        text = d.read_text("#diagnosis")
+    async with open_app(view=fakes.build_diagnosing(), size=(160, 60)) as ui:
+        assert "streaming" in ui.read_text("#diagnosis")
+        assert "tikv1 is down, not slow" in ui.read_text("#diagnosis")
+        await ui.show(replace(fakes.build_diagnosed(), fault_records=()))
+        text = ui.read_text("#diagnosis")
         for word in (
             "kill on tikv1 (93% confidence)",
             "Action",
@@ -228,8 +228,8 @@ async def test_diagnosis_streams_then_ranks() -> None:
             "Risks",
         ):
             assert word in text, "what to do comes before why"
-        await d.press("E", "G")
-        text = d.read_text("#diagnosis")
+        await ui.press("E", "G")
+        text = ui.read_text("#diagnosis")
         for word in ("− PD still reports Up", "To confirm: docker inspect"):
             assert word in text
 
@@ -272,19 +272,19 @@ async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: Diagno
 async def test_pane_scrolls_with_streaming_diagnosis() -> None:
     view = fakes.build_explained()
     run = happenings.build_diagnosis_run(DiagnosisStatus.STREAMING, text="")
-    async with open_app(view=replace(view, diagnosis=run)) as d:
-        await d.show(replace(view, seq=50, diagnosis=replace(run, text="word " * 200 + "newest")))
-        assert "newest" in d.read_text("#diagnosis")
+    async with open_app(view=replace(view, diagnosis=run)) as ui:
+        await ui.show(replace(view, seq=50, diagnosis=replace(run, text="word " * 200 + "newest")))
+        assert "newest" in ui.read_text("#diagnosis")
 
 
 @pytest.mark.thorough
 async def test_rule_diagnosis_has_headline_and_no_token_timing() -> None:
-    async with open_app(view=fakes.build_explained(), size=(160, 48)) as d:
-        rows = d.read_text("#diagnosis").splitlines()
+    async with open_app(view=fakes.build_explained(), size=(160, 48)) as ui:
+        rows = ui.read_text("#diagnosis").splitlines()
         assert rows[1].strip("│┃ ") == "tikv1 was killed 22s ago"
         assert any("Killed process (98% confidence)." in row for row in rows)
         assert "rule-based" in rows[0]
-        assert "first token" not in d.screen_text
+        assert "first token" not in ui.screen_text
     assert "first token" in await read_pane(fakes.build_diagnosed(), "#timer", (160, 48))
 
 
@@ -311,15 +311,15 @@ async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
 async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> None:
     view = fakes.build_ended()
     view = view if author == "rules" else replace(view, diagnosis=happenings.build_diagnosis_run(author=author))
-    async with open_app(view=view, size=(200, 70)) as d:
-        text = d.read_text("#diagnosis")
+    async with open_app(view=view, size=(200, 70)) as ui:
+        text = ui.read_text("#diagnosis")
         assert "ended" in text.splitlines()[0]
         assert "tikv1 was killed and was down for 20s" in text
         assert [word for word in ("Action", "docker start", "risks", "To confirm") if word in text] == []
-        rows = d.app.current.query_one("#diagnosis").build_rows(80)  # type: ignore[attr-defined]
+        rows = ui.app.current.query_one("#diagnosis").build_rows(80)  # type: ignore[attr-defined]
         assert {style for row in rows for _, style in row.line} - {"faint"} == {"dim"}
-        await d.press("5", "c")
-        assert d.notice == "no commands to copy"
+        await ui.press("5", "c")
+        assert ui.notice == "no commands to copy"
 
 
 @pytest.mark.parametrize("is_over", [False, True])
@@ -366,9 +366,9 @@ async def test_the_strip_shows_the_newest_events_last() -> None:
 
 
 async def test_collapsed_panes_show_summaries() -> None:
-    async with open_app(view=fakes.build_diagnosed(), size=(70, 24)) as d:
-        await d.press("5")
-        text = d.screen_text
+    async with open_app(view=fakes.build_diagnosed(), size=(70, 24)) as ui:
+        await ui.press("5")
+        text = ui.screen_text
         assert "✖ tikv1 down" in text
         assert "6,100 ops/s, baseline 9,800" in text
         assert "◆ kill tikv1 5min left" in text
@@ -376,15 +376,15 @@ async def test_collapsed_panes_show_summaries() -> None:
 
 
 async def test_filter_matches_names_and_states_but_not_metrics() -> None:
-    async with open_app(view=fakes.build_crowded(20)) as d:
-        pane = d.app.current.query_one("#topology")
+    async with open_app(view=fakes.build_crowded(20)) as ui:
+        pane = ui.app.current.query_one("#topology")
         for wanted, shown_names in (("12", {"tikv12"}), ("leader", {"pd0"}), ("!tikv", {"pd0", "pd1", "pd2", "ycsb"})):
-            d.app.current.set_filter(wanted)
-            await d.wait_until_idle()
+            ui.app.current.set_filter(wanted)
+            await ui.wait_until_idle()
             assert set(re.findall(r"● (\w+)", read_board(pane))) == shown_names  # type: ignore[attr-defined]
-        d.app.current.set_filter("nobody")
-        await d.wait_until_idle()
-        assert "no row matches the filter" in d.read_text("#topology")
+        ui.app.current.set_filter("nobody")
+        await ui.wait_until_idle()
+        assert "no row matches the filter" in ui.read_text("#topology")
 
 
 async def test_unobserved_component_is_shown_as_unknown() -> None:
@@ -404,11 +404,11 @@ async def test_header_shows_silent_or_stopped_workload() -> None:
 
 
 async def test_words_are_not_truncated_at_100x30() -> None:
-    async with open_app(size=(100, 30)) as d:
+    async with open_app(size=(100, 30)) as ui:
         for state in ("detected", "starting", "diagnosed", "healthy"):
-            await d.show(fakes.STATES[state])
+            await ui.show(fakes.STATES[state])
             for selector in ("#timer", "#diagnosis", "#topology", "Header"):
-                truncated = re.findall(r"\w+…", d.read_text(selector))
+                truncated = re.findall(r"\w+…", ui.read_text(selector))
                 assert truncated == [], (state, selector)
 
 
@@ -464,10 +464,10 @@ async def test_diagnosis_uses_past_tense_right_after_revert() -> None:
 async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
     view = fakes.build_explained()
     over = replace(view.diagnosis.diagnosis, narrative="tikv1 was killed. The cause has cleared.", is_over=True)
-    async with open_app(view=replace(view, verdicts={happenings.INCIDENT.id: over})) as d:
-        assert "No symptoms now; fault still active." in d.screen_text
-        assert "recovering" not in d.screen_text.lower()
-        assert "cause has cleared" not in d.screen_text
+    async with open_app(view=replace(view, verdicts={happenings.INCIDENT.id: over})) as ui:
+        assert "No symptoms now; fault still active." in ui.screen_text
+        assert "recovering" not in ui.screen_text.lower()
+        assert "cause has cleared" not in ui.screen_text
 
 
 @pytest.mark.thorough

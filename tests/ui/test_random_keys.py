@@ -99,79 +99,79 @@ def post_keys(app, *keys):
         app.post_message(events.Key(key, key_to_character(key)))
 
 
-def act_at_random(d, gate, rng, opening_key):
+def act_at_random(ui, gate, rng, opening_key):
     match rng.choices(["key", "common", "open", "command", "answer", "resize", "view"], [5, 6, 3, 1, 3, 1, 1])[0]:
         case "key":
-            post_keys(d.app, rng.choice(KEYS))
+            post_keys(ui.app, rng.choice(KEYS))
         case "common":
-            post_keys(d.app, rng.choice(COMMON_KEYS))
+            post_keys(ui.app, rng.choice(COMMON_KEYS))
         case "open":
-            post_keys(d.app, opening_key)
+            post_keys(ui.app, opening_key)
         case "command":
-            d.app.post_message(CommandEntered(rng.choice(COMMANDS)))
+            ui.app.post_message(CommandEntered(rng.choice(COMMANDS)))
         case "answer":
             gate.release_one(rng)
         case "resize":
             size = Size(*rng.choice(SIZES))
-            d.app.post_message(events.Resize(size, size))
+            ui.app.post_message(events.Resize(size, size))
         case "view":
-            d.session.set(rng.choice(list(fakes.STATES.values())))
-            d.app.tick()
+            ui.session.set(rng.choice(list(fakes.STATES.values())))
+            ui.app.tick()
 
 
-async def wait_for_operator(d):
+async def wait_for_operator(ui):
     """Wait until every action of the operator has its result."""
-    await d.wait_until_idle()
-    while workers := [worker for worker in d.app.workers if worker.group == "operator" and not worker.is_finished]:
+    await ui.wait_until_idle()
+    while workers := [worker for worker in ui.app.workers if worker.group == "operator" and not worker.is_finished]:
         await asyncio.wait([worker._task for worker in workers])
-        await d.wait_until_idle()
+        await ui.wait_until_idle()
 
 
 @parametrize_first_quick("seed", range(2 * len(OPENING_KEYS)))
 async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, gate, tmp_path):
     rng = random.Random(seed)
     opening_key = OPENING_KEYS[seed % len(OPENING_KEYS)]
-    async with open_app(screenshot_dir=tmp_path) as d:
+    async with open_app(screenshot_dir=tmp_path) as ui:
         for _ in range(BURSTS):
             for _ in range(rng.randint(1, 8)):
-                act_at_random(d, gate, rng, opening_key)
+                act_at_random(ui, gate, rng, opening_key)
                 for _ in range(rng.choice([0, 0, 1, 3, 10])):
                     await asyncio.sleep(0)
-            await (d.pilot.pause() if rng.random() < 0.3 else d._drain())
+            await (ui.pilot.pause() if rng.random() < 0.3 else ui._drain())
         gate.open()
-        await wait_for_operator(d)
-        await d.show(fakes.build_injected())
-        assert not d.app.error_places
-        assert list(d.app.screen.query(Overlay)) == ([d.overlay] if d.overlay else [])
-        assert d.overlay is None or d.overlay in d.app.focused.ancestors
-        widgets = d.app.screen.query("*").exclude(".-textual-system")
+        await wait_for_operator(ui)
+        await ui.show(fakes.build_injected())
+        assert not ui.app.error_places
+        assert list(ui.app.screen.query(Overlay)) == ([ui.overlay] if ui.overlay else [])
+        assert ui.overlay is None or ui.overlay in ui.app.focused.ancestors
+        widgets = ui.app.screen.query("*").exclude(".-textual-system")
         assert all(isinstance(widget, ErrorBoundary) for widget in widgets)
 
-        reverts = len(d.session.list_calls("revert_all"))
-        await d.press("ctrl+r")
-        await wait_for_operator(d)
-        assert len(d.session.list_calls("revert_all")) == reverts + 1
-        await d.press(*["escape"] * 4 * len(d.app.screen_stack))
-        assert d.is_screen(Dashboard)
-        assert d.overlay is None
+        reverts = len(ui.session.list_calls("revert_all"))
+        await ui.press("ctrl+r")
+        await wait_for_operator(ui)
+        assert len(ui.session.list_calls("revert_all")) == reverts + 1
+        await ui.press(*["escape"] * 4 * len(ui.app.screen_stack))
+        assert ui.is_screen(Dashboard)
+        assert ui.overlay is None
 
 
 async def test_enter_waits_for_the_preview_of_a_check(gate):
-    async with open_app() as d:
-        await d.press("C", "enter")
-        assert d.is_overlay(CheckDialog)
+    async with open_app() as ui:
+        await ui.press("C", "enter")
+        assert ui.is_overlay(CheckDialog)
         gate.open()
-        await wait_for_operator(d)
-        assert len(d.session.list_calls("start check")) == 1
-        assert d.overlay is None
+        await wait_for_operator(ui)
+        assert len(ui.session.list_calls("start check")) == 1
+        assert ui.overlay is None
 
 
 async def test_escape_cancels_a_check_that_waits_for_its_preview(gate):
-    async with open_app() as d:
-        await d.press("C", "enter", "escape")
+    async with open_app() as ui:
+        await ui.press("C", "enter", "escape")
         gate.open()
-        await wait_for_operator(d)
-        assert not d.session.list_calls("start check")
+        await wait_for_operator(ui)
+        assert not ui.session.list_calls("start check")
 
 
 def fail(*_):
@@ -180,24 +180,24 @@ def fail(*_):
 
 @pytest.mark.parametrize(("key", "call"), [("d", "diagnose"), ("y", "toggle_load")], ids=["handler", "worker"])
 async def test_key_handler_error_is_shown_and_logged(key, call, caplog):
-    async with open_failing_app(FakeSession(fail_on=call)) as d:
-        await d.press(key, key)
-        assert f"RuntimeError: {call} broke" in d.notice
-        assert "sk-ant-secret" not in d.screen_text
+    async with open_failing_app(FakeSession(fail_on=call)) as ui:
+        await ui.press(key, key)
+        assert f"RuntimeError: {call} broke" in ui.notice
+        assert "sk-ant-secret" not in ui.screen_text
         assert [record.exc_info[0] for record in caplog.records if record.levelno == logging.ERROR] == [RuntimeError]
-        await d.press("ctrl+r")
-        assert d.session.list_calls("revert_all")
+        await ui.press("ctrl+r")
+        assert ui.session.list_calls("revert_all")
 
 
 async def test_a_failing_pane_does_not_stop_the_others(monkeypatch):
-    async with open_failing_app() as d:
+    async with open_failing_app() as ui:
         monkeypatch.setattr(Faults, "rebuild", fail)
-        await d.show(fakes.build_diagnosed())
-        assert "it broke" in d.notice
-        assert all(pane.view is d.app.view for pane in d.app.current.panes)
+        await ui.show(fakes.build_diagnosed())
+        assert "it broke" in ui.notice
+        assert all(pane.view is ui.app.view for pane in ui.app.current.panes)
         monkeypatch.undo()
-        await d.press("3")
-        assert "kill" in d.read_text(Faults)
+        await ui.press("3")
+        assert "kill" in ui.read_text(Faults)
 
 
 @pytest.mark.parametrize(
@@ -207,19 +207,19 @@ async def test_a_failing_pane_does_not_stop_the_others(monkeypatch):
 )
 async def test_screen_that_cannot_be_built_is_closed(key, owner, method, monkeypatch):
     monkeypatch.setattr(owner, method, fail)
-    async with open_failing_app() as d:
-        await d.press(key)
-        assert d.is_screen(Dashboard)
-        assert d.overlay is None
-        assert "it broke" in d.notice
+    async with open_failing_app() as ui:
+        await ui.press(key)
+        assert ui.is_screen(Dashboard)
+        assert ui.overlay is None
+        assert "it broke" in ui.notice
 
 
 async def test_another_process_reverts_if_the_kill_switch_fails():
     started = []
     session = FakeSession(fail_on="revert_all")
-    async with open_failing_app(session, revert_by_process=lambda: started.append("revert")) as d:
-        await d.press("ctrl+r")
-        await wait_for_operator(d)
+    async with open_failing_app(session, revert_by_process=lambda: started.append("revert")) as ui:
+        await ui.press("ctrl+r")
+        await wait_for_operator(ui)
         assert started == ["revert"]
-        assert d.overlay is None
-        assert "revert_all broke" in d.notice
+        assert ui.overlay is None
+        assert "revert_all broke" in ui.notice

@@ -17,92 +17,92 @@ from . import fakes
 from .driving import Driver, open_app
 
 
-def read_row(d: Driver, region: int) -> str:
-    return next(row for row in d.read_text("#regions").splitlines() if str(region) in row)
+def read_row(ui: Driver, region: int) -> str:
+    return next(row for row in ui.read_text("#regions").splitlines() if str(region) in row)
 
 
-async def enter_command(d: Driver, text: str) -> None:
-    await d.press("colon")
-    await d.type_text(text)
-    await d.press("enter")
+async def enter_command(ui: Driver, text: str) -> None:
+    await ui.press("colon")
+    await ui.type_text(text)
+    await ui.press("enter")
 
 
 @pytest.mark.thorough
 async def test_region_states_are_labeled_at_80_columns() -> None:
-    async with open_app(size=(80, 24), view=fakes.build_electing(), theme="mono") as d:
-        await d.press("r")
+    async with open_app(size=(80, 24), view=fakes.build_electing(), theme="mono") as ui:
+        await ui.press("r")
         for region, word in enumerate(("★ leader", "no leader", "tikv1 → tikv2 2s", "peer down", "lagging", "learner",
                                        "hot", "no quorum"), 1000):  # fmt: skip
-            assert word in read_row(d, region)
-        assert "★" not in read_row(d, 1001), "PD still names the dead store"
+            assert word in read_row(ui, region)
+        assert "★" not in read_row(ui, 1001), "PD still names the dead store"
 
 
 @pytest.mark.thorough
 async def test_enter_shows_peers_range_and_operator() -> None:
-    async with open_app(size=(80, 24), view=fakes.build_electing()) as d:
-        await d.press("r", *"jjjjj", "enter")  # Open region 1005, which has a learner.
+    async with open_app(size=(80, 24), view=fakes.build_electing()) as ui:
+        await ui.press("r", *"jjjjj", "enter")  # Open region 1005, which has a learner.
         for text in ("tikv0 leader, tikv2 learner", "usertable:user5", "usertable:user6", "mv peer: store [2] to [3]"):
-            assert text in d.read_text("#region")
-        await d.press("escape")
-        assert d.is_screen(RegionsScreen)
+            assert text in ui.read_text("#region")
+        await ui.press("escape")
+        assert ui.is_screen(RegionsScreen)
 
 
 @pytest.mark.thorough
 async def test_regions_are_watched_only_while_they_are_on_the_screen() -> None:
-    async with open_app(view=fakes.build_electing()) as d:
-        assert not d.session.list_calls("watch_regions")
-        await d.press("r", "t")
-        assert d.session.list_calls("watch_regions") == [(True,), (False,)]
-        await d.press("escape", "escape")
-        assert d.session.list_calls("watch_regions") == [(True,), (False,)] * 2
+    async with open_app(view=fakes.build_electing()) as ui:
+        assert not ui.session.list_calls("watch_regions")
+        await ui.press("r", "t")
+        assert ui.session.list_calls("watch_regions") == [(True,), (False,)]
+        await ui.press("escape", "escape")
+        assert ui.session.list_calls("watch_regions") == [(True,), (False,)] * 2
 
 
 @pytest.mark.thorough
 async def test_many_stores_get_a_summary_and_a_list() -> None:
-    async with open_app(size=(80, 24), view=fakes.build_electing(stores=30)) as d:
-        await d.press("r")
-        assert "22 other stores" in d.read_text("#regions")
-        assert "tikv2 (lagging)" in read_row(d, 1004)
+    async with open_app(size=(80, 24), view=fakes.build_electing(stores=30)) as ui:
+        await ui.press("r")
+        assert "22 other stores" in ui.read_text("#regions")
+        assert "tikv2 (lagging)" in read_row(ui, 1004)
 
 
 async def test_replay_without_regions_shows_notice_and_still_plays() -> None:
-    async with open_app(view=fakes.build_replay()) as d:
-        await d.press("r", "space")
-        assert "The recording has no region list" in d.read_text("#regions")
-        assert "LEADERS" in d.read_text("#regions")
-        assert d.session.list_calls("play_pause")
+    async with open_app(view=fakes.build_replay()) as ui:
+        await ui.press("r", "space")
+        assert "The recording has no region list" in ui.read_text("#regions")
+        assert "LEADERS" in ui.read_text("#regions")
+        assert ui.session.list_calls("play_pause")
 
 
 async def test_an_old_list_shows_its_age() -> None:
     view = fakes.build_electing()
-    async with open_app(view=replace(view, now=view.now + 40)) as d:
-        await d.press("r")
-        assert "as of 40s ago" in d.read_text("#regions")
+    async with open_app(view=replace(view, now=view.now + 40)) as ui:
+        await ui.press("r")
+        assert "as of 40s ago" in ui.read_text("#regions")
 
 
 @pytest.mark.thorough
 async def test_chapter_opens_its_screen() -> None:
     view = fakes.build_electing()
-    async with open_app(size=(80, 24), view=view) as d:
-        await d.show(replace(view, chapter=Chapter(1, 2, "Result", "", focus=ChapterFocus.CARD)))
-        assert "not checked" in d.read_text("CardText")
-        await d.show(replace(view, chapter=Chapter(2, 2, "Diagnosis", "", focus=ChapterFocus.DIAGNOSIS)))
-        assert d.is_screen(Dashboard)
-        assert d.app.focused.id == "diagnosis"
+    async with open_app(size=(80, 24), view=view) as ui:
+        await ui.show(replace(view, chapter=Chapter(1, 2, "Result", "", focus=ChapterFocus.CARD)))
+        assert "not checked" in ui.read_text("CardText")
+        await ui.show(replace(view, chapter=Chapter(2, 2, "Diagnosis", "", focus=ChapterFocus.DIAGNOSIS)))
+        assert ui.is_screen(Dashboard)
+        assert ui.app.focused.id == "diagnosis"
 
 
 @pytest.mark.thorough
 async def test_commands_navigate_between_screens() -> None:
-    async with open_app(view=fakes.build_electing()) as d:
-        await enter_command(d, "logs tikv0")
-        await enter_command(d, "logs tikv2")
-        assert "Log: tikv2" in d.screen_text
-        await enter_command(d, "regions")
-        assert d.is_screen(RegionsScreen)
-        await enter_command(d, "stores")
-        assert d.is_screen(Dashboard)
-        assert d.app.current.zoomed
-        assert d.app.current.target == "tikv0"
+    async with open_app(view=fakes.build_electing()) as ui:
+        await enter_command(ui, "logs tikv0")
+        await enter_command(ui, "logs tikv2")
+        assert "Log: tikv2" in ui.screen_text
+        await enter_command(ui, "regions")
+        assert ui.is_screen(RegionsScreen)
+        await enter_command(ui, "stores")
+        assert ui.is_screen(Dashboard)
+        assert ui.app.current.zoomed
+        assert ui.app.current.target == "tikv0"
 
 
 def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
@@ -116,9 +116,9 @@ def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
 
 
 async def test_regions_screen_shows_fault_and_x_reverts_it() -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press("r")
-        assert "◆ kill tikv1" in d.read_text("#regions")
-        await d.press("x")
-        assert d.session.list_calls("revert") == [("inj-7",)]
-        assert isinstance(d.app.screen, RegionsScreen)
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press("r")
+        assert "◆ kill tikv1" in ui.read_text("#regions")
+        await ui.press("x")
+        assert ui.session.list_calls("revert") == [("inj-7",)]
+        assert isinstance(ui.app.screen, RegionsScreen)

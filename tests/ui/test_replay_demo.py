@@ -30,58 +30,58 @@ CALL_BY_PLAYBACK_KEY: dict[str, tuple[str, tuple[object, ...]]] = {
 @pytest.mark.thorough
 @pytest.mark.parametrize("pane", ["1", "5"])
 async def test_playback_keys_work_in_every_pane(pane: str) -> None:
-    async with open_app(view=fakes.build_replay()) as d:
-        await d.press(pane)
+    async with open_app(view=fakes.build_replay()) as ui:
+        await ui.press(pane)
         for key, call in CALL_BY_PLAYBACK_KEY.items():
-            d.session.calls.clear()
-            await d.press(key)
-            assert d.session.calls == [call], key
+            ui.session.calls.clear()
+            await ui.press(key)
+            assert ui.session.calls == [call], key
 
 
 @pytest.mark.thorough
 async def test_seek_and_speed_by_number() -> None:
-    async with open_app(view=fakes.build_replay()) as d:
+    async with open_app(view=fakes.build_replay()) as ui:
         for line, call in (("seek 12.5", ("seek", (12.5,))), ("speed 8", ("set_speed", (8.0,)))):
-            await d.press("colon")
-            await d.type_text(line)
-            await d.press("enter")
-            assert call in d.session.calls
+            await ui.press("colon")
+            await ui.type_text(line)
+            await ui.press("enter")
+            assert call in ui.session.calls
 
 
 async def test_the_transport_bar_shows_position_speed_and_marks() -> None:
-    async with open_app(view=fakes.build_replay()) as d:
-        bar = d.read_text("Bars")
+    async with open_app(view=fakes.build_replay()) as ui:
+        bar = ui.read_text("Bars")
         for word in ("05:10.0", "07:00.0", "×2", "detected", "●"):
             assert word in bar
-        assert "REPLAY" in d.read_text("Header")
+        assert "REPLAY" in ui.read_text("Header")
 
 
 async def test_replay_refuses_injection() -> None:
-    async with open_app(view=fakes.build_replay()) as d:
-        await d.press("f")
-        assert d.overlay is None
-        assert "cannot inject faults into a recording" in d.notice
-        assert "READ-ONLY" not in d.read_text("Header")
+    async with open_app(view=fakes.build_replay()) as ui:
+        await ui.press("f")
+        assert ui.overlay is None
+        assert "cannot inject faults into a recording" in ui.notice
+        assert "READ-ONLY" not in ui.read_text("Header")
 
 
 async def test_kill_switch_in_replay_reports_nothing_to_revert() -> None:
-    async with open_app(view=fakes.build_replay()) as d:
-        await d.press("ctrl+r")
-        assert "no active faults to revert" in d.read_text("Sheet")
-        assert not d.session.list_calls("revert_all")
+    async with open_app(view=fakes.build_replay()) as ui:
+        await ui.press("ctrl+r")
+        assert "no active faults to revert" in ui.read_text("Sheet")
+        assert not ui.session.list_calls("revert_all")
 
 
 @pytest.mark.thorough
 async def test_replay_offers_no_experiments() -> None:
-    async with open_app(view=fakes.build_replay()) as d:
-        await d.press("e", "enter", "enter")
-        assert "No experiments available" in d.read_text("#experiments")
-        assert not d.session.calls
+    async with open_app(view=fakes.build_replay()) as ui:
+        await ui.press("e", "enter", "enter")
+        assert "No experiments available" in ui.read_text("#experiments")
+        assert not ui.session.calls
 
 
 @pytest.mark.thorough
 async def test_unavailable_command_is_named_in_the_notice() -> None:
-    async with open_app() as d:
+    async with open_app() as ui:
         lines = {
             "seek 3": "seek works only in a replay",
             "speed 2": "speed works only in a replay",
@@ -89,29 +89,29 @@ async def test_unavailable_command_is_named_in_the_notice() -> None:
             "abort-demo": "no demo is running",
         }
         for line, notice in lines.items():
-            await d.press("colon")
-            await d.type_text(line)
-            await d.press("enter")
-            assert d.notice == notice
-        assert not d.session.calls
+            await ui.press("colon")
+            await ui.type_text(line)
+            await ui.press("enter")
+            assert ui.notice == notice
+        assert not ui.session.calls
 
 
 async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
-    async with open_app(view=fakes.build_demo()) as d:
-        assert "4/7 Detection" in d.read_text("Bars")
-        assert "Space: next" in d.read_text("Bars")
-        await d.press("space", "5", "space")
-        assert len(d.session.list_calls("next_chapter")) == 2
+    async with open_app(view=fakes.build_demo()) as ui:
+        assert "4/7 Detection" in ui.read_text("Bars")
+        assert "Space: next" in ui.read_text("Bars")
+        await ui.press("space", "5", "space")
+        assert len(ui.session.list_calls("next_chapter")) == 2
 
 
 async def test_a_clicker_advances_a_demo_and_its_back_button_does_no_harm() -> None:
-    async with open_app(view=fakes.build_demo()) as d:
-        await d.press("pageup", "left")
-        assert not d.session.calls
-        await d.press("pagedown", "right")
-        assert len(d.session.list_calls("next_chapter")) == 2
-        await d.press("colon", "right", "pagedown")
-        assert len(d.session.list_calls("next_chapter")) == 2, "a dialog keeps these keys"
+    async with open_app(view=fakes.build_demo()) as ui:
+        await ui.press("pageup", "left")
+        assert not ui.session.calls
+        await ui.press("pagedown", "right")
+        assert len(ui.session.list_calls("next_chapter")) == 2
+        await ui.press("colon", "right", "pagedown")
+        assert len(ui.session.list_calls("next_chapter")) == 2, "a dialog keeps these keys"
 
 
 @pytest.mark.thorough
@@ -119,18 +119,18 @@ async def test_clicker_keys_do_not_advance_drill_or_tutorial_task() -> None:
     demo = fakes.build_demo()
     drill = replace(demo, drill=fakes.build_drilling().drill)
     for view in (drill, replace(demo, chapter=replace(demo.chapter, passes=True))):
-        async with open_app(view=view) as d:
-            await d.press("pagedown", "right")
-            assert not d.session.list_calls("next_chapter")
+        async with open_app(view=view) as ui:
+            await ui.press("pagedown", "right")
+            assert not ui.session.list_calls("next_chapter")
 
 
 async def test_demo_shows_summary_even_if_space_precedes_frame() -> None:
-    async with open_app(view=fakes.build_demo()) as d:
-        d.session.view = lambda: replace(
+    async with open_app(view=fakes.build_demo()) as ui:
+        ui.session.view = lambda: replace(
             fakes.build_demo(), chapter=Chapter(7, 7, "Result", "", focus=ChapterFocus.CARD)
         )
-        await d.press("space")
-        assert isinstance(d.app.current, CardScreen)
+        await ui.press("space")
+        assert isinstance(ui.app.current, CardScreen)
 
 
 @pytest.mark.thorough
@@ -138,48 +138,48 @@ async def test_esc_closes_overlays_first_and_ends_the_demo_when_repeated(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("console.ui.screens.dashboard.ONCE_MORE_S", 600.0)
-    async with open_app(view=fakes.build_demo()) as d:
-        await d.press("f", "escape")
-        d.session.streaming = True
-        await d.press("escape")
-        assert d.notice == "diagnosis canceled"
-        await d.press("z", "escape")
-        assert not d.app.current.zoomed  # type: ignore[attr-defined]
-        await d.press("escape")
-        assert d.notice == "esc again ends the demo"
-        assert not d.session.list_calls("abort_demo")
-        await d.press("escape")
-        assert d.session.list_calls("abort_demo")
+    async with open_app(view=fakes.build_demo()) as ui:
+        await ui.press("f", "escape")
+        ui.session.streaming = True
+        await ui.press("escape")
+        assert ui.notice == "diagnosis canceled"
+        await ui.press("z", "escape")
+        assert not ui.app.current.zoomed  # type: ignore[attr-defined]
+        await ui.press("escape")
+        assert ui.notice == "esc again ends the demo"
+        assert not ui.session.list_calls("abort_demo")
+        await ui.press("escape")
+        assert ui.session.list_calls("abort_demo")
 
 
 @pytest.mark.thorough
 async def test_esc_confirmation_expires(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("console.ui.screens.dashboard.ONCE_MORE_S", 0.01)
-    async with open_app(view=fakes.build_demo()) as d:
+    async with open_app(view=fakes.build_demo()) as ui:
         for _ in range(2):
-            await d.press("escape")
+            await ui.press("escape")
             async with asyncio.timeout(20):
-                while d.notice:  # noqa: ASYNC110 - the notice expires automatically
+                while ui.notice:  # noqa: ASYNC110 - the notice expires automatically
                     await asyncio.sleep(0.01)
-        assert not d.session.list_calls("abort_demo")
+        assert not ui.session.list_calls("abort_demo")
 
 
 @pytest.mark.thorough
 async def test_abort_demo_command_needs_no_confirmation() -> None:
-    async with open_app(view=fakes.build_demo()) as d:
-        await d.press("colon")
-        await d.type_text("abort-demo")
-        await d.press("enter")
-        assert d.session.list_calls("abort_demo")
+    async with open_app(view=fakes.build_demo()) as ui:
+        await ui.press("colon")
+        await ui.type_text("abort-demo")
+        await ui.press("enter")
+        assert ui.session.list_calls("abort_demo")
 
 
 async def test_the_keys_of_a_demo_are_shown_on_80_columns() -> None:
-    async with open_app(view=fakes.build_demo(), size=(80, 24)) as d:
+    async with open_app(view=fakes.build_demo(), size=(80, 24)) as ui:
         for key in ("space next", "backspace back", "esc end", "f inject", "? help"):
-            assert key in d.read_text("Footer")
+            assert key in ui.read_text("Footer")
 
 
 async def test_replay_and_demo_keys_are_ignored_in_live_session() -> None:
-    async with open_app() as d:
-        await d.press("space", "left_square_bracket", "shift+left", "home")
-        assert not d.session.calls
+    async with open_app() as ui:
+        await ui.press("space", "left_square_bracket", "shift+left", "home")
+        assert not ui.session.calls

@@ -10,77 +10,77 @@ from .fake_session import FakeSession
 
 
 async def test_report_follows_cursor() -> None:
-    async with open_app(size=(120, 40)) as d:
-        await d.press("R")
-        assert "CONFIRMED" in d.read_text("#reports")
-        assert "5 runs" in d.read_text("#reports")
-        text = d.read_text("#reading")
+    async with open_app(size=(120, 40)) as ui:
+        await ui.press("R")
+        assert "CONFIRMED" in ui.read_text("#reports")
+        assert "5 runs" in ui.read_text("#reports")
+        text = ui.read_text("#reading")
         assert "Throughput >= 50% failed" in text
         assert "FAIL" in text
-        await d.press("j")
-        assert d.session.list_calls("report")[-1] == (screen_data.REPORT_ENTRIES[1].id,)
-        await d.press("escape")
-        assert not d.app.screen.query("#reports")
+        await ui.press("j")
+        assert ui.session.list_calls("report")[-1] == (screen_data.REPORT_ENTRIES[1].id,)
+        await ui.press("escape")
+        assert not ui.app.screen.query("#reports")
 
 
 @pytest.mark.thorough
 async def test_two_marked_runs_are_compared_in_the_order_they_were_marked() -> None:
-    async with open_app(size=(120, 40)) as d:
-        await d.press("R")
-        await d.press("j", "m")
-        assert "on another run compares the two" in d.read_text("#reports")
-        await d.press("k", "m")
-        assert d.session.list_calls("compare")[-1] == (
+    async with open_app(size=(120, 40)) as ui:
+        await ui.press("R")
+        await ui.press("j", "m")
+        assert "on another run compares the two" in ui.read_text("#reports")
+        await ui.press("k", "m")
+        assert ui.session.list_calls("compare")[-1] == (
             screen_data.REPORT_ENTRIES[1].id,
             screen_data.REPORT_ENTRIES[0].id,
         )
-        text = d.read_text("#reading")
+        text = ui.read_text("#reading")
         for expected in ("Comparison", "+6.10s worse", "-1.00s better", "tikv1, tikv2"):
             assert expected in text
-        await d.press("j", "j", "m")  # a third mark replaces the older one
-        assert d.session.list_calls("compare")[-1] == (
+        await ui.press("j", "j", "m")  # a third mark replaces the older one
+        assert ui.session.list_calls("compare")[-1] == (
             screen_data.REPORT_ENTRIES[0].id,
             screen_data.REPORT_ENTRIES[2].id,
         )
-        await d.press("m")  # removes the mark
-        assert "Report" in d.read_text("#reading")
-        await d.press("escape")  # removes the other mark
-        assert d.app.screen.query("#reports")
-        await d.press("escape")
-        assert not d.app.screen.query("#reports")
+        await ui.press("m")  # removes the mark
+        assert "Report" in ui.read_text("#reading")
+        await ui.press("escape")  # removes the other mark
+        assert ui.app.screen.query("#reports")
+        await ui.press("escape")
+        assert not ui.app.screen.query("#reports")
 
 
 async def test_enter_focuses_report_and_esc_returns_to_list() -> None:
-    async with open_app(size=(80, 24)) as d:
-        await d.press("R")
-        await d.press("enter")
-        assert d.app.focused is not None
-        assert d.app.focused.id == "reading"
-        await d.press("pagedown")
-        assert "Recommendations" in d.read_text("#reading")
-        await d.press("escape")
-        assert d.app.focused is not None
-        assert d.app.focused.id == "reports"
-        await d.press("tab")
-        assert d.app.focused.id == "reading"
+    async with open_app(size=(80, 24)) as ui:
+        await ui.press("R")
+        await ui.press("enter")
+        assert ui.app.focused is not None
+        assert ui.app.focused.id == "reading"
+        await ui.press("pagedown")
+        assert "Recommendations" in ui.read_text("#reading")
+        await ui.press("escape")
+        assert ui.app.focused is not None
+        assert ui.app.focused.id == "reports"
+        await ui.press("tab")
+        assert ui.app.focused.id == "reading"
 
 
 @pytest.mark.thorough
 async def test_screen_handles_no_runs_and_an_unreadable_database() -> None:
-    async with open_app(FakeSession(past=()), size=(80, 24)) as d:
-        await d.press("R")
-        assert "No tests or experiment runs yet" in d.read_text("#reports")
-        await d.press("m", "enter")
-    async with open_app(FakeSession(unavailable="console.db: disk I/O error"), size=(80, 24)) as d:
-        await d.press("R")
-        assert "console.db: disk I/O error" in d.read_text("#reports")
+    async with open_app(FakeSession(past=()), size=(80, 24)) as ui:
+        await ui.press("R")
+        assert "No tests or experiment runs yet" in ui.read_text("#reports")
+        await ui.press("m", "enter")
+    async with open_app(FakeSession(unavailable="console.db: disk I/O error"), size=(80, 24)) as ui:
+        await ui.press("R")
+        assert "console.db: disk I/O error" in ui.read_text("#reports")
 
 
 async def test_reports_command_opens_screen_and_kill_switch_works() -> None:
-    async with open_app(size=(80, 24)) as d:
-        await d.press("colon")
-        await d.type_text("reports")
-        await d.press("enter")
-        assert "START (UTC)" in d.read_text("#reports")
-        await d.press("ctrl+r")
-        assert d.session.list_calls("revert_all")
+    async with open_app(size=(80, 24)) as ui:
+        await ui.press("colon")
+        await ui.type_text("reports")
+        await ui.press("enter")
+        assert "START (UTC)" in ui.read_text("#reports")
+        await ui.press("ctrl+r")
+        assert ui.session.list_calls("revert_all")

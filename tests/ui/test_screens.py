@@ -30,48 +30,48 @@ from .fake_session import FakeSession
 
 @pytest.mark.thorough
 async def test_details_show_each_signal_and_the_log() -> None:
-    async with open_app(view=fakes.build_diagnosed()) as d:
-        await d.press("j", "enter")
-        assert isinstance(d.app.screen, DetailsScreen)
-        facts = d.read_text("#facts")
+    async with open_app(view=fakes.build_diagnosed()) as ui:
+        await ui.press("j", "enter")
+        assert isinstance(ui.app.screen, DetailsScreen)
+        facts = ui.read_text("#facts")
         for word in ("docker", "exited 137", "status port", "refused 21s", "idle connection", "disconnected", "◆ kill"):
             assert word in facts
         assert "Exit code" in facts
-        assert "line 79" in d.read_text("#log")  # the last line of the fake log
-        assert "following" in d.read_text("#log")
-        await d.press("escape")
-        assert isinstance(d.app.screen, Dashboard)
+        assert "line 79" in ui.read_text("#log")  # the last line of the fake log
+        assert "following" in ui.read_text("#log")
+        await ui.press("escape")
+        assert isinstance(ui.app.screen, Dashboard)
 
 
 async def test_details_of_a_pd_member_show_every_endpoint() -> None:
-    async with open_app() as d:
-        await d.press("g", "enter")
-        facts = d.read_text("#facts")
+    async with open_app() as ui:
+        await ui.press("g", "enter")
+        facts = ui.read_text("#facts")
         for word in ("pd ping", "pd members", "other members", "2 of 2", "leader pd0", "term 7"):
             assert word in facts
 
 
 @pytest.mark.thorough
 async def test_log_can_be_paused_filtered_and_reloaded() -> None:
-    async with open_app() as d:
-        await d.press("enter")
-        await d.press("space")
-        assert "paused" in d.read_text("#log")
-        await d.press("g")
-        assert "line 0" in d.read_text("#log")
-        await d.press("slash")
-        await d.type_text("line 7")
-        await d.press("enter")
-        assert "line 5" not in d.read_text("#log")
-        assert "/line 7" in d.read_text("#log")
-        before = len(d.session.list_calls("details"))
-        await d.press("r")
-        assert len(d.session.list_calls("details")) == before + 1
-        await d.press("escape")  # clears the filter first
-        assert isinstance(d.app.screen, DetailsScreen)
-        await d.press("end")
-        assert "line 79" in d.read_text("#log")
-        assert "following" in d.read_text("#log")
+    async with open_app() as ui:
+        await ui.press("enter")
+        await ui.press("space")
+        assert "paused" in ui.read_text("#log")
+        await ui.press("g")
+        assert "line 0" in ui.read_text("#log")
+        await ui.press("slash")
+        await ui.type_text("line 7")
+        await ui.press("enter")
+        assert "line 5" not in ui.read_text("#log")
+        assert "/line 7" in ui.read_text("#log")
+        before = len(ui.session.list_calls("details"))
+        await ui.press("r")
+        assert len(ui.session.list_calls("details")) == before + 1
+        await ui.press("escape")  # clears the filter first
+        assert isinstance(ui.app.screen, DetailsScreen)
+        await ui.press("end")
+        assert "line 79" in ui.read_text("#log")
+        assert "following" in ui.read_text("#log")
 
 
 async def test_engine_error_is_shown_in_log_pane() -> None:
@@ -81,46 +81,46 @@ async def test_engine_error_is_shown_in_log_pane() -> None:
                 component, "", (), "the Docker engine does not answer at unix:///var/run/docker.sock"
             )
 
-    async with open_app(UnreachableEngineSession()) as d:
-        await d.press("enter")
-        assert "the Docker engine does not answer" in d.read_text("#log")
+    async with open_app(UnreachableEngineSession()) as ui:
+        await ui.press("enter")
+        assert "the Docker engine does not answer" in ui.read_text("#log")
 
 
 async def test_d_diagnoses_selected_incident() -> None:
-    async with open_app(view=fakes.build_detected(), size=(120, 40)) as d:
-        await d.press("i", "d", "down", "d")
-        incident_ids = [args[0] for args in d.session.list_calls("diagnose")]
+    async with open_app(view=fakes.build_detected(), size=(120, 40)) as ui:
+        await ui.press("i", "d", "down", "d")
+        incident_ids = [args[0] for args in ui.session.list_calls("diagnose")]
         assert len(set(incident_ids)) == 2
         assert all(incident_ids)
 
 
 @pytest.mark.thorough
 async def test_incidents_are_listed_newest_first_with_their_findings() -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press("i")
-        assert d.is_screen(IncidentsScreen)
-        rows = [r for r in d.read_text("#incidents").splitlines() if "inc-" in r]
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press("i")
+        assert ui.is_screen(IncidentsScreen)
+        rows = [r for r in ui.read_text("#incidents").splitlines() if "inc-" in r]
         assert "inc-3" in rows[0]
         assert "● open" in rows[0]
         assert "○ ended" in rows[1]
         assert "0.6s" in rows[0]  # counted from the injection, as on the dashboard
-        assert "tikv1's status port refuses connections" in d.read_text("#findings")
-        await d.press("j")
-        assert "pd0 does not respond" in d.read_text("#findings")
-        await d.press("enter")
-        assert isinstance(d.app.screen, DetailsScreen)
-        assert d.app.screen.component == "pd0"
-        await d.press("escape", "escape")
-        assert d.is_screen(Dashboard)
+        assert "tikv1's status port refuses connections" in ui.read_text("#findings")
+        await ui.press("j")
+        assert "pd0 does not respond" in ui.read_text("#findings")
+        await ui.press("enter")
+        assert isinstance(ui.app.screen, DetailsScreen)
+        assert ui.app.screen.component == "pd0"
+        await ui.press("escape", "escape")
+        assert ui.is_screen(Dashboard)
 
 
 async def test_signal_source_is_labeled_pods_on_kubernetes() -> None:
     view = fakes.build_detected()
-    async with open_app(view=replace(view, cluster=replace(view.cluster, platform="kubernetes")), size=(160, 48)) as d:
-        await d.press("i")
-        assert "PODS" in d.read_text("#incidents")
-        assert "pods" in d.read_text("#findings")
-        assert "docker" not in d.read_text("#findings")
+    async with open_app(view=replace(view, cluster=replace(view.cluster, platform="kubernetes")), size=(160, 48)) as ui:
+        await ui.press("i")
+        assert "PODS" in ui.read_text("#incidents")
+        assert "pods" in ui.read_text("#findings")
+        assert "docker" not in ui.read_text("#findings")
 
 
 @pytest.mark.parametrize(
@@ -153,63 +153,63 @@ def test_incident_rows_count_from_the_injection_like_the_dashboard() -> None:
 
 @pytest.mark.thorough
 async def test_steady_state_has_no_incident() -> None:
-    async with open_app(view=fakes.build_view(incidents=())) as d:
-        await d.press("i")
-        assert "No incidents." in d.read_text("#incidents")
+    async with open_app(view=fakes.build_view(incidents=())) as ui:
+        await ui.press("i")
+        assert "No incidents." in ui.read_text("#incidents")
 
 
 @pytest.mark.thorough
 async def test_timeline_lists_and_filters_events() -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press("t")
-        assert isinstance(d.app.screen, TimelineScreen)
-        assert "attached to tikvlab" in d.read_text("#events")
-        assert "9 events" in d.read_text("#events")
-        await d.press("slash")
-        await d.type_text("bad")
-        await d.press("enter")
-        assert "2 events" in d.read_text("#events")
-        assert "attached" not in d.read_text("#events")
-        await d.press("escape", "escape")
-        assert isinstance(d.app.screen, Dashboard)
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press("t")
+        assert isinstance(ui.app.screen, TimelineScreen)
+        assert "attached to tikvlab" in ui.read_text("#events")
+        assert "9 events" in ui.read_text("#events")
+        await ui.press("slash")
+        await ui.type_text("bad")
+        await ui.press("enter")
+        assert "2 events" in ui.read_text("#events")
+        assert "attached" not in ui.read_text("#events")
+        await ui.press("escape", "escape")
+        assert isinstance(ui.app.screen, Dashboard)
 
 
 @pytest.mark.thorough
 async def test_a_screen_that_is_open_is_not_opened_twice() -> None:
-    async with open_app() as d:
-        await d.press("t", "t", "i", "t")
-        assert len(d.app.screen_stack) == 4  # dashboard, timeline, incidents, timeline
-        await d.press("escape", "escape", "escape", "escape")
-        assert isinstance(d.app.screen, Dashboard)
+    async with open_app() as ui:
+        await ui.press("t", "t", "i", "t")
+        assert len(ui.app.screen_stack) == 4  # dashboard, timeline, incidents, timeline
+        await ui.press("escape", "escape", "escape", "escape")
+        assert isinstance(ui.app.screen, Dashboard)
 
 
 @pytest.mark.thorough
 async def test_updates_reach_active_screen_and_resumed_dashboard() -> None:
-    async with open_app() as d:
-        await d.press("t")
-        await d.show(fakes.build_detected())
-        assert "tikv1 exited with code 137" in d.read_text("#events")
-        assert "FAULT ACTIVE" in d.read_text("Header")
-        await d.press("escape")
-        assert "down" in d.read_text("#topology")
+    async with open_app() as ui:
+        await ui.press("t")
+        await ui.show(fakes.build_detected())
+        assert "tikv1 exited with code 137" in ui.read_text("#events")
+        assert "FAULT ACTIVE" in ui.read_text("Header")
+        await ui.press("escape")
+        assert "down" in ui.read_text("#topology")
 
 
 async def test_help_opens_and_closes_with_the_same_key() -> None:
-    async with open_app() as d:
-        await d.press("question_mark")
-        assert "revert all faults without confirmation" in d.read_text("#help")
-        await d.press("question_mark")
-        assert isinstance(d.app.screen, Dashboard)
+    async with open_app() as ui:
+        await ui.press("question_mark")
+        assert "revert all faults without confirmation" in ui.read_text("#help")
+        await ui.press("question_mark")
+        assert isinstance(ui.app.screen, Dashboard)
 
 
 @pytest.mark.thorough
 async def test_every_screen_draws_before_anything_is_known() -> None:
     empty = replace(fakes.build_starting(), cluster=Cluster(), faults=())
     for size in ((80, 24), (200, 60)):
-        async with open_app(view=empty, size=size) as d:
+        async with open_app(view=empty, size=size) as ui:
             for keys in (("i", "escape"), ("t", "escape"), ("question_mark", "escape"), ("f",), ("5",), ("3",)):
-                await d.press(*keys)
-            assert "no targets yet" in d.notice
+                await ui.press(*keys)
+            assert "no targets yet" in ui.notice
 
 
 async def test_failed_connection_can_be_retried() -> None:
@@ -227,17 +227,17 @@ async def test_failed_connection_can_be_retried() -> None:
 
     app = ConsoleApp(connect, theme="chaos")
     async with app.run_test(size=(120, 40)) as pilot:
-        d = Driver(app, pilot, FakeSession())
-        await d.wait_until_idle()
-        await d.wait_until_idle()
-        assert "NO SESSION" in d.read_text("Header")
-        assert "no Docker engine found" in d.read_text("#strip")
-        await d.press("r")
-        await d.wait_until_idle()
+        ui = Driver(app, pilot, FakeSession())
+        await ui.wait_until_idle()
+        await ui.wait_until_idle()
+        assert "NO SESSION" in ui.read_text("Header")
+        assert "no Docker engine found" in ui.read_text("#strip")
+        await ui.press("r")
+        await ui.wait_until_idle()
         assert app.connected
-        assert "HEALTHY" in d.read_text("Header")
-        assert d.notice == ""
-        await d.press("r")
+        assert "HEALTHY" in ui.read_text("Header")
+        assert ui.notice == ""
+        await ui.press("r")
         assert len(attempts) == 2
 
 

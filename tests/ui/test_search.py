@@ -14,34 +14,34 @@ from .fake_session import FakeSession
 pytestmark = pytest.mark.thorough
 
 
-async def search_for(d: Driver, words: str) -> None:
-    await d.press("ctrl+f")
-    await d.type_text(words)
-    await d.press("enter")
+async def search_for(ui: Driver, words: str) -> None:
+    await ui.press("ctrl+f")
+    await ui.type_text(words)
+    await ui.press("enter")
 
 
 @pytest.mark.parametrize(("row", "selector", "shown"), [(0, "#incidents", "T1"), (1, "#reports", "2025-11-20 10:00")])
 async def test_enter_opens_the_result(row: int, selector: str, shown: str) -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await search_for(d, "was killed")
-        assert d.session.list_calls("find") == [("was killed",)]
-        assert "4 results" in d.read_text("#found")
-        assert "all of T1" in d.read_text("#found-text")
-        await d.press(*["j"] * row, "enter")
-        assert next(r for r in d.read_text(selector).splitlines() if "▸" in r).find(shown) > 0
-        await d.press("escape")
-        assert "4 results" in d.read_text("#found")
+    async with open_app(view=fakes.build_detected()) as ui:
+        await search_for(ui, "was killed")
+        assert ui.session.list_calls("find") == [("was killed",)]
+        assert "4 results" in ui.read_text("#found")
+        assert "all of T1" in ui.read_text("#found-text")
+        await ui.press(*["j"] * row, "enter")
+        assert next(r for r in ui.read_text(selector).splitlines() if "▸" in r).find(shown) > 0
+        await ui.press("escape")
+        assert "4 results" in ui.read_text("#found")
 
 
 async def test_result_without_its_own_screen_is_shown_inline() -> None:
-    async with open_app() as d:
-        await search_for(d, "kill")
-        await d.press("j", "j", "enter")
-        assert d.app.focused is not None
-        assert d.app.focused.id == "found-text"
-        assert "all of 17" in d.read_text("#found-text")
-        await d.press("escape", "escape")
-        assert not d.app.screen.query("#found")
+    async with open_app() as ui:
+        await search_for(ui, "kill")
+        await ui.press("j", "j", "enter")
+        assert ui.app.focused is not None
+        assert ui.app.focused.id == "found-text"
+        assert "all of 17" in ui.read_text("#found-text")
+        await ui.press("escape", "escape")
+        assert not ui.app.screen.query("#found")
 
 
 async def test_empty_and_unavailable_search_are_reported() -> None:
@@ -49,7 +49,7 @@ async def test_empty_and_unavailable_search_are_reported() -> None:
         (FakeSession(found=()), "No results."),
         (FakeSession(unavailable="the disk is gone"), "the disk is gone"),
     ):
-        async with open_app(session) as d:
-            await search_for(d, "x")
-            assert message in d.read_text("#found")
-            await d.press("enter")
+        async with open_app(session) as ui:
+            await search_for(ui, "x")
+            assert message in ui.read_text("#found")
+            await ui.press("enter")

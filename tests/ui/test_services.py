@@ -10,9 +10,9 @@ from .driving import open_app
 
 
 async def test_each_service_shows_its_state() -> None:
-    async with open_app(size=(120, 40)) as d:
-        await d.press("o")
-        text = d.read_text("#services")
+    async with open_app(size=(120, 40)) as ui:
+        await ui.press("o")
+        text = ui.read_text("#services")
         for expected in (
             "● up",
             "Prometheus",
@@ -23,11 +23,11 @@ async def test_each_service_shows_its_state() -> None:
             "1 service down",
         ):
             assert expected in text
-        calls_before = len(d.session.list_calls("services"))
-        await d.press("r")
-        assert len(d.session.list_calls("services")) == calls_before + 1
-        await d.press("escape")
-        assert not d.app.screen.query("#services")
+        calls_before = len(ui.session.list_calls("services"))
+        await ui.press("r")
+        assert len(ui.session.list_calls("services")) == calls_before + 1
+        await ui.press("escape")
+        assert not ui.app.screen.query("#services")
 
 
 @pytest.mark.parametrize(

@@ -48,10 +48,10 @@ def build_view(result: ConnectResult, age_s: float = 0) -> View:
     ("result", "label"), [(ConnectResult.ACCEPTED, "● endpoint"), (ConnectResult.SILENT, "✖ endpoint ─")]
 )
 async def test_map_and_table_show_the_endpoint(size: tuple[int, int], result: ConnectResult, label: str) -> None:
-    async with open_app(view=build_view(result), size=size) as d:
-        assert label in d.read_text("#topology")
-        await d.press("1", "v")
-        assert f"endpoint {result}" in d.read_text("#topology")
+    async with open_app(view=build_view(result), size=size) as ui:
+        assert label in ui.read_text("#topology")
+        await ui.press("1", "v")
+        assert f"endpoint {result}" in ui.read_text("#topology")
 
 
 def test_endpoint_failure_is_a_warning_until_confirmed_and_hidden_when_stale() -> None:

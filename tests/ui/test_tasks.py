@@ -22,56 +22,56 @@ def build_view(checklist, **fields):
     return replace(fakes.build_view(), checklist=checklist, **fields)
 
 
-async def run_command(d, text):
-    await d.press("colon")
-    await d.type_text(text)
-    await d.press("enter")
+async def run_command(ui, text):
+    await ui.press("colon")
+    await ui.type_text(text)
+    await ui.press("enter")
 
 
 async def test_launcher_starts_the_selected_scenarios():
-    async with open_app(size=(80, 24)) as d:
-        assert "n tasks" in d.screen_text
-        await d.press("n")
-        assert "chaos-console cluster test --tiup 'my lab'" in d.screen_text
-        assert "2 of 2 selected · ~3min" in d.screen_text
+    async with open_app(size=(80, 24)) as ui:
+        assert "n tasks" in ui.screen_text
+        await ui.press("n")
+        assert "chaos-console cluster test --tiup 'my lab'" in ui.screen_text
+        assert "2 of 2 selected · ~3min" in ui.screen_text
 
-        await d.press("a", "enter")
-        assert not d.session.list_calls("start test")
+        await ui.press("a", "enter")
+        assert not ui.session.list_calls("start test")
 
-        await d.press("j", "space")
-        assert "cluster test --only tidb-pause --tiup" in d.screen_text
-        await d.press("enter")
-        assert d.session.list_calls("start test") == [(Task.CLUSTER_TEST, ["tidb-pause"])]
-        assert d.is_screen(Dashboard)
+        await ui.press("j", "space")
+        assert "cluster test --only tidb-pause --tiup" in ui.screen_text
+        await ui.press("enter")
+        assert ui.session.list_calls("start test") == [(Task.CLUSTER_TEST, ["tidb-pause"])]
+        assert ui.is_screen(Dashboard)
 
 
 async def test_each_task_has_a_command():
-    async with open_app() as d:
+    async with open_app() as ui:
         for task in Task:
-            await run_command(d, task)
-            assert re.search(f"chaos-console (experiment )?{task} ", d.screen_text)
+            await run_command(ui, task)
+            assert re.search(f"chaos-console (experiment )?{task} ", ui.screen_text)
 
 
 async def test_task_with_its_own_session_closes_the_console(monkeypatch):
     monkeypatch.setitem(PLANS, Task.DEMO, replace(PLANS[Task.DEMO], needs_own_session=True))
-    async with open_app() as d:
-        await run_command(d, "demo")
-        await d.press("enter")
-    assert d.session.list_calls("close")
-    assert d.app.next_command == ("demo", "store-kill", "--tiup", "my lab")
+    async with open_app() as ui:
+        await run_command(ui, "demo")
+        await ui.press("enter")
+    assert ui.session.list_calls("close")
+    assert ui.app.next_command == ("demo", "store-kill", "--tiup", "my lab")
 
 
 async def test_read_only_console_starts_no_task():
-    async with open_app(read_only=True) as d:
-        await run_command(d, "cluster test")
-        await d.press("enter")
-        assert "Blocked" in d.screen_text
-        assert not d.session.list_calls("start test")
+    async with open_app(read_only=True) as ui:
+        await run_command(ui, "cluster test")
+        await ui.press("enter")
+        assert "Blocked" in ui.screen_text
+        assert not ui.session.list_calls("start test")
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_checklist_is_shown_beside_the_map_chart_and_diagnosis(size):
-    async with open_app(size=size, view=build_view(RUNNING)) as d:
+    async with open_app(size=size, view=build_view(RUNNING)) as ui:
         for pattern in (
             "store-kill +12s +PASS",
             "tidb-pause +measuring",
@@ -80,55 +80,55 @@ async def test_checklist_is_shown_beside_the_map_chart_and_diagnosis(size):
             "Throughput",
             "Diagnosis",
         ):
-            assert re.search(pattern, d.screen_text)
+            assert re.search(pattern, ui.screen_text)
 
 
 async def test_long_cluster_name_is_shortened_at_80_columns():
-    async with open_app(size=(80, 24), view=build_view(None, project="scratch-64f491", mode=Mode.LIVE)) as d:
-        assert "scratch-64f" in d.screen_text
+    async with open_app(size=(80, 24), view=build_view(None, project="scratch-64f491", mode=Mode.LIVE)) as ui:
+        assert "scratch-64f" in ui.screen_text
 
 
 async def test_running_test_refuses_other_changes():
-    async with open_app(view=build_view(RUNNING)) as d:
+    async with open_app(view=build_view(RUNNING)) as ui:
         for command in ("inject kill tikv1", "load stop", "check stop", "reads off", "detach"):
-            d.app.clear_notice()
-            await run_command(d, command)
-            assert d.notice == TEST_RUNNING, command
+            ui.app.clear_notice()
+            await run_command(ui, command)
+            assert ui.notice == TEST_RUNNING, command
 
 
 async def test_finished_test_shows_its_results_and_reruns_the_failures():
-    async with open_app(size=(80, 24), view=build_view(RUNNING)) as d:
-        await d.show(build_view(FAILED))
-        assert "FAIL: 1 passed, 1 failed" in d.screen_text
+    async with open_app(size=(80, 24), view=build_view(RUNNING)) as ui:
+        await ui.show(build_view(FAILED))
+        assert "FAIL: 1 passed, 1 failed" in ui.screen_text
 
-        await d.press("escape", "enter")
+        await ui.press("escape", "enter")
         for text in ("Requests hung until the revert", "Enable HTTP health checks", "stalled 40s", "F rerun failures"):
-            assert text in d.screen_text
+            assert text in ui.screen_text
 
-        await d.press("F")
-        assert d.session.list_calls("start test") == [(Task.CLUSTER_TEST, ["tidb-pause"])]
+        await ui.press("F")
+        assert ui.session.list_calls("start test") == [(Task.CLUSTER_TEST, ["tidb-pause"])]
 
 
 async def test_arming_does_not_start_a_blocked_rerun():
-    async with open_app(view=build_view(FAILED, disarmed="kill switch")) as d:
-        await d.press("F")
-        await d.show(build_view(FAILED))
-        assert "Blocked" not in d.screen_text
-        assert not d.session.list_calls("start test")
+    async with open_app(view=build_view(FAILED, disarmed="kill switch")) as ui:
+        await ui.press("F")
+        await ui.show(build_view(FAILED))
+        assert "Blocked" not in ui.screen_text
+        assert not ui.session.list_calls("start test")
 
 
 async def test_rerun_of_a_stored_test_needs_confirmation():
-    async with open_app(FakeSession(past_tests=(FAILED,))) as d:
-        await d.press("R")
-        assert "Cluster test: lab" in d.screen_text
-        await d.press("enter", "F")
-        assert d.is_screen(TasksScreen)
-        assert "--only tidb-pause" in d.screen_text
-        assert not d.session.list_calls("start test")
+    async with open_app(FakeSession(past_tests=(FAILED,))) as ui:
+        await ui.press("R")
+        assert "Cluster test: lab" in ui.screen_text
+        await ui.press("enter", "F")
+        assert ui.is_screen(TasksScreen)
+        assert "--only tidb-pause" in ui.screen_text
+        assert not ui.session.list_calls("start test")
 
 
 async def test_fault_after_a_test_brings_back_the_faults_pane():
-    async with open_app(view=build_view(FAILED)) as d:
-        await d.show(replace(fakes.build_injected(), checklist=FAILED))
-        assert "Faults" in d.screen_text
-        assert "tidb-pause" not in d.screen_text
+    async with open_app(view=build_view(FAILED)) as ui:
+        await ui.show(replace(fakes.build_injected(), checklist=FAILED))
+        assert "Faults" in ui.screen_text
+        assert "tidb-pause" not in ui.screen_text

@@ -52,11 +52,11 @@ def test_unknown_names_fall_back() -> None:
 @pytest.mark.parametrize("theme", THEMES)
 async def test_states_have_text_labels_in_every_theme(theme: str) -> None:
     words = {"detected": "FAULT ACTIVE", "disarmed": "DISARMED", "blind": "STATE UNKNOWN", "demo": "Detection"}
-    async with open_app(theme=theme) as d:
+    async with open_app(theme=theme) as ui:
         for state, word in words.items():
-            await d.show(fakes.STATES[state])
-            assert word in d.screen_text
-            assert "ctrl+r revert all" in d.screen_text
+            await ui.show(fakes.STATES[state])
+            assert word in ui.screen_text
+            assert "ctrl+r revert all" in ui.screen_text
 
 
 @pytest.mark.thorough
@@ -88,8 +88,8 @@ def test_dark_grays_stay_distinct_with_256_colors() -> None:
 
 @pytest.mark.parametrize("theme", ["ansi", "mono"])
 async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
-    async with open_app(view=fakes.build_detected(), theme=theme) as d:
-        strips = d.app.current._compositor.render_strips()
+    async with open_app(view=fakes.build_detected(), theme=theme) as ui:
+        strips = ui.app.current._compositor.render_strips()
         segments: list[Segment] = [s for strip in strips for s in strip]
         colours = {c for s in segments if s.style for c in (s.style.color, s.style.bgcolor) if c is not None}
         assert all(c.is_default or c.is_system_defined for c in colours)
@@ -101,14 +101,14 @@ async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
 
 
 async def test_switching_themes_redraws_frames_and_colours() -> None:
-    async with open_app() as d:
-        assert "╭" in d.screen_text
-        d.app.set_theme("projector")
-        await d.wait_until_idle()
-        await d.wait_until_idle()
-        assert "╭─ 2" not in d.screen_text
-        assert "┏" in d.screen_text  # the focused pane
-        first = d.app.current.query_one("#topology").render_line(0)
+    async with open_app() as ui:
+        assert "╭" in ui.screen_text
+        ui.app.set_theme("projector")
+        await ui.wait_until_idle()
+        await ui.wait_until_idle()
+        assert "╭─ 2" not in ui.screen_text
+        assert "┏" in ui.screen_text  # the focused pane
+        first = ui.app.current.query_one("#topology").render_line(0)
         assert any(s.style and s.style.color and s.style.color.triplet for s in first)
 
 

@@ -19,9 +19,9 @@ from .fake_session import FakeSession
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_open_and_earlier_tickets_share_one_screen(size: tuple[int, int]) -> None:
-    async with open_app(view=fakes.build_detected(), size=size) as d:
-        await d.press("i")
-        shown = d.read_text("#incidents")
+    async with open_app(view=fakes.build_detected(), size=size) as ui:
+        await ui.press("i")
+        shown = ui.read_text("#incidents")
         assert "T3" in next(r for r in shown.splitlines() if "inc-3" in r)
         assert "Past tickets for this cluster" in shown
         assert "■ held" in next(r for r in shown.splitlines() if "T2" in r)
@@ -30,40 +30,40 @@ async def test_open_and_earlier_tickets_share_one_screen(size: tuple[int, int]) 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("key", "action"), [("a", TicketAct.ACK), ("h", TicketAct.HOLD), ("r", TicketAct.RESOLVE)])
 async def test_a_key_acts_on_the_ticket_under_the_cursor(key: str, action: TicketAct) -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press("i", key)
-        await d.press("G", key)
-        assert d.session.list_calls("act") == [("T3", action, ""), ("T1", action, "")]
-        assert d.notice == f"T1: {action}"
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press("i", key)
+        await ui.press("G", key)
+        assert ui.session.list_calls("act") == [("T3", action, ""), ("T1", action, "")]
+        assert ui.notice == f"T1: {action}"
 
 
 async def test_a_note_asks_for_its_text() -> None:
-    async with open_app(view=fakes.build_detected()) as d:
-        await d.press("i")
-        await d.press("G", "n")
-        await d.press("enter")
-        assert d.session.list_calls("act") == []
-        await d.type_text("the disk was full")
-        await d.press("enter")
-        assert d.session.list_calls("act") == [("T1", TicketAct.NOTE, "the disk was full")]
-        assert "the disk was full again" in d.read_text("#findings"), "the history of the ticket"
-        assert "kill on tikv2 (ab12cd34)" in d.read_text("#findings")
+    async with open_app(view=fakes.build_detected()) as ui:
+        await ui.press("i")
+        await ui.press("G", "n")
+        await ui.press("enter")
+        assert ui.session.list_calls("act") == []
+        await ui.type_text("the disk was full")
+        await ui.press("enter")
+        assert ui.session.list_calls("act") == [("T1", TicketAct.NOTE, "the disk was full")]
+        assert "the disk was full again" in ui.read_text("#findings"), "the history of the ticket"
+        assert "kill on tikv2 (ab12cd34)" in ui.read_text("#findings")
 
 
 async def test_incident_without_a_ticket_says_so() -> None:
-    async with open_app(FakeSession(fakes.build_detected(), unavailable="a record has none")) as d:
-        await d.press("i", "a")
-        assert "a record has none" in d.read_text("#incidents")
-        assert d.notice == "a record has none"
-        assert d.session.list_calls("act") == []
+    async with open_app(FakeSession(fakes.build_detected(), unavailable="a record has none")) as ui:
+        await ui.press("i", "a")
+        assert "a record has none" in ui.read_text("#incidents")
+        assert ui.notice == "a record has none"
+        assert ui.session.list_calls("act") == []
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("size", "has_times"), [((80, 24), False), ((120, 40), True)])
 async def test_detection_times_have_clear_gaps_and_a_caption(size: tuple[int, int], has_times: bool) -> None:
-    async with open_app(view=fakes.build_detected(), size=size) as d:
-        await d.press("i")
-        shown = d.read_text("#incidents")
+    async with open_app(view=fakes.build_detected(), size=size) as ui:
+        await ui.press("i")
+        shown = ui.read_text("#incidents")
         assert ("  PD NOTICED  " in shown) is has_times
         assert ("to detection" in shown) is has_times
 

@@ -92,7 +92,7 @@ class CampaignSession:
 
 
 @pytest.fixture
-async def stage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+async def campaign_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     db = await Database.open(tmp_path / "console.db")
     made = CampaignSession(db)
     monkeypatch.setattr(campaign, "run_experiment", made.execute)
@@ -101,24 +101,24 @@ async def stage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     await db.close()
 
 
-async def begin_campaign(stage: CampaignSession, plan: Campaign, id_: str = "c1") -> str:
+async def begin_campaign(campaign_session: CampaignSession, plan: Campaign, id_: str = "c1") -> str:
     stored = StoredCampaign(
         id_, plan.title, plan.source, plan.digest, plan.budget, plan.stop_on, options={}, project="lab",
         mode="LIVE", lab="lab/1", began_wall=1000.0, ended_wall=None, state=CampaignState.INTERRUPTED, reason="",
     )  # fmt: skip
-    await campaigns.add_campaign(stage.db, stored, plan)
+    await campaigns.add_campaign(campaign_session.db, stored, plan)
     return id_
 
 
-def create_runner(stage: CampaignSession, id_: str = "c1", **telling: Any) -> CampaignRunner:
-    return CampaignRunner(RunHarness(stage, Path("/nowhere")), id_, CampaignListener(**telling))  # type: ignore[arg-type]
+def create_runner(campaign_session: CampaignSession, id_: str = "c1", **telling: Any) -> CampaignRunner:
+    return CampaignRunner(RunHarness(campaign_session, Path("/nowhere")), id_, CampaignListener(**telling))  # type: ignore[arg-type]
 
 
-async def read_campaign_record(stage: CampaignSession, id_: str = "c1") -> CampaignRecord:
-    found = await campaigns.find_campaign(stage.db, id_)
+async def read_campaign_record(campaign_session: CampaignSession, id_: str = "c1") -> CampaignRecord:
+    found = await campaigns.find_campaign(campaign_session.db, id_)
     assert found is not None
-    everything = await runs.list_runs(stage.db)
-    items = await campaigns.list_items(stage.db, id_)
+    everything = await runs.list_runs(campaign_session.db)
+    items = await campaigns.list_items(campaign_session.db, id_)
     mine = {i.run for i in items}
     earlier = [r for r in everything if r.id not in mine]
     return CampaignRecord(found, items, {r.id: r for r in everything if r.id in mine}, earlier)

@@ -70,7 +70,7 @@ CAMPAIGN_ENDINGS: list[tuple[str, dict[str, Any], dict[str, Any], str, int, int,
     ids=[e[0] for e in CAMPAIGN_ENDINGS],
 )
 async def test_each_campaign_outcome_has_its_exit_code(
-    stage: CampaignSession,
+    campaign_session: CampaignSession,
     run_results: dict[str, Any],
     fields: dict[str, Any],
     state: str,
@@ -79,13 +79,17 @@ async def test_each_campaign_outcome_has_its_exit_code(
     reason: str,
 ) -> None:
     """Check the ending, its exit code, and the state of the runs that were left out."""
-    stage.ends = run_results
-    await begin_campaign(stage, build_campaign(**fields))
-    assert (await create_runner(stage).run()).value == state
-    record = await read_campaign_record(stage)
-    assert (record.campaign.state.value, choose_exit_code(record), len(stage.ran)) == (state, code, run_count)
+    campaign_session.ends = run_results
+    await begin_campaign(campaign_session, build_campaign(**fields))
+    assert (await create_runner(campaign_session).run()).value == state
+    record = await read_campaign_record(campaign_session)
+    assert (record.campaign.state.value, choose_exit_code(record), len(campaign_session.ran)) == (
+        state,
+        code,
+        run_count,
+    )
     assert reason in record.campaign.reason
-    remaining_states = {i.state for i in record.items if i.name not in stage.ran}
+    remaining_states = {i.state for i in record.items if i.name not in campaign_session.ran}
     assert remaining_states <= ({ItemState.PLANNED} if state == "interrupted" else {ItemState.SKIPPED})
     text = build_report(record)
     for part in ("Budget", "Matrix", "Trend", "Skipped or Unfinished"):
@@ -95,32 +99,32 @@ async def test_each_campaign_outcome_has_its_exit_code(
     assert json.dumps(data)
 
 
-async def test_error_budget_stops_the_campaign(stage: CampaignSession) -> None:
+async def test_error_budget_stops_the_campaign(campaign_session: CampaignSession) -> None:
     """Each run has 25 bad seconds and 43.2 are allowed, so that the budget is used up after two runs."""
-    stage.bad = 25
+    campaign_session.bad = 25
     slo = {"slo": {"availability": 99.9, "window": 86400}, "error_budget": 50}
-    await begin_campaign(stage, build_campaign(budget=slo))
-    assert await create_runner(stage).run() is CampaignState.STOPPED
-    record = await read_campaign_record(stage)
+    await begin_campaign(campaign_session, build_campaign(budget=slo))
+    assert await create_runner(campaign_session).run() is CampaignState.STOPPED
+    record = await read_campaign_record(campaign_session)
     assert record.campaign.reason == "error budget: 50 of 43.2s outside the SLO"
     assert [i.spent.bad_s for i in record.items] == [25, 25, 0]
     assert record.items[2].reason == record.campaign.reason
     assert "| error budget | 50s | 43.2s | 116% |" in build_report(record)
 
 
-async def test_kill_switch_ends_the_campaign_and_it_can_be_resumed(stage: CampaignSession) -> None:
+async def test_kill_switch_ends_the_campaign_and_it_can_be_resumed(campaign_session: CampaignSession) -> None:
     """The stopped run is run again, and nothing of its first attempt is overwritten."""
-    stage.ends = {"tier-client": FAILED_RUN}
-    stage.disarmed = "kill switch (by ann)"
-    await begin_campaign(stage, build_campaign())
-    assert await create_runner(stage).run() is CampaignState.INTERRUPTED
-    first = await read_campaign_record(stage)
+    campaign_session.ends = {"tier-client": FAILED_RUN}
+    campaign_session.disarmed = "kill switch (by ann)"
+    await begin_campaign(campaign_session, build_campaign())
+    assert await create_runner(campaign_session).run() is CampaignState.INTERRUPTED
+    first = await read_campaign_record(campaign_session)
     assert choose_exit_code(first) == ExitCode.REFUSED
     assert [i.state.value for i in first.items] == ["stopped", "planned", "planned"]
-    stage.ends = {}
-    stage.disarmed = ""
-    assert await create_runner(stage).run() is CampaignState.DONE
-    record = await read_campaign_record(stage)
+    campaign_session.ends = {}
+    campaign_session.disarmed = ""
+    assert await create_runner(campaign_session).run() is CampaignState.DONE
+    record = await read_campaign_record(campaign_session)
     assert choose_exit_code(record) == ExitCode.OK
     assert [(i.seq, i.attempt, i.state.value) for i in record.items] == [
         (0, 0, "stopped"), (0, 1, "done"), (1, 0, "done"), (2, 0, "done"),
@@ -128,55 +132,59 @@ async def test_kill_switch_ends_the_campaign_and_it_can_be_resumed(stage: Campai
     assert replace(first.items[0]) == record.items[0]
 
 
-async def test_campaign_waits_for_an_unsteady_cluster(stage: CampaignSession) -> None:
+async def test_campaign_waits_for_an_unsteady_cluster(campaign_session: CampaignSession) -> None:
     """The unsteady cluster refuses two attempts; the third is confirmed. Each has its row, and the campaign goes on."""
     unsteady = {"status": Status.FAILED, "refused": "NOT_STEADY"}
-    stage.ends = {"domain-n-1": unsteady}
-    callbacks: dict[str, Any] = {"on_run_start": lambda item, of: stage.ends.clear() if item.attempt == 2 else None}
-    await begin_campaign(stage, build_campaign())
-    assert await create_runner(stage, **callbacks).run() is CampaignState.DONE
-    record = await read_campaign_record(stage)
+    campaign_session.ends = {"domain-n-1": unsteady}
+    callbacks: dict[str, Any] = {
+        "on_run_start": lambda item, of: campaign_session.ends.clear() if item.attempt == 2 else None
+    }
+    await begin_campaign(campaign_session, build_campaign())
+    assert await create_runner(campaign_session, **callbacks).run() is CampaignState.DONE
+    record = await read_campaign_record(campaign_session)
     assert [i.state.value for i in record.items if i.seq == 1] == ["stopped", "stopped", "done"]
     assert choose_exit_code(record) == ExitCode.OK
 
 
-async def test_campaign_runs_in_one_process_at_a_time(stage: CampaignSession) -> None:
-    stage.hang = "tier-client"
-    await begin_campaign(stage, build_campaign())
-    first = asyncio.create_task(create_runner(stage).run())
-    while not stage.ran:  # noqa: ASYNC110 - no event to wait for
+async def test_campaign_runs_in_one_process_at_a_time(campaign_session: CampaignSession) -> None:
+    campaign_session.hang = "tier-client"
+    await begin_campaign(campaign_session, build_campaign())
+    first = asyncio.create_task(create_runner(campaign_session).run())
+    while not campaign_session.ran:  # noqa: ASYNC110 - no event to wait for
         await asyncio.sleep(0.01)
     with pytest.raises(CampaignError, match="is already being run by process"):
-        await create_runner(stage).run()
-    assert stage.ran == ["tier-client"]
+        await create_runner(campaign_session).run()
+    assert campaign_session.ran == ["tier-client"]
     first.cancel()
     with pytest.raises(asyncio.CancelledError):
         await first
-    record = await read_campaign_record(stage)
+    record = await read_campaign_record(campaign_session)
     assert (record.campaign.state, choose_exit_code(record)) == (CampaignState.INTERRUPTED, ExitCode.INTERRUPTED)
     assert (record.items[0].state, record.items[0].reason) == (ItemState.STOPPED, "interrupted by a signal")
 
 
-async def test_process_that_lost_the_lease_stops(stage: CampaignSession) -> None:
+async def test_process_that_lost_the_lease_stops(campaign_session: CampaignSession) -> None:
     """A process that was frozen past its lease expiry stops when it finds that another has taken over."""
-    stage.hang = "tier-client"
-    await begin_campaign(stage, build_campaign())
-    first = asyncio.create_task(create_runner(stage).run())
-    while not stage.ran:  # noqa: ASYNC110
+    campaign_session.hang = "tier-client"
+    await begin_campaign(campaign_session, build_campaign())
+    first = asyncio.create_task(create_runner(campaign_session).run())
+    while not campaign_session.ran:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
-    await stage.db.execute("UPDATE leases SET holder = 'another' WHERE name = 'campaign'")
+    await campaign_session.db.execute("UPDATE leases SET holder = 'another' WHERE name = 'campaign'")
     with pytest.raises(CampaignError, match="taken over"):
         await first
-    assert (await read_campaign_record(stage)).items[0].state is ItemState.RUNNING, "the other process owns this state"
+    assert (await read_campaign_record(campaign_session)).items[0].state is ItemState.RUNNING, (
+        "the other process owns this state"
+    )
 
 
-async def test_the_trend_compares_the_same_experiment(stage: CampaignSession) -> None:
-    await begin_campaign(stage, build_campaign())
-    await create_runner(stage).run()
-    await begin_campaign(stage, build_campaign(), "c2")
-    stage.ends = {"domain-n-1": REJECTED_RUN}
-    await create_runner(stage, "c2").run()
-    text = build_report(await read_campaign_record(stage, "c2"))
+async def test_the_trend_compares_the_same_experiment(campaign_session: CampaignSession) -> None:
+    await begin_campaign(campaign_session, build_campaign())
+    await create_runner(campaign_session).run()
+    await begin_campaign(campaign_session, build_campaign(), "c2")
+    campaign_session.ends = {"domain-n-1": REJECTED_RUN}
+    await create_runner(campaign_session, "c2").run()
+    text = build_report(await read_campaign_record(campaign_session, "c2"))
     assert "| N-1: single store failure | recovery | 1 | 20.0 | 20.0 | 20.0 | 20.0 | unchanged |" in text
     assert "| Tier failure: client | detection | 0 | - | - | - | - | not measured |" in text
 

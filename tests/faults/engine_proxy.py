@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 
-class Doorway:
+class EngineProxy:
     """A Unix socket proxy. `shut` drops all connections, as an engine restart does."""
 
     def __init__(self, engine: str, folder: Path) -> None:
