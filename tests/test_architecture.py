@@ -12,9 +12,9 @@ import pytest
 ROOT = Path(__file__).parent.parent
 ARCHITECTURE = "docs/architecture.md"
 DOCUMENTS = [
-    *sorted(p.relative_to(ROOT).as_posix() for p in (ROOT / "docs").glob("*.md")),
-    *sorted(p.relative_to(ROOT).as_posix() for p in (ROOT / "docs/reference").glob("*.md")),
-    *sorted(p.relative_to(ROOT).as_posix() for p in (ROOT / "docs/internals").glob("*.md")),
+    *sorted(path.relative_to(ROOT).as_posix() for path in (ROOT / "docs").glob("*.md")),
+    *sorted(path.relative_to(ROOT).as_posix() for path in (ROOT / "docs/reference").glob("*.md")),
+    *sorted(path.relative_to(ROOT).as_posix() for path in (ROOT / "docs/internals").glob("*.md")),
     "README.md",
     "CONTRIBUTING.md",
 ]
@@ -44,10 +44,10 @@ def list_missing(text: str, known: set[str]) -> list[str]:
 
 def _list_named(text: str) -> Iterator[tuple[str, str]]:
     """Yield each file and, for a row of the table, the package of that row."""
-    rows = {m.start("row"): m for m in _PACKAGE_ROW.finditer(text)}
+    rows = {match.start("row"): match for match in _PACKAGE_ROW.finditer(text)}
     for row in rows.values():
         if row["end"] == "/":
-            yield from ((m[1], row["package"]) for m in _QUOTED_FILE.finditer(row["row"]))
+            yield from ((match[1], row["package"]) for match in _QUOTED_FILE.finditer(row["row"]))
     rest = _PACKAGE_ROW.sub(lambda m: f"`console/{m['package']}.py`" if m["end"] == ".py" else "", text)
     yield from ((m[1], "") for pattern in (_QUOTED_FILE, _FULL_PATH) for m in pattern.finditer(rest))
 
@@ -55,39 +55,42 @@ def _list_named(text: str) -> Iterator[tuple[str, str]]:
 @pytest.mark.parametrize("document", DOCUMENTS)
 def test_documented_files_exist(document: str) -> None:
     missing = list_missing((ROOT / document).read_text(encoding="utf-8"), list_files(ROOT))
-    assert not missing, f"{document} names what is not there: {sorted(set(missing))}"
+    assert not missing, f"{document} references missing files: {sorted(set(missing))}"
 
 
-def test_package_table_is_complete_and_in_layer_order() -> None:
-    packages = {p.stem for p in (ROOT / "console").iterdir() if p.suffix == ".py" or (p / "__init__.py").is_file()}
+def list_documented_packages() -> list[str]:
+    text = (ROOT / ARCHITECTURE).read_text(encoding="utf-8")
+    return [row["package"] for row in _PACKAGE_ROW.finditer(text)]
+
+
+def test_package_table_lists_each_package_once() -> None:
+    paths = (ROOT / "console").iterdir()
+    packages = {path.stem for path in paths if path.suffix == ".py" or (path / "__init__.py").is_file()}
     packages -= {"__init__", "__main__"}
-    documented = [m["package"] for m in _PACKAGE_ROW.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
-    assert not packages - set(documented), f"{ARCHITECTURE} does not describe {sorted(packages - set(documented))}"
-    assert not set(documented) - packages, (
-        f"{ARCHITECTURE} lists removed packages: {sorted(set(documented) - packages)}"
-    )
-    assert len(documented) == len(set(documented))
+    assert sorted(list_documented_packages()) == sorted(packages), f"update the package table in {ARCHITECTURE}"
+
+
+def test_package_table_is_in_layer_order() -> None:
+    documented = list_documented_packages()
     depth = {package: number for number, layer in enumerate(read_layers()) for package in layer}
-    assert documented == sorted(documented, key=depth.__getitem__), (
-        f"{ARCHITECTURE}: from the top down, as in pyproject.toml"
-    )
+    in_layer_order = sorted(documented, key=lambda package: depth[package])
+    assert documented == in_layer_order, f"sort the package table in {ARCHITECTURE} like the layers in pyproject.toml"
 
 
 def read_layers() -> list[list[str]]:
     """Return the order that import-linter enforces."""
-    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"][
-        "contracts"
-    ]
-    (order,) = [c["layers"] for c in contracts if c.get("containers") == ["console"]]
+    pyproject = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    contracts = pyproject["tool"]["importlinter"]["contracts"]
+    (order,) = [contract["layers"] for contract in contracts if contract.get("containers") == ["console"]]
     return [[package.strip() for package in re.split(r"[|:]", layer)] for layer in order]
 
 
 def test_documented_layers_match_the_enforced_ones() -> None:
     text = (ROOT / ARCHITECTURE).read_text(encoding="utf-8")
-    found = _LAYER_ORDER.search(text)
-    assert found is not None
+    match = _LAYER_ORDER.search(text)
+    assert match is not None
     documented = [
-        [package.strip() for package in re.split(r"[|:]", layer)] for layer in found[0].replace("`", "").split("/")
+        [package.strip() for package in re.split(r"[|:]", layer)] for layer in match[0].replace("`", "").split("/")
     ]
     assert documented == read_layers()
 

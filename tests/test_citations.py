@@ -69,27 +69,29 @@ class Repository:
 
 
 def _parse_sections(text: str) -> dict[str, set[int]]:
-    found: dict[str, set[int]] = {}
+    rows_by_section: dict[str, set[int]] = {}
     headings = list(_HEADING.finditer(text))
     ends = [m.start() for m in headings[1:]] + [len(text)]
     for heading, end in zip(headings, ends, strict=True):
-        found[heading["number"]] = {int(m["number"]) for m in _ROW.finditer(text, heading.end(), end)}
-    return found
+        rows_by_section[heading["number"]] = {int(match["number"]) for match in _ROW.finditer(text, heading.end(), end)}
+    return rows_by_section
 
 
 def list_unresolved(repository: Repository, path: str, text: str) -> list[str]:
     """One line for every citation in `text` that leads nowhere: file, line, citation, and what is missing."""
     flat = _NEXT_LINE.sub(lambda m: " " * len(m[0]), text)  # same length, so that places stay
-    found: list[tuple[int, str]] = []
-    for m in _FACTS.finditer(flat):
-        found += [(m.start(), why) for why in _check_facts(repository, m["name"], m["items"] or "")]
+    problems: list[tuple[int, str]] = []
+    for match in _FACTS.finditer(flat):
+        problems += [(match.start(), why) for why in _check_facts(repository, match["name"], match["items"] or "")]
     for pattern in (_DOCUMENT, _RECORD):
-        for m in pattern.finditer(flat):
-            if not m[0].startswith("docs/facts/") and not repository.has_file(m[0]):
-                found.append((m.start(), f"{m[0]}: no such file"))
-    for m in _EXTERNAL_PATH.finditer(flat):
-        found.append((m.start(), f"{flat[m.start() : m.start() + 30].split()[0]}: not in this repository"))
-    return [f"{path}:{text.count(chr(10), 0, at) + 1}: {why}" for at, why in sorted(found)]
+        for match in pattern.finditer(flat):
+            if not match[0].startswith("docs/facts/") and not repository.has_file(match[0]):
+                problems.append((match.start(), f"{match[0]}: no such file"))
+    for match in _EXTERNAL_PATH.finditer(flat):
+        problems.append(
+            (match.start(), f"{flat[match.start() : match.start() + 30].split()[0]}: not in this repository")
+        )
+    return [f"{path}:{text.count(chr(10), 0, offset) + 1}: {why}" for offset, why in sorted(problems)]
 
 
 def _check_facts(repository: Repository, name: str, items: str) -> Iterator[str]:

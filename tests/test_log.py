@@ -26,7 +26,7 @@ def _restore_root_logger() -> Iterator[None]:
     handlers = list(root.handlers)
     root_level = root.level
     levels = {n: logging.getLogger(n).level for n in log._QUIET_LOGGERS}
-    root.handlers[:] = [h for h in handlers if not isinstance(h.formatter, log.RedactingFormatter)]
+    root.handlers[:] = [handler for handler in handlers if not isinstance(handler.formatter, log.RedactingFormatter)]
     yield
     for handler in root.handlers:
         if handler not in handlers:
@@ -49,9 +49,11 @@ def test_secrets_and_escapes_are_not_written(tmp_path: Path) -> None:
         raise ValueError("token=verysecretindeed")
     except ValueError:
         TEST_LOGGER.exception("it failed")
+
     logged = read_log(tmp_path)
     assert "[redacted]" in logged
-    assert not [s for s in ("sk-ant-abcdef123456", "hidden", "verysecretindeed", "\x1b", "\x07") if s in logged]
+    for forbidden in ("sk-ant-abcdef123456", "hidden", "verysecretindeed", "\x1b", "\x07"):
+        assert forbidden not in logged
     assert "WARNING" in logged
     assert "Traceback" in logged
 
@@ -60,6 +62,7 @@ def test_log_is_owner_only_and_setup_is_idempotent(tmp_path: Path) -> None:
     log.start_logging(tmp_path / "state")
     log.start_logging(tmp_path / "state")
     TEST_LOGGER.warning("one line")
+
     assert read_log(tmp_path / "state").count("one line") == 1
     assert stat.S_IMODE((tmp_path / "state" / log.LOG_FILE).stat().st_mode) == 0o600
     assert stat.S_IMODE((tmp_path / "state").stat().st_mode) == 0o700
@@ -71,9 +74,10 @@ def test_log_size_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     log.start_logging(tmp_path)
     for number in range(100):
         TEST_LOGGER.warning("line %d %s", number, "x" * 80)
-    found = sorted(tmp_path.iterdir())
-    assert [p.name for p in found] == ["console.log", "console.log.1", "console.log.2"]
-    assert all(p.stat().st_size <= 1000 for p in found)
+    files = sorted(tmp_path.iterdir())
+
+    assert [path.name for path in files] == ["console.log", "console.log.1", "console.log.2"]
+    assert all(path.stat().st_size <= 1000 for path in files)
     assert "line 99" in read_log(tmp_path)
 
 
@@ -81,8 +85,10 @@ def test_one_entry_is_bounded(tmp_path: Path) -> None:
     log.start_logging(tmp_path)
     for text in ("x", '"\n'):  # the second takes two characters each in JSON
         TEST_LOGGER.warning(text * 10 * log.MAX_ENTRY)
+
     lines = read_log(tmp_path).splitlines()
-    assert [len(json.loads(line)["message"]) > 1000 for line in lines] == [True, True]
+    assert len(lines) == 2
+    assert all(len(json.loads(line)["message"]) > 1000 for line in lines)
     assert max(map(len, lines)) <= log.MAX_ENTRY
 
 
@@ -95,8 +101,11 @@ def test_each_entry_is_a_json_line_with_its_correlation_id(tmp_path: Path) -> No
         except ValueError:
             TEST_LOGGER.exception("it failed")
     TEST_LOGGER.warning("outside")
+
     first, failed, last = (json.loads(line) for line in read_log(tmp_path).splitlines())
-    assert (first["message"], first["level"], first["correlation"]) == ('two\nlines and a "quote"', "WARNING", "abc123")
+    assert first["message"] == 'two\nlines and a "quote"'
+    assert first["level"] == "WARNING"
+    assert first["correlation"] == "abc123"
     assert first["time"].endswith("Z")
     assert failed["traceback"].endswith("ValueError: so")
     assert "correlation" not in last
@@ -107,6 +116,7 @@ def test_unwritable_log_folder_is_reported_without_output(tmp_path: Path, capsys
     with pytest.raises(OSError, match=str(tmp_path / "state" / log.LOG_FILE)):
         log.start_logging(tmp_path / "state")
     TEST_LOGGER.warning("nobody reads this")
+
     assert capsys.readouterr() == ("", "")
     assert (tmp_path / "state").read_text() == "no folder"
 
@@ -121,15 +131,15 @@ def test_debug_entries_are_logged_only_on_request(
 ) -> None:
     monkeypatch.setenv("CHAOS_CONSOLE_DEBUG", debug_variable)
     log.start_logging(tmp_path, debug=debug)
-    TEST_LOGGER.debug("a step")
-    TEST_LOGGER.info("a deed")
-    logging.getLogger("asyncio").info("a library's word")
+
+    TEST_LOGGER.debug("console debug")
+    TEST_LOGGER.info("console info")
+    logging.getLogger("asyncio").info("library info")
+
     logged = read_log(tmp_path)
-    assert (logged.count("a step"), logged.count("a deed"), logged.count("a library's word")) == (
-        debug_lines,
-        1,
-        debug_lines,
-    )
+    assert logged.count("console info") == 1
+    assert logged.count("console debug") == debug_lines
+    assert logged.count("library info") == debug_lines
 
 
 async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None:
@@ -146,6 +156,7 @@ async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None
     await asyncio.sleep(0)
     task.cancel()
     await asyncio.wait([task])
+
     logged = read_log(tmp_path)
     assert "source pd0: 'no such field'" in logged
     assert "Traceback" in logged

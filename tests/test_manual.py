@@ -49,15 +49,21 @@ def test_links_and_anchors_resolve(page: Path) -> None:
         assert not anchor or anchor in list_anchors(target), f"{path}#{anchor}"
 
 
+def list_known_options(words: list[str]) -> set[str]:
+    """Return the options of the subcommand that a command line selects. The default command is `run`."""
+    command = cli.get_command(click.Context(cli), words[0]) or cli.get_command(click.Context(cli), "run")
+    for word in words[1:]:
+        if isinstance(command, click.Group):
+            command = command.get_command(click.Context(command), word) or command
+    return {name for param in command.params for name in (*param.opts, *param.secondary_opts)}
+
+
 def test_documented_options_exist() -> None:
-    for words in (words for page in PAGES for words in list_commands(page)):
-        command = cli.get_command(click.Context(cli), words[0]) or cli.get_command(click.Context(cli), "run")
-        for word in words[1:]:
-            if isinstance(command, click.Group):
-                command = command.get_command(click.Context(command), word) or command
-        known = {name for param in command.params for name in (*param.opts, *param.secondary_opts)}
-        own_words = words[: words.index("--")] if "--" in words else words  # the rest is another program's
-        assert {word.partition("=")[0] for word in own_words if word.startswith("--")} <= known, words
+    for page in PAGES:
+        for words in list_commands(page):
+            own_words = words[: words.index("--")] if "--" in words else words  # the rest is another program's
+            options = {word.partition("=")[0] for word in own_words if word.startswith("--")}
+            assert options <= list_known_options(words), words
 
 
 @pytest.mark.thorough
@@ -68,5 +74,6 @@ def test_documented_options_exist() -> None:
 )
 def test_introductory_commands_succeed(words: list[str]) -> None:
     """The command that opens the UI needs a terminal, so the UI tests cover it."""
-    done = subprocess.run([sys.executable, "-m", "console", *words], capture_output=True, text=True, cwd=ROOT)
-    assert (done.returncode, bool(done.stdout)) == (0, True), done.stderr
+    process = subprocess.run([sys.executable, "-m", "console", *words], capture_output=True, text=True, cwd=ROOT)
+    assert process.returncode == 0, process.stderr
+    assert process.stdout, process.stderr

@@ -74,16 +74,17 @@ def test_every_kind_is_in_the_registry() -> None:
     kinds = [kind for platform in PLATFORMS.values() for kind in platform.kinds.values()]
     registered = {type(variant) for kind in kinds for variant in (kind, kind.get_domain_variant())}
     abstract: type[FaultKind] = FaultKind  # type: ignore[type-abstract] # only its subclasses are used
-    ours = {c for c in list_concrete(abstract) if c.__module__.startswith("console.")}
-    missing = ours - registered
+    implemented = {kind for kind in list_concrete(abstract) if kind.__module__.startswith("console.")}
+
+    missing = implemented - registered
     assert not missing, f"{missing}: add a line to KINDS in platform.py of its platform"
 
 
 def test_every_kind_has_its_word() -> None:
     assert set(ALL_KINDS) <= set(FaultType), f"add {set(ALL_KINDS) - set(FaultType)} to FaultType in {VOCABULARY}"
-    orphans = (
-        set(FaultType) - {kind for platform in PLATFORMS.values() for kind in platform.kinds} - DIAGNOSIS_ONLY_TYPES
-    )
+
+    injectable = {kind for platform in PLATFORMS.values() for kind in platform.kinds}
+    orphans = set(FaultType) - injectable - DIAGNOSIS_ONLY_TYPES
     assert not orphans, f"{orphans}: no platform of console/platforms injects it; take it out of {VOCABULARY}"
 
 
@@ -98,6 +99,7 @@ def test_a_platform_says_why_it_lacks_a_fault(name: str) -> None:
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
     word = find_answer_word(kind)
+
     assert word in load_signatures(), (
         f"no diagnosis can name {kind}: give it a signature in a file of console/diagnose/signatures, or say in "
         "`same_as` of its row in console/model/fault_catalogue which word answers for it, and why"
@@ -129,6 +131,7 @@ def test_every_diagnosis_value_is_documented() -> None:
 @pytest.mark.parametrize("kind", SAME_AS)
 def test_kind_that_shares_a_diagnosis_says_what_would_distinguish_it(kind: str) -> None:
     same = SAME_AS[kind]
+
     assert same.word in DIAGNOSIS_WORDS
     assert kind not in DIAGNOSIS_WORDS
     assert same.because
@@ -137,7 +140,7 @@ def test_kind_that_shares_a_diagnosis_says_what_would_distinguish_it(kind: str) 
 
 
 def score_answers(fault: str, *diagnoses: str) -> FlightScore:
-    """Score a flight in which a store had this fault, with one incident for each diagnosis."""
+    """Score a simulated run in which a store had this fault, with one incident for each diagnosis."""
     case = EvalCase(fault, fault, "store", "full", "target", seed=1, lasts_s=30.0, component="target", faults=(fault,))
     incidents = tuple(
         FlightIncident(
@@ -150,29 +153,31 @@ def score_answers(fault: str, *diagnoses: str) -> FlightScore:
         )
         for word in diagnoses
     )
-    return score_flight(
-        FlightResult(
-            case, "tikv1", {"data-plane": ModeResult(incidents, incidents[0].ranked if incidents else ())}, {}, 90.0
-        ),
-        "data-plane",
-    )
+    mode_result = ModeResult(incidents, live_ranked=incidents[0].ranked if incidents else ())
+    result = FlightResult(case, "tikv1", {"data-plane": mode_result}, baselines={}, simulated_s=90.0)
+    return score_flight(result, "data-plane")
 
 
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_can_be_scored(kind: str) -> None:
     score = score_answers(kind, find_answer_word(kind))
-    assert (score.fault_top1, score.fault_top3, score.live_right, score.right) == (True, True, True, True)
+    assert score.fault_top1 is True
+    assert score.fault_top3 is True
+    assert score.live_right is True
+    assert score.right is True
+
     wrong = "pause" if is_correct_diagnosis("kill", kind) else "kill"
     assert not score_answers(kind, wrong).right
 
 
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_no_diagnosis_is_correct_only_for_invisible_faults(kind: str) -> None:
-    unseen = kind in SAME_AS and SAME_AS[kind].unseen
-    assert score_answers(kind).has_fault is not unseen
-    lab = Observation(5.0, LAB, "inject", {"kind": kind, "target": "tikv1"})
-    evaluated = build_report(FlightRecord(Path("made-up"), observations=[lab]), reveal=True)
-    assert evaluated["score"] == {"detected": False, "right": unseen, "false_incidents": 0}
+    is_invisible = kind in SAME_AS and SAME_AS[kind].unseen
+    assert score_answers(kind).has_fault is not is_invisible
+
+    injection = Observation(5.0, LAB, "inject", {"kind": kind, "target": "tikv1"})
+    report = build_report(FlightRecord(Path("made-up"), observations=[injection]), reveal=True)
+    assert report["score"] == {"detected": False, "right": is_invisible, "false_incidents": 0}
 
 
 # -- detectors and symptoms ------------------------------------------------------------------------------------------
@@ -180,15 +185,15 @@ def test_no_diagnosis_is_correct_only_for_invisible_faults(kind: str) -> None:
 
 def list_detectors() -> list[type[Detector]]:
     classes = [
-        c
-        for m in import_modules(detectors)
-        for _, c in inspect.getmembers(m, inspect.isclass)
-        if c.__module__ == m.__name__
+        cls
+        for module in import_modules(detectors)
+        for _, cls in inspect.getmembers(module, inspect.isclass)
+        if cls.__module__ == module.__name__
     ]
     return [
-        cast("type[Detector]", c)
-        for c in classes
-        if c.__name__.endswith("Detector") and c is not Detector and c.__name__[0] != "_"
+        cast("type[Detector]", cls)
+        for cls in classes
+        if cls.__name__.endswith("Detector") and cls is not Detector and cls.__name__[0] != "_"
     ]
 
 
@@ -252,5 +257,8 @@ def test_names_in_guide_and_assertion_messages_exist() -> None:
     tree = ast.parse(Path(__file__).read_text(encoding="utf-8"))
     messages = " ".join(ast.unparse(node.msg) for node in ast.walk(tree) if isinstance(node, ast.Assert) and node.msg)
     quoted = " ".join(re.findall(r"`(\w+)`", GUIDE_PATH.read_text(encoding="utf-8")))
-    assert set(re.findall(r"\b_?[A-Z][A-Z_]{2,}\b", f"{messages} {quoted}")) <= defined
-    assert [path for path in re.findall(r"\b(?:console|docs)/[\w./-]*\w", messages) if not (ROOT / path).exists()] == []
+    cited_constants = set(re.findall(r"\b_?[A-Z][A-Z_]{2,}\b", f"{messages} {quoted}"))
+    cited_paths = re.findall(r"\b(?:console|docs)/[\w./-]*\w", messages)
+
+    assert cited_constants <= defined
+    assert [path for path in cited_paths if not (ROOT / path).exists()] == []

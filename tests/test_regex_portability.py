@@ -40,5 +40,6 @@ def test_possessive_repeats_use_atomic_groups() -> None:
     sources = [text for path in SOURCE.rglob("*.py") if POSSESSIVE_END.search(text := path.read_text())]
     nodes = [node for source in sources for node in ast.walk(ast.parse(source))]
     literals = {node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)}
+
     assert literals
     assert [literal for literal in literals - NOT_PATTERNS if not is_portable(literal)] == []

@@ -35,9 +35,11 @@ def test_no_test_begins_after_the_deadline_and_the_run_fails(monkeypatch, capfd)
 
 def test_only_listed_skips_are_allowed(tmp_path: Path) -> None:
     unexpected = ["Porcupine needs Go and its module", "it needs root and strace", "no reason given"]
-    assert (
-        record_skips(["no agg here", "corrupt: no netem: unknown qdisc", *unexpected], tmp_path / "log") == unexpected
-    )
+    allowed = ["no agg here", "corrupt: no netem: unknown qdisc"]
+
+    rejected = record_skips([*allowed, *unexpected], tmp_path / "log")
+
+    assert rejected == unexpected
     assert (tmp_path / "log").read_text() == "agg\nnetem\n"
 
 

@@ -13,13 +13,17 @@ from console.settings import SettingsError, get_config_path, load_settings
 
 def test_no_file_means_defaults() -> None:
     settings = load_settings()
-    assert (settings.observe.poll, settings.safety.limit, settings.diagnose.auto) == (2.0, 1, "rules")
+    assert settings.observe.poll == 2.0
+    assert settings.safety.limit == 1
+    assert settings.diagnose.auto == "rules"
 
 
 def test_a_file_is_read() -> None:
     get_config_path().write_text('[observe]\npoll = 1.0\n[screen]\ntheme = "projector"\n[screen.keys]\nkill = "f12"\n')
     settings = load_settings()
-    assert (settings.observe.poll, settings.screen.theme, settings.screen.keys) == (1.0, "projector", {"kill": "f12"})
+    assert settings.observe.poll == 1.0
+    assert settings.screen.theme == "projector"
+    assert settings.screen.keys == {"kill": "f12"}
 
 
 def test_a_number_may_have_a_unit() -> None:
@@ -28,8 +32,11 @@ def test_a_number_may_have_a_unit() -> None:
         '[[alerts]]\nname = "a"\nto = "json://host"\nunacknowledged = "1h"\n'
     )
     settings = load_settings()
-    assert (settings.observe.poll, settings.record.days, settings.record.total_megabytes) == (0.5, 2, 2048)
-    assert settings.alerts[0].unacknowledged == 60
+
+    assert settings.observe.poll == 0.5
+    assert settings.record.days == 2
+    assert settings.record.total_megabytes == 2048
+    assert settings.alerts[0].unacknowledged == 60  # minutes
 
 
 @pytest.mark.parametrize(

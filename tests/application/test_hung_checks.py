@@ -49,6 +49,8 @@ async def test_hung_checks_keep_their_slots_until_they_exit(
     application = RealApplication(
         ApplicationSettings(check=f"sh -c '{script.format(procs=frozen_group / 'cgroup.procs')}'"), ApplicationLogs()
     )
+
+    # Fill every slot with a frozen check, then restart the app.
     probes = [asyncio.create_task(application.probe("1")) for _ in range(MAX_CHECKS)]
     await asyncio.to_thread(wait_until, lambda: count_processes(frozen_group) == MAX_CHECKS)
     for probe in probes:
@@ -59,12 +61,16 @@ async def test_hung_checks_keep_their_slots_until_they_exit(
         await application.stop()
     await application.start([])
 
-    assert "10 earlier checks are hung" in (await asyncio.wait_for(application.probe("1"), 30)).error
+    result = await asyncio.wait_for(application.probe("1"), 30)
+    assert "10 earlier checks are hung" in result.error
     assert count_processes(frozen_group) == MAX_CHECKS
 
+    # Once the checks can exit, their slots are free again.
     (frozen_group / "freezer.state").write_text("THAWED")
     await application.stop()
-    assert [(await application.probe("1")).error for _ in range(MAX_CHECKS + 1)] == [""] * (MAX_CHECKS + 1)
+    for _ in range(MAX_CHECKS + 1):
+        result = await application.probe("1")
+        assert result.error == ""
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux scans /proc")
@@ -73,5 +79,6 @@ def test_cleanup_backs_off_while_a_process_survives(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(guardian, "_has_children", lambda: sum(waits) < 600)  # The child survives for 600s.
     monkeypatch.setattr(guardian, "_wait_for_children", lambda _, seconds: waits.append(seconds))
     monkeypatch.setattr(guardian, "_signal_all", lambda _, number: scans.append(number))
-    guardian._end_descendants(0, 0)
+    guardian._end_descendants(program=0, signals=0)
+
     assert 20 < len(scans) < 40

@@ -25,15 +25,20 @@ async def test_timed_out_requests_continue_until_answered_or_closed() -> None:
         for _ in range(5):
             await asyncio.sleep(0)
 
+    # Every probe times out. Requests beyond the limit are closed.
     for answer in answers:
         probe = asyncio.create_task(hung_requests.send(request(answer)))
         await settle()
         probe.cancel()
         await settle()
     assert pending == set(answers[:MAX_HUNG_REQUESTS])
+
+    # One request gets its response.
     answers[0].set()
     await settle()
-    assert (len(pending), hung_requests.oldest_age_s > 0) == (MAX_HUNG_REQUESTS - 1, True)
+    assert len(pending) == MAX_HUNG_REQUESTS - 1
+    assert hung_requests.oldest_age_s > 0
     await hung_requests.close()
     await settle()
-    assert (pending, hung_requests.oldest_age_s) == (set(), 0)
+    assert pending == set()
+    assert hung_requests.oldest_age_s == 0

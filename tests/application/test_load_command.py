@@ -32,6 +32,7 @@ from console.util.secrets import redact_secrets
 @pytest.mark.parametrize("password", ["tidb", "x9", "S3c.r+t!@"])
 def test_passwords_are_redacted(command: str, kept: str, password: str) -> None:
     parsed = LoadCommand(command.format(password))
+
     assert password not in parsed.redacted
     assert kept in parsed.redacted
     assert parsed.redact(f"dial root:{password} failed") == "dial root:[redacted] failed"
@@ -138,4 +139,5 @@ def test_quoted_text_is_passed_unchanged() -> None:
 
 def test_leading_assignments_set_environment() -> None:
     parsed = LoadCommand("GOMAXPROCS=2 ./bench run")
-    assert (parsed.name, parsed.words) == ("bench", ["env", "GOMAXPROCS=2", "./bench", "run"])
+    assert parsed.name == "bench"
+    assert parsed.words == ["env", "GOMAXPROCS=2", "./bench", "run"]

@@ -9,10 +9,16 @@ from console.model.application import ProbeOutcome, ProbeResult
 
 
 def test_ids_are_unique_across_sessions_exact_in_json_and_scattered() -> None:
-    sessions = [[int(log.format_id(number)) for number in range(10_000)] for log in (ProbeLog(), ProbeLog())]
-    assert len({*sessions[0], *sessions[1]}) == 20_000
-    assert all(10**15 <= probe_id < 2**53 for probe_id in sessions[0])  # 16 digits, and exact as a JSON double
-    assert {str(probe_id)[0] for probe_id in sessions[0][:40]} == set("12345678")
+    first_log = ProbeLog()
+    second_log = ProbeLog()
+    first_ids = [int(first_log.format_id(number)) for number in range(10_000)]
+    second_ids = [int(second_log.format_id(number)) for number in range(10_000)]
+
+    assert len({*first_ids, *second_ids}) == 20_000
+    assert all(10**15 <= probe_id < 2**53 for probe_id in first_ids)  # 16 digits, and exact as a JSON double
+
+    leading_digits = {str(probe_id)[0] for probe_id in first_ids[:40]}
+    assert leading_digits == set("12345678")
 
 
 async def test_logs_keep_both_ends_without_secrets_and_only_once(tmp_path: Path) -> None:
@@ -22,6 +28,7 @@ async def test_logs_keep_both_ends_without_secrets_and_only_once(tmp_path: Path)
     error = "key " * 1000 + "TxnNotFound"
     logs.probes.set_result(logs.probes.add_probe(), ProbeResult(ProbeOutcome.UNKNOWN, error))
     output, errors = (path.read_text() for path in await logs.save(tmp_path))
+
     assert output.startswith("the reason\n")
     assert output.endswith("password=[redacted] \nthe end\n")
     assert " lines omitted]" in output

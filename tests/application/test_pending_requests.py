@@ -56,6 +56,7 @@ def test_request_that_directly_follows_a_response_is_waiting(connection) -> None
     exchange_queries(client, server)
     client.send(b"query")
     time.sleep(ACK_DELAY_S)
+
     assert PendingRequests({client.getpeername()[1]}).list_waits(os.getpid(), now=0)[0] > 0
 
 
@@ -68,6 +69,7 @@ def test_request_of_a_busy_tool_is_waiting_although_it_was_acknowledged_immediat
     server.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
     client.send(b"query")
     pending.list_waits(os.getpid(), now=0)
+
     assert pending.list_waits(os.getpid(), now=40)[0] >= 40
 
 

@@ -38,6 +38,7 @@ async def test_http_probe_passes_only_on_success_status() -> None:
     server = LocalHttp(204, LocalResponse(500, "no leader; password=hunter2secret"), CLOSE)
     with serve_http(server) as url:
         passed, failed, closed = [await probe_once(url=f"{url}/order?n=1") for _ in range(3)]
+
     assert not passed.error
     assert failed.error.startswith('HTTP 500 "no leader')
     assert "hunter2secret" not in failed.error
@@ -50,8 +51,11 @@ async def test_only_a_write_that_cannot_have_been_applied_counts_as_failed() -> 
     outcomes |= {503: "unknown", CLOSE: "unknown"}
     with serve_http(LocalHttp(*outcomes)) as url:
         results = {status: await probe_once(url=url) for status in outcomes}
+
     assert {status: result.outcome for status, result in results.items()} == outcomes
     assert results[429].error_kind == "rate limited"
+
+    # The server is now closed.
     refused = await probe_once(url=url)
     assert (refused.outcome, refused.error_kind) == ("failed", "unreachable")
 
@@ -64,18 +68,19 @@ async def test_a_request_follows_the_conventions_of_curl(tmp_path: Path, monkeyp
     with serve_http(server) as url:
         await probe_once(url=url + "/pay/{id}", data="id={id}")
         await probe_once(url=url, request="PUT", data=f"@{tmp_path}/body.json", headers=[*headers, "User-Agent: me"])
+
     form, document = server.asked
-    assert (form.method, form.path, form.body) == ("POST", "/pay/42", b"id=42")
+    assert form.method == "POST"
+    assert form.path == "/pay/42"
+    assert form.body == b"id=42"
     assert form.headers["Content-Type"] == "application/x-www-form-urlencoded"
-    assert (document.method, document.body) == ("PUT", {"id": 42, "note": "é"})
-    names = ("Content-Type", "Idempotency-Key", "X-Key", "Host", "User-Agent")
-    assert [document.headers[name] for name in names] == [
-        "application/json",
-        "42",
-        "k-from-the-environment",
-        "bank",
-        "me",
-    ]
+    assert document.method == "PUT"
+    assert document.body == {"id": 42, "note": "é"}
+    assert document.headers["Content-Type"] == "application/json"
+    assert document.headers["Idempotency-Key"] == "42"
+    assert document.headers["X-Key"] == "k-from-the-environment"
+    assert document.headers["Host"] == "bank"
+    assert document.headers["User-Agent"] == "me"
 
 
 async def test_secrets_of_the_request_are_redacted_when_the_app_echoes_them() -> None:
@@ -92,6 +97,8 @@ async def test_secrets_of_the_request_are_redacted_when_the_app_echoes_them() ->
 
 def test_decoded_values_are_redacted_but_not_literals_or_placeholders() -> None:
     data = '{"page_token": null, "auth": true, "client_token": "{id}"}'
+
+    # Creating a probe registers its secrets for redaction.
     HttpProbe(ApplicationSettings("http://bank/?password=p%40ss-word", data=data, headers=["X-Session-Sticky: false"]))
     assert redact_known_secrets("null true false {id} p@ss-word") == "null true false {id} [redacted]"
 
@@ -114,15 +121,20 @@ async def test_a_probe_follows_no_redirect_and_uses_no_proxy(monkeypatch: pytest
     elsewhere = LocalHttp()
     with serve_http(elsewhere) as other, serve_http(LocalHttp(LocalResponse(302, None, {"Location": other}))) as url:
         monkeypatch.setenv("http_proxy", other)
-        assert (await probe_once(url=url)).error == f"HTTP 302 redirect to {other}; probes do not follow redirects"
+        result = await probe_once(url=url)
+        assert result.error == f"HTTP 302 redirect to {other}; probes do not follow redirects"
     assert not elsewhere.asked
 
 
 async def test_a_check_passes_by_its_exit_code() -> None:
-    assert not (
-        await probe_once(check="""sh -c 'test "$(printenv PD_ENDPOINTS PROBE_ID | xargs)" = "pd:1,pd:2 42"'""")
-    ).error
-    assert not (await probe_once(check="test {pd}/{id} = pd:1,pd:2/42")).error
+    with_environment = await probe_once(
+        check="""sh -c 'test "$(printenv PD_ENDPOINTS PROBE_ID | xargs)" = "pd:1,pd:2 42"'"""
+    )
+    assert not with_environment.error
+
+    with_placeholders = await probe_once(check="test {pd}/{id} = pd:1,pd:2/42")
+    assert not with_placeholders.error
+
     failed = await probe_once(check="sh -c 'echo no leader; exit 2'")
     assert (failed.outcome, failed.error) == ("unknown", "exit code 2: no leader")
 
@@ -189,6 +201,7 @@ async def probe_hanging(began: float, ended: float) -> tuple[HangingApplication,
 def test_hang_is_measured_accurately_with_few_probes_in_flight(began: float, seconds: float) -> None:
     application, cluster = run_in_virtual_time(probe_hanging(began, began + seconds))
     (stall,) = list_stalls(cluster.application)
+
     assert seconds <= stall.seconds <= seconds + 1.5
     assert cluster.application.error == "timed out after 10s"
     assert application.max_in_flight <= 11
@@ -206,15 +219,15 @@ async def pause_while_hanging() -> tuple[list[str], list[str], int]:
         await asyncio.sleep(7)
         async with prober.pause():
             assert not application.in_flight
-            first = list(log.iter_lines())
+            log_at_start = list(log.iter_lines())
             await asyncio.sleep(30)
-            last = list(log.iter_lines())
+            log_at_end = list(log.iter_lines())
         await asyncio.sleep(5)
-    return first, last, len(application.sent)
+    return log_at_start, log_at_end, len(application.sent)
 
 
 def test_a_pause_waits_for_pending_probes_and_sends_none() -> None:
-    first, last, sent = run_in_virtual_time(pause_while_hanging())
-    assert first == last
-    assert [line.split()[1] for line in first].count("unknown") == 1
-    assert sent > len(first)
+    log_at_start, log_at_end, total_sent = run_in_virtual_time(pause_while_hanging())
+    assert log_at_start == log_at_end
+    assert [line.split()[1] for line in log_at_start].count("unknown") == 1
+    assert total_sent > len(log_at_start)

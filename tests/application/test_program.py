@@ -52,16 +52,21 @@ def read_output(*pieces: bytes) -> ProgramOutput:
 
 
 async def test_program_gets_unexpanded_arguments_and_environment() -> None:
-    assert (await run_to_end("echo", "$HOME; `id`", "*")).output.list_last_lines() == ("$HOME; `id` *",)
+    program = await run_to_end("echo", "$HOME; `id`", "*")
+    assert program.output.list_last_lines() == ("$HOME; `id` *",)
+
     program = await run_to_end("sh", "-c", "echo $PD_ENDPOINTS >&2; exit 3", PD_ENDPOINTS="a:1,b:2")
-    assert (program.exit_code, program.output.list_last_lines()) == (3, ("a:1,b:2",))
+    assert program.exit_code == 3
+    assert program.output.list_last_lines() == ("a:1,b:2",)
 
 
 async def test_missing_program_and_fatal_signal_are_reported() -> None:
     missing = await run_to_end("no-such-shop")
     assert missing.output.list_last_lines() == ("no-such-shop: No such file or directory",)
     assert describe_exit(missing.exit_code) == "exit code 127"
-    assert describe_exit((await run_to_end("sh", "-c", "kill -KILL $$")).exit_code) == "signal SIGKILL"
+
+    program = await run_to_end("sh", "-c", "kill -KILL $$")
+    assert describe_exit(program.exit_code) == "signal SIGKILL"
 
 
 @on_linux
@@ -79,7 +84,9 @@ def test_nothing_outlives_a_killed_console() -> None:
         processes = [psutil.Process(int(word)) for word in console.stdout.readline().split()]
         console.kill()
     assert len(processes) == 3
-    assert not psutil.wait_procs(processes, timeout=60)[1]  # The second list holds the survivors.
+
+    _, survivors = psutil.wait_procs(processes, timeout=60)
+    assert not survivors
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
@@ -88,6 +95,7 @@ async def test_a_program_runs_as_the_user_who_called_sudo(monkeypatch: pytest.Mo
     monkeypatch.setenv("SUDO_UID", str(nobody.pw_uid))
     program = await run_to_end("sh", "-c", "id -u; id -ru; id -G >/dev/stdout; echo $HOME $SUDO_UID >/dev/stderr")
     uid = str(nobody.pw_uid)
+
     assert program.output.list_last_lines() == (uid, uid, str(nobody.pw_gid), nobody.pw_dir)
 
 
@@ -106,7 +114,8 @@ def test_program_is_refused_if_privileges_cannot_be_dropped(
 
 def test_a_program_can_reopen_its_output_under_uvloop() -> None:
     program = uvloop.run(run_to_end("sh", "-c", "echo out >/dev/stdout; echo err >/dev/stderr"))
-    assert (program.exit_code, program.output.list_last_lines()) == (0, ("out", "err"))
+    assert program.exit_code == 0
+    assert program.output.list_last_lines() == ("out", "err")
 
 
 async def test_python_output_is_not_buffered(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -134,7 +143,8 @@ async def test_a_service_behaves_as_in_a_terminal(script: str, code: int) -> Non
 
 
 async def test_a_check_has_no_input() -> None:
-    assert (await run_to_end("cat")).exit_code == 0
+    program = await run_to_end("cat")
+    assert program.exit_code == 0
 
 
 async def test_stop_terminates_running_program() -> None:
@@ -160,7 +170,8 @@ async def test_stop_terminates_running_program() -> None:
 )
 def test_a_panic_is_quoted_once_however_its_bytes_arrive(text: bytes, panic: str) -> None:
     output = read_output(b"order 1\n", *(bytes([byte]) for byte in text), b"order 2\n")
-    assert (output.take_panics(), output.take_panics()) == ((panic,), ())
+    assert output.take_panics() == (panic,)
+    assert output.take_panics() == ()
 
 
 def test_ordinary_errors_are_not_panics() -> None:

@@ -50,13 +50,17 @@ async def test_only_an_overloaded_server_gets_another_login(monkeypatch, code: i
         first, second, inspection = await asyncio.gather(
             access.probe_endpoint(address), access.probe_endpoint(address), access.inspect(address)
         )
-    assert (log_in.call_count, first[0], second[0]) == (logins, result, result)
+
+    assert log_in.call_count == logins
+    assert first[0] == result
+    assert second[0] == result
     assert str(code) in inspection.problem
 
 
 async def test_queries_are_limited_and_select_no_literals() -> None:
     session = Mock(execute=AsyncMock(return_value=[]))
-    assert (await inspect_sessions(session)).problem == ""
+    inspection = await inspect_sessions(session)
+    assert inspection.problem == ""
     assert session.execute.call_count == 3
     for (query,), _ in session.execute.call_args_list:
         assert query.startswith("SELECT /*+ MAX_EXECUTION_TIME(3000) */")
@@ -71,4 +75,5 @@ async def test_queries_are_limited_and_select_no_literals() -> None:
 )
 async def test_failed_query_is_reported_without_its_message(code: int, problem: str) -> None:
     session = Mock(execute=AsyncMock(side_effect=aiomysql.OperationalError(code, "near 'secret'")))
-    assert (await inspect_sessions(session)).problem == problem
+    inspection = await inspect_sessions(session)
+    assert inspection.problem == problem

@@ -70,8 +70,10 @@ async def test_failed_server_is_an_outage_only_while_clients_are_sent_to_it(
 ) -> None:
     address = endpoint and f"127.0.0.1:{ports[endpoint]}"
     result = await SqlProbe(SqlLab(*(ports[name] for name in servers)), SqlSettings(address=address)).probe_once()
-    # `error` is the expected prefix. If it is empty, the whole message must be empty.
-    assert (result.error[: len(error) or None], result.failed_servers) == (error, failed)
+
+    assert result.error.startswith(error)
+    assert bool(result.error) == bool(error)
+    assert result.failed_servers == failed
 
 
 async def test_server_that_cannot_read_the_table_is_an_outage(database: MariaDb) -> None:
@@ -79,11 +81,17 @@ async def test_server_that_cannot_read_the_table_is_an_outage(database: MariaDb)
     probe.table = "`shop`.`orders`"
     with pymysql.connect(host="127.0.0.1", port=database.port, user="root") as blocker:
         blocker.cursor().execute("LOCK TABLES shop.orders WRITE")
-        assert (await probe.probe_once()).error == "queries on tidb0 fail: timeout"
+        result = await probe.probe_once()
+        assert result.error == "queries on tidb0 fail: timeout"
+
         with probe.suspend_reads():
-            assert (await probe.probe_once()).error == ""
+            result = await probe.probe_once()
+            assert result.error == ""
+
+    # A missing table is not an outage.
     probe.table = "`shop`.`dropped`"
-    assert (await probe.probe_once()).error == ""
+    result = await probe.probe_once()
+    assert result.error == ""
 
 
 async def test_login_check_rejects_other_databases_and_wrong_users(database: MariaDb) -> None:

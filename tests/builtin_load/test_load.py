@@ -52,8 +52,8 @@ def list_counts(session: Session) -> list[int]:
 
 
 async def inject(session: Session, kind: str, target: str, **params: float) -> None:
-    done = await session.operations.inject(InjectionRequest(kind, target, params))
-    assert not isinstance(done, Refusal), done
+    result = await session.operations.inject(InjectionRequest(kind, target, params))
+    assert not isinstance(result, Refusal), result
 
 
 async def revert(session: Session) -> None:
@@ -71,6 +71,8 @@ def test_load_keeps_its_rate_and_mix_and_leaves_no_key(
         message = await session.operations.set_load(on=True, request=LoadRequest(workload, RATE, is_raw=True))
         assert message.startswith(f"load on: YCSB {workload.upper()}")
         assert len(world.raw.committed) == RECORDS
+
+        # Record whether each request for a workload key is a write.
         writes = []
         serve = world.raw.serve
 
@@ -81,11 +83,17 @@ def test_load_keeps_its_rate_and_mix_and_leaves_no_key(
 
         world.raw.serve = count_writes
         await asyncio.sleep(5.5)
+
         assert list_counts(session) == pytest.approx([RATE] * 5, abs=2)
         assert sum(writes) / len(writes) == pytest.approx(write_fraction, rel=0.5)
-        assert (session.view().load_on, session.view().cluster.workload.counted_by) == (True, "client")
-        assert await session.operations.toggle_load() == "load off: records deleted"
-        assert (world.raw.committed, session.view().load_on) == ({}, None)
+        assert session.view().load_on is True
+        assert session.view().cluster.workload.counted_by == "client"
+
+        message = await session.operations.toggle_load()
+
+        assert message == "load off: records deleted"
+        assert world.raw.committed == {}
+        assert session.view().load_on is None
         assert not await session.resources.actor.db.fetch_rows("SELECT 1 FROM check_keys")
 
     run_scenario(scenario)
@@ -96,9 +104,13 @@ def test_stall_is_not_followed_by_a_catch_up(run_scenario: RunScenario) -> None:
     async def scenario(session: Session) -> None:
         await session.builtin_load.start(RAW_LOAD)
         await asyncio.sleep(10)
+
+        # A paused store stalls the workload.
         await inject(session, "pause", "tikv1")
         await asyncio.sleep(6)
         assert list_counts(session)[-4:] == [0] * 4
+
+        # Afterward, it resumes at its normal rate, and the stall shows as latency.
         await revert(session)
         await asyncio.sleep(10)
         assert max(list_counts(session)) <= 1.25 * RATE
@@ -117,13 +129,17 @@ def test_workload_pause_is_an_incident_but_start_and_stop_are_not(run_scenario: 
         await asyncio.sleep(50)
         await session.builtin_load.start(LoadRequest(rate=20))
         await asyncio.sleep(10)
+
         assert session.view().incidents == ()
+
         await inject(session, "client-paused", "load")
         assert "revert it first" in await session.operations.toggle_load()
+
         await asyncio.sleep(8)
         assert [(each.fault, each.component) for each in session.view().verdicts.values()] == [
             ("client-paused", "load")
         ]
+
         await revert(session)
         await asyncio.sleep(3)
         assert list_counts(session)[-2:] == pytest.approx([20, 20], abs=2)
@@ -153,9 +169,11 @@ def test_second_client_is_excluded_from_workload_metrics(run_scenario: RunScenar
         await session.builtin_load.start(RAW_LOAD)
         await inject(session, kind, "load", **params)
         keys = await count_requests(world)
+
         assert keys.total() > 3 * RATE
         assert (max(keys.values()) > keys.total() / 2) is (kind == "hot-keys")
         assert list_counts(session)[-1] == pytest.approx(RATE, abs=2)
+
         await revert(session)
         assert (await count_requests(world)).total() == pytest.approx(RATE, abs=2)
 
@@ -172,8 +190,12 @@ def test_load_writes_nothing_without_consent(run_scenario: RunScenario, obstacle
             world.pd.registered[b"/tidb/ddl"] = b"{}"
         if obstacle == "label":
             del world.find_container("tikv2").labels["chaos-console.allow"]
-        assert reason in await session.operations.set_load(on=True, request=LoadRequest(is_raw=bool(obstacle)))
-        assert (world.raw.committed, session.builtin_load.state) == ({}, None)
+
+        message = await session.operations.set_load(on=True, request=LoadRequest(is_raw=bool(obstacle)))
+
+        assert reason in message
+        assert world.raw.committed == {}
+        assert session.builtin_load.state is None
 
     run_scenario(scenario)
 
@@ -182,7 +204,10 @@ def test_load_writes_nothing_without_consent(run_scenario: RunScenario, obstacle
 def test_experiment_on_idle_cluster_starts_workload_or_shows_fix(run_scenario: RunScenario) -> None:
     async def scenario(session: Session) -> None:
         assert await needs_builtin_load(RunHarness(session, Path("/nowhere")), build_experiment())
-        assert "--raw" in (await start_builtin_load(session, print)).reason
+
+        refusal = await start_builtin_load(session, print)
+        assert "--raw" in refusal.reason
+
         session.resources.settings.safety.raw = True
         assert await start_builtin_load(session, print) is None
         assert not await needs_builtin_load(RunHarness(session, Path("/nowhere")), build_experiment())
@@ -217,9 +242,12 @@ def test_workload_state_survives_container_list_update(tick: Any, counts: list[i
 
 def test_load_request_is_parsed() -> None:
     assert parse_load_request("500 raw B") == LoadRequest("b", 500, is_raw=True)
-    for wrong in ("d", "0", "10001", "-5", "²"):
-        with pytest.raises(ValueError, match="rate"):
-            parse_load_request(wrong)
+
+
+@pytest.mark.parametrize("text", ["d", "0", "10001", "-5", "²"])
+def test_invalid_load_request_is_rejected(text: str) -> None:
+    with pytest.raises(ValueError, match="rate"):
+        parse_load_request(text)
 
 
 @pytest.mark.thorough
@@ -228,6 +256,7 @@ def test_demo_suggests_raw_setting_in_config_file(run_scenario: RunScenario) -> 
         lines = list[str]()
         options = PlayOptions(lambda _, line: lines.append(line), auto=True)
         await GuidedDemo(session, find_script("store-kill"), options).run()
+
         refusals = [line for line in lines if "RawKV-only" in line]
         assert len(refusals) == 2  # the workload and the consistency check
         assert all(line.endswith("RawKV-only, set `raw = true` under [safety] in the config file") for line in refusals)

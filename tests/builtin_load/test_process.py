@@ -44,9 +44,12 @@ def start_command(server: SimServer, *words: str) -> subprocess.Popen[str]:
 
 def test_command_prints_intervals_and_removes_its_keys(server: SimServer) -> None:
     with start_command(server, "--for", "2", "--json") as command:
-        answer = json.loads(command.communicate(timeout=2 * TIMEOUT_S)[0])
-    assert (command.returncode, answer["trouble"], count_keys(server)) == (0, None, 0)
-    assert answer["operations"] == sum(each["operations"] for each in answer["intervals"]) > 0
+        report = json.loads(command.communicate(timeout=2 * TIMEOUT_S)[0])
+    assert command.returncode == 0
+    assert report["trouble"] is None
+    assert count_keys(server) == 0
+    assert report["operations"] == sum(each["operations"] for each in report["intervals"]) > 0
+
     actions = [row["action"] for row in json.loads(run_console("audit", "show", "--json").stdout)]
     assert {"load", "load-ended"} <= set(actions)
 
@@ -59,12 +62,17 @@ async def test_workload_is_shared_and_keys_are_removed_after_sigkill(
     session = await open_session(Options(address=server.addresses.docker_host, record=False))
     with start_command(server, "--for", "1h") as command:
         try:
+            # A second console sees the workload and can inject into it, but cannot start another.
             await session.start()
             assert await session.wait_until(lambda: session.view().cluster.workload.last_summary is not None, TIMEOUT_S)
             assert count_keys(server) == RECORDS
             assert "another console" in await session.operations.set_load(on=True, request=LoadRequest())
-            done = await session.operations.inject(InjectionRequest("overload", "load", {"threads": 2, "rate": 20}))
-            assert not isinstance(done, Refusal), done
+            injections = await session.operations.inject(
+                InjectionRequest("overload", "load", {"threads": 2, "rate": 20})
+            )
+            assert not isinstance(injections, Refusal), injections
+
+            # Kill the console that owns the workload, and optionally the workload process too.
             load = ProcessIdentity(*list_journal(tmp_path)[0])
             if is_load_killed:
                 os.kill(load.pid, signal.SIGSTOP)  # Keep it from cleaning up when its console dies.
@@ -76,11 +84,14 @@ async def test_workload_is_shared_and_keys_are_removed_after_sigkill(
             command.kill()
             reverts = await session.close("the test is over")
     assert all(each.outcome is Outcome.COMPLETE for each in reverts)
+
+    # The workload removes its keys. If it was killed, `revert` does.
     wait_until(lambda: not load.alive, "the end of the load", TIMEOUT_S)
     if is_load_killed:
         reverted = run_console("revert")
         assert "found leftover keys from load" in reverted.stdout + reverted.stderr
-    assert (count_keys(server), list_journal(tmp_path)) == (0, [])
+    assert count_keys(server) == 0
+    assert list_journal(tmp_path) == []
 
 
 async def test_client_faults_are_available_while_workload_runs(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -95,13 +106,19 @@ async def test_client_faults_are_available_while_workload_runs(monkeypatch: pyte
         session = await open_session(Options(address=ADDRESS, record=False))
         try:
             await session.start()
-            assert "press `y`" in (await session.operations.inject(pause)).reason
+            refusal = await session.operations.inject(pause)
+            assert "press `y`" in refusal.reason
+
+            # Starting the workload makes the fault available.
             assert "load on" in await session.operations.set_load(on=True, request=LoadRequest(rate=10, is_raw=True))
             assert await session.wait_until(is_offered, TIMEOUT_S)
-            done = await session.operations.inject(pause)
-            assert not isinstance(done, Refusal), done
-            assert (await session.operations.revert(done[0].id)).outcome is Outcome.COMPLETE
+            injections = await session.operations.inject(pause)
+            assert not isinstance(injections, Refusal), injections
+            assert (await session.operations.revert(injections[0].id)).outcome is Outcome.COMPLETE
+
+            # Stopping it withdraws the fault and removes the keys.
             assert "load off" in await session.operations.toggle_load()
-            assert (is_offered(), count_keys(server)) == (False, 0)
+            assert is_offered() is False
+            assert count_keys(server) == 0
         finally:
             await session.close("the test is over")

@@ -21,12 +21,14 @@ from console.experiments.campaign_file import (
     load_campaign,
     order_items,
 )
-from console.experiments.parser import FileProblem, parse_document, read_document
+from console.experiments.parser import ExperimentDocument, FileProblem, parse_document, read_document
 from console.experiments.validation import check_experiment
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignSpending, Slo
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Sample, SteadyStateLimits
 from console.util.structs import replace
+
+from .fake_world import EXPERIMENT_TEXT
 
 SLO_FIELDS = {"availability": 99.9, "window": 86400}
 
@@ -38,9 +40,9 @@ FEWER_EXAMPLES = settings(max_examples=80)
 def load_experiment(name: str = "domain-n-1") -> Experiment:
     path = library.find_experiment(name)
     assert path is not None
-    found = check_experiment(read_document(path))
-    assert isinstance(found, Experiment)
-    return found
+    experiment = check_experiment(read_document(path))
+    assert isinstance(experiment, Experiment)
+    return experiment
 
 
 def parse_campaign(text: str) -> Campaign | list[FileProblem]:
@@ -51,12 +53,12 @@ def build_campaign(**fields: Any) -> Campaign | list[FileProblem]:
     return parse_campaign(yaml.safe_dump({"title": "x", "experiments": ["tier-client"], **fields}, sort_keys=False))
 
 
-@pytest.mark.parametrize("path", library.list_campaign_files(), ids=lambda p: p.stem)
+@pytest.mark.parametrize("path", library.list_campaign_files(), ids=lambda path: path.stem)
 def test_every_library_campaign_is_valid(path: Path) -> None:
-    found = load_campaign(path)
-    assert isinstance(found, Campaign), found
-    assert found.budget.time_s is not None
-    assert len(found.digest) == 64  # SHA-256 in hex
+    campaign = load_campaign(path)
+    assert isinstance(campaign, Campaign), campaign
+    assert campaign.budget.time_s is not None
+    assert len(campaign.digest) == 64  # SHA-256 in hex
 
 
 @pytest.mark.parametrize(
@@ -104,32 +106,40 @@ def test_every_library_campaign_is_valid(path: Path) -> None:
     ],
 )
 def test_each_mistake_has_its_own_message(fields: dict[str, Any], field: str, exit_code: int, message: str) -> None:
-    found = build_campaign(**fields)
-    assert isinstance(found, list), "it should not have been accepted"
-    assert (found[0].field, found[0].exit_code) == (field, exit_code), found
-    assert message in found[0].message
-    assert found[0].where.startswith("c.yaml:")
+    problems = build_campaign(**fields)
+
+    assert isinstance(problems, list), "the invalid file was accepted"
+    assert (problems[0].field, problems[0].exit_code) == (field, exit_code), problems
+    assert message in problems[0].message
+    assert problems[0].where.startswith("c.yaml:")
 
 
 def test_all_mistakes_are_reported_with_their_lines() -> None:
-    found = parse_campaign("title: x\nexperiments:\n  - tier-client\n  - nothing\nbudget:\n  time: soon\n")
-    assert isinstance(found, list)
-    assert [(p.where, p.field) for p in found] == [("c.yaml:4", "experiments/1"), ("c.yaml:6", "budget/time")]
+    problems = parse_campaign("title: x\nexperiments:\n  - tier-client\n  - nothing\nbudget:\n  time: soon\n")
+    assert isinstance(problems, list)
+    assert [(p.where, p.field) for p in problems] == [("c.yaml:4", "experiments/1"), ("c.yaml:6", "budget/time")]
 
 
 def test_experiment_paths_are_relative_to_campaign_file(tmp_path: Path) -> None:
-    """An error in an experiment is reported with its own file and line."""
-    good, bad = tmp_path / "mine.yaml", tmp_path / "bad.yaml"
-    text = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]
-    good.write_text(text)
-    bad.write_text(text.replace("duration: 40\n", "duration: 601\n"))
-    file = tmp_path / "c.yaml"
-    file.write_text("title: x\nexperiments:\n  - mine.yaml\n  - {file: mine.yaml, repeat: 2}\n")
-    found = load_campaign(file)
-    assert isinstance(found, Campaign), found
-    assert [i.experiment.source for i in found.items] == [str(good)] * 3
-    file.write_text("title: x\nexperiments: [bad.yaml]\n")
-    problems = load_campaign(file)
+    experiment_file = tmp_path / "mine.yaml"
+    experiment_file.write_text(EXPERIMENT_TEXT)
+    campaign_file = tmp_path / "c.yaml"
+    campaign_file.write_text("title: x\nexperiments:\n  - mine.yaml\n  - {file: mine.yaml, repeat: 2}\n")
+
+    campaign = load_campaign(campaign_file)
+
+    assert isinstance(campaign, Campaign), campaign
+    assert [item.experiment.source for item in campaign.items] == [str(experiment_file)] * 3
+
+
+def test_invalid_experiment_is_reported_with_its_own_file(tmp_path: Path) -> None:
+    bad = tmp_path / "bad.yaml"
+    bad.write_text(EXPERIMENT_TEXT.replace("duration: 40\n", "duration: 601\n"))
+    campaign_file = tmp_path / "c.yaml"
+    campaign_file.write_text("title: x\nexperiments: [bad.yaml]\n")
+
+    problems = load_campaign(campaign_file)
+
     assert isinstance(problems, list)
     assert f"{bad}:" in problems[0].message
     assert "601" in problems[0].message
@@ -147,8 +157,6 @@ ANY_VALUES = st.recursive(
 def test_no_field_value_breaks_the_check(field: str, value: Any) -> None:
     """Whatever a field holds, the check ends without an exception."""
     data = {"title": "x", "experiments": ["tier-client"], field: value}
-    from console.experiments.parser import ExperimentDocument
-
     check_campaign(ExperimentDocument("c.yaml", data))
 
 
@@ -161,28 +169,34 @@ def test_no_field_value_breaks_the_check(field: str, value: Any) -> None:
     st.dictionaries(st.sampled_from("abcd"), st.lists(st.integers(), min_size=1, max_size=4, unique=True), max_size=4)
 )
 def test_a_matrix_has_every_combination_once(matrix: dict[str, list[int]]) -> None:
-    found = list_combinations(matrix)
-    assert len(found) == len({tuple(p.items()) for p in found})
-    assert {tuple(p[a] for a in matrix) for p in found} == set(itertools.product(*matrix.values()))
+    combinations = list_combinations(matrix)
+
+    distinct = {tuple(combination.items()) for combination in combinations}
+    values = {tuple(combination[axis] for axis in matrix) for combination in combinations}
+    assert len(combinations) == len(distinct)
+    assert values == set(itertools.product(*matrix.values()))
 
 
 @settings(max_examples=20)
 @given(st.sampled_from(["tikv0", "tikv1"]), st.integers(1, 600))
 def test_variant_changes_only_matrix_fields(target: str, duration: int) -> None:
     original = load_experiment()
-    found = build_variant(original, {"target": target, "duration": duration})
-    assert (found.method[0].target, found.method[0].duration_s, found.duration_s) == (target, duration, duration)
-    assert found.title == f"{original.title} [target={target} duration={duration}]"
+    variant = build_variant(original, {"target": target, "duration": duration})
+    assert variant.method[0].target == target
+    assert variant.method[0].duration_s == duration
+    assert variant.duration_s == duration
+    assert variant.title == f"{original.title} [target={target} duration={duration}]"
     assert load_experiment() == original, "the original is unchanged"
-    same = replace(
-        found,
+
+    without_matrix_fields = replace(
+        variant,
         title=original.title,
         method=original.method,
         raw=original.raw,
         target=original.target,
         duration_s=original.duration_s,
     )
-    assert same == original
+    assert without_matrix_fields == original
 
 
 @pytest.mark.parametrize(
@@ -199,8 +213,8 @@ def test_invalid_axis_is_refused(name: str, axes: dict[str, Any], message: str) 
 
 
 def test_fault_parameter_can_be_matrix_axis() -> None:
-    found = build_variant(load_experiment("infra-api-latency"), {"delay": 77})
-    assert found.method[0].params["delay"] == 77
+    variant = build_variant(load_experiment("infra-api-latency"), {"delay": 77})
+    assert variant.method[0].params["delay"] == 77
 
 
 # -- order ------------------------------------------------------------------------------------------------------------
@@ -211,16 +225,21 @@ def test_fault_parameter_can_be_matrix_axis() -> None:
 def test_wider_experiment_runs_after_the_narrower_one(pairs: list[tuple[str, str]]) -> None:
     """The order is otherwise that of the file, and no run is lost if two experiments widen each other."""
     original = load_experiment()
-    widens = {title: narrower for title, narrower in pairs}  # noqa: C416 - the last one wins
-    items = [CampaignItem(t, {"n": n}, replace(original, title=t, widens=widens[t])) for n, (t, _) in enumerate(pairs)]
-    found = order_items(items)
-    assert sorted(i.axes["n"] for i in found) == list(range(len(items)))
-    for n, item in enumerate(found):
-        later = {i.experiment.title for i in found[n + 1 :]} - {item.experiment.title}
+    widens = dict(pairs)  # the title of the narrower experiment, by title
+    items = [
+        CampaignItem(title, {"n": position}, replace(original, title=title, widens=widens[title]))
+        for position, (title, _) in enumerate(pairs)
+    ]
+
+    ordered = order_items(items)
+
+    assert sorted(item.axes["n"] for item in ordered) == list(range(len(items)))
+    for position, item in enumerate(ordered):
+        later = {other.experiment.title for other in ordered[position + 1 :]} - {item.experiment.title}
         narrower = item.experiment.widens
         assert narrower not in later or _is_circular(narrower, widens)
     if not any(widens.values()):
-        assert found == items
+        assert ordered == items
 
 
 def _is_circular(title: str, widens: dict[str, str]) -> bool:
@@ -242,10 +261,13 @@ def build_sample(t: float, phase: str = "fault", **more: Any) -> Sample:
     )
 
 
-def test_error_budget_counts_bad_seconds() -> None:
-    """A 99.9% SLO allows 86.4 bad seconds a day. A second is bad if any of four metrics is outside its limit."""
+def test_error_budget_is_a_percentage_of_what_the_slo_allows() -> None:
+    """A 99.9% SLO allows 86.4 bad seconds a day."""
     assert SLO_LIMITS.allowed_s == pytest.approx(86.4)
     assert Budget(slo=SLO_LIMITS, error_budget_percent=50).bad_s == pytest.approx(43.2)
+
+
+def test_second_is_bad_if_any_metric_is_outside_its_limit() -> None:
     samples = [
         build_sample(0, "baseline"),
         build_sample(1, "baseline"),
@@ -257,8 +279,12 @@ def test_error_budget_counts_bad_seconds() -> None:
         build_sample(7, ops=None, latency_ms=None, errors_percent=None, coverage_percent=None),
         build_sample(20, ops=0.0),
     ]
+
+    bad_s, unknown_s = budget.calculate_seconds_outside(samples, SLO_LIMITS)
+
     # Seconds 2-5 are bad and 7 is unknown. The last sample is bad for 5s of its 13s gap; the other 8s are unknown.
-    assert budget.calculate_seconds_outside(samples, SLO_LIMITS) == pytest.approx((4 + 5, 1 + 8))
+    assert bad_s == pytest.approx(4 + 5)
+    assert unknown_s == pytest.approx(1 + 8)
 
 
 @pytest.mark.thorough
@@ -270,6 +296,7 @@ def test_bad_and_unknown_seconds_never_exceed_the_time(steps: list[tuple[float, 
     times = list(itertools.accumulate(s for s, _, _ in steps))
     samples = [build_sample(t, ops=ops, latency_ms=ms) for t, (_, ops, ms) in zip(times, steps, strict=True)]
     bad_s, unknown_s = budget.calculate_seconds_outside(samples, SLO_LIMITS)
+
     assert bad_s >= 0
     assert unknown_s >= 0
     assert bad_s + unknown_s <= (times[-1] - times[0] if times else 0) + 1e-6

@@ -78,20 +78,24 @@ def import_experiment(**changes: Any) -> Experiment:
         "experiment_type": "Infrastructure", "target_component": "tikv1", "environment": "test", "canary": False,
         "hypothesis": "When the file goes, the system should go on.", "duration": 5, **changes,
     }  # fmt: skip
-    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "theirs.yaml"))
-    assert isinstance(found, Experiment), found
-    return found
+    experiment = check_experiment(parse_document(yaml.safe_dump(data).encode(), "theirs.yaml"))
+    assert isinstance(experiment, Experiment), experiment
+    return experiment
 
 
 def test_references_and_rollbacks_are_read() -> None:
     experiment = import_experiment()
-    assert [s.name for s in experiment.method] == ["swap", "file-exists"]
-    assert [s.name for s in experiment.rollbacks] == ["back"]
+    assert [step.name for step in experiment.method] == ["swap", "file-exists"]
+    assert [step.name for step in experiment.rollbacks] == ["back"]
+
+
+def test_unknown_reference_is_reported() -> None:
     broken = {**FOREIGN_EXPERIMENT, "method": [{"ref": "nobody"}]}
     data = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(broken).encode(), "theirs.yaml")))
-    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "theirs.yaml"))
-    assert isinstance(found, list)
-    assert any("ref 'nobody': activity not found" in str(p) for p in found)
+    problems = check_experiment(parse_document(yaml.safe_dump(data).encode(), "theirs.yaml"))
+
+    assert isinstance(problems, list)
+    assert any("ref 'nobody': activity not found" in str(problem) for problem in problems)
 
 
 @pytest.mark.thorough
@@ -100,17 +104,22 @@ async def test_every_probe_is_checked_against_its_own_tolerance() -> None:
     state = await evaluate_hypothesis(FOREIGN_EXPERIMENT, STEADY_SAMPLE)
     assert state is not None
     assert state.met
-    assert [(p.name, p.met) for p in state.probes] == [
+    assert [(probe.name, probe.met) for probe in state.probes] == [
         ("file-exists", True),
         ("right-version", True),
         ("covered", True),
     ]
+
     worse = await evaluate_hypothesis(FOREIGN_EXPERIMENT, replace(STEADY_SAMPLE, coverage_percent=91.0))
     assert worse is not None
-    assert (worse.met, worse.why) == (False, "probe covered: 91.0")
+    assert worse.met is False
+    assert worse.why == "probe covered: 91.0"
+
     unknown = await evaluate_hypothesis(FOREIGN_EXPERIMENT, replace(STEADY_SAMPLE, coverage_percent=None))
     assert unknown is not None
     assert unknown.why == "probe covered: could not be measured"
+
+    # A file without a hypothesis is not evaluated.
     assert await evaluate_hypothesis({"title": "x"}, STEADY_SAMPLE) is None
 
 
@@ -140,21 +149,18 @@ async def test_missing_secret_is_a_one_line_error(monkeypatch: pytest.MonkeyPatc
 
 @pytest.mark.thorough
 async def test_configuration_is_substituted_and_stdout_cannot_forge_the_result() -> None:
-    """A provider that writes to standard output cannot forge the answer, and secrets are removed from it."""
-    assert await perform_activity(FOREIGN_EXPERIMENT, FOREIGN_EXPERIMENT["method"][0]) == "swap tikv1"
-    printing_provider = {
-        "type": "python",
-        "module": "builtins",
-        "func": "print",
-        "arguments": {"sep": '{"status": "succeeded"}'},
-    }
-    assert (
-        await perform_activity(FOREIGN_EXPERIMENT, {"type": "probe", "name": "p", "provider": printing_provider}) == ""
-    )
-    leaking_provider = {"type": "process", "path": "echo", "arguments": "sk-ant-api03-verysecret00"}
-    assert "verysecret" not in await perform_activity(
-        FOREIGN_EXPERIMENT, {"type": "probe", "name": "p", "provider": leaking_provider}
-    )
+    output = await perform_activity(FOREIGN_EXPERIMENT, FOREIGN_EXPERIMENT["method"][0])
+    assert output == "swap tikv1"
+
+    # What a provider prints is not its result.
+    probe = build_python_probe("builtins", "print", sep='{"status": "succeeded"}')
+    output = await perform_activity(FOREIGN_EXPERIMENT, probe)
+    assert output == ""
+
+    # Secrets are redacted from the output.
+    provider = {"type": "process", "path": "echo", "arguments": "sk-ant-api03-verysecret00"}
+    output = await perform_activity(FOREIGN_EXPERIMENT, {"type": "probe", "name": "p", "provider": provider})
+    assert "verysecret" not in output
 
 
 class ActivityWorld(FakeWorld):
@@ -171,14 +177,19 @@ class ActivityWorld(FakeWorld):
 
 async def test_foreign_actions_and_rollbacks_are_run() -> None:
     world = ActivityWorld()
-    run_state = await Execution(import_experiment(), world, lambda what, said: None).run()
+    run_state = await Execution(import_experiment(), world, lambda *_: None).run()
     run = evaluate_run(run_state, RUN_SETTING)
+
     assert world.calls == ["hypothesis", "swap", "file-exists", "put back", "hypothesis", "back"]
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
+
+
+async def test_failed_foreign_rollback_sets_the_exit_code() -> None:
     world = ActivityWorld()
     world.broken = ("back",)
-    run_state = await Execution(import_experiment(), world, lambda what, said: None).run()
+    run_state = await Execution(import_experiment(), world, lambda *_: None).run()
     run = evaluate_run(run_state, RUN_SETTING)
+
     assert (run.rollback, run.exit_code) == (Outcome.FAILED, ExitCode.ROLLBACK)
 
 
@@ -188,8 +199,10 @@ async def test_failed_background_action_stops_the_method() -> None:
     experiment = replace(experiment, method=(replace(swap, raw={**swap.raw, "background": True}), *later_steps))
     world = ActivityWorld()
     world.broken = ("swap",)
-    run_state = await Execution(experiment, world, lambda what, said: None).run()
-    assert (run_state.failure_reason, "file-exists" in world.calls) == ("swap: it broke", False)
+    run_state = await Execution(experiment, world, lambda *_: None).run()
+
+    assert run_state.failure_reason == "swap: it broke"
+    assert "file-exists" not in world.calls
 
 
 async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> None:
@@ -198,10 +211,13 @@ async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> No
         probes=(ProbeResult("right-version", met=False, message="2.7"), ProbeResult("covered", None, "not asked")),
     )
     world = ActivityWorld(states=[bad])
-    run_state = await Execution(import_experiment(), world, lambda what, said: None).run()
+    run_state = await Execution(import_experiment(), world, lambda *_: None).run()
+
     assert world.calls == ["hypothesis", "back"], "the imported file always runs its rollbacks"
+
     run = evaluate_run(run_state, RUN_SETTING)
     assert (run.exit_code, run.why) == (ExitCode.REFUSED, "no steady state before injection: probe right-version: 2.7")
+
     before = build_journal(run)["steady_states"]["before"]
     assert [(p["activity"]["name"], p["tolerance_met"]) for p in before["probes"]] == [("file-exists", False)]
 
@@ -216,12 +232,14 @@ async def test_one_process_serves_a_run_and_keeps_its_state() -> None:
     """Module state persists between activities. After an activity hangs, the next one runs in a new process."""
     toolkit = ToolkitProcess(FOREIGN_EXPERIMENT)
     try:
-        first, second = [await toolkit.perform_activity(build_python_probe("os", "getpid")) for _ in (1, 2)]
-        assert first == second
+        getpid = build_python_probe("os", "getpid")
+        first_pid = await toolkit.perform_activity(getpid)
+        assert await toolkit.perform_activity(getpid) == first_pid
+
         hanging = {"type": "process", "path": "sleep", "arguments": "60"}
         with pytest.raises(RuntimeError, match="timed out after"):
             await toolkit.perform_activity({"type": "probe", "name": "hang", "provider": hanging, "timeout": 0.1})
-        assert await toolkit.perform_activity(build_python_probe("os", "getpid")) != first
+        assert await toolkit.perform_activity(getpid) != first_pid
     finally:
         await toolkit.close()
 

@@ -43,7 +43,7 @@ def test_discovery_lists_actions_and_probes() -> None:
     from console.experiments import chaostoolkit
 
     found = chaostoolkit.discover()
-    names = {a["name"] for a in found["activities"]}
+    names = {activity["name"] for activity in found["activities"]}
     assert {"inject", "revert_all", "stores_up", "throughput", "coverage_percent"} <= names
 
 
@@ -67,9 +67,12 @@ async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: 
     assert path is not None
     code, output = await run_chaos("run", "--journal-path", str(tmp_path / "journal.json"), str(path), cwd=tmp_path)
     assert code == 0, output
+
     journal = json.loads((tmp_path / "journal.json").read_text())
-    assert (journal["status"], journal["deviated"]) == ("completed", False)
+    assert journal["status"] == "completed"
+    assert journal["deviated"] is False
     assert [r["status"] for r in (*journal["run"], *journal["rollbacks"])] == ["succeeded", "succeeded"]
+
     with sqlite3.connect(Path(os.environ["CHAOS_CONSOLE_HOME"]) / "console.db") as db:
         assert db.execute("SELECT kind, state FROM injections").fetchall() == [("stop", "reverted")]
 

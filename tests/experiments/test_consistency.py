@@ -87,42 +87,85 @@ class CheckedWorld(FakeWorld):
 @pytest.mark.parametrize(
     ("world", "fields", "code", "why"),
     [
-        ({}, {"success_criteria": ["violations = 0", "write_gap < 20 s"]}, ExitCode.OK, "all criteria passed"),
-        ({}, {"success_criteria": ["write_gap < 10 s"]}, ExitCode.CHECK_FAILED, "write_gap < 10s failed: 12.5s"),
-        (
+        pytest.param(
+            {},
+            {"success_criteria": ["violations = 0", "write_gap < 20 s"]},
+            ExitCode.OK,
+            "all criteria passed",
+            id="valid history",
+        ),
+        pytest.param(
+            {},
+            {"success_criteria": ["write_gap < 10 s"]},
+            ExitCode.CHECK_FAILED,
+            "write_gap < 10s failed: 12.5s",
+            id="long write gap",
+        ),
+        pytest.param(
             {"analysis": VIOLATED},
             {"consistency": True},
             ExitCode.CHECK_FAILED,
             "consistency violation: Client 3 read 41",
+            id="violation",
         ),
-        (
+        pytest.param(
             {"analysis": VIOLATED, "halt_at": 35},
             {"consistency": True, "canary": False},
             ExitCode.CHECK_FAILED,
             "consistency violation",
+            id="violation outranks the kill switch",
         ),
-        ({"rate": 0}, {"consistency": True}, ExitCode.NOT_RUN, "not tested: 0 operations overlapped the fault"),
-        ({"rate": 0}, {"success_criteria": ["violations = 0"]}, ExitCode.NOT_RUN, "could not be measured"),
-        ({"analysis": replace(VALID, verdict=Verdict.UNKNOWN)}, {"consistency": True}, ExitCode.NOT_RUN, "undecided"),
-        (
+        pytest.param(
+            {"rate": 0},
+            {"consistency": True},
+            ExitCode.NOT_RUN,
+            "not tested: 0 operations overlapped the fault",
+            id="no operations",
+        ),
+        pytest.param(
+            {"rate": 0},
+            {"success_criteria": ["violations = 0"]},
+            ExitCode.NOT_RUN,
+            "could not be measured",
+            id="no operations for a criterion",
+        ),
+        pytest.param(
+            {"analysis": replace(VALID, verdict=Verdict.UNKNOWN)},
+            {"consistency": True},
+            ExitCode.NOT_RUN,
+            "undecided",
+            id="undecided",
+        ),
+        pytest.param(
             {"canary": (False, "2 of 8 missing")},
             {"consistency": True},
             ExitCode.NOT_RUN,
             "no violation; canary: 2 of 8 missing",
+            id="lost canary records",
         ),
-        ({"no_check": "a TiDB has registered"}, {"consistency": True}, ExitCode.REFUSED, "a TiDB has registered"),
-        ({}, {"success_criteria": ["unsettled = 0"]}, ExitCode.OK, "all criteria passed"),
-        (
+        pytest.param(
+            {"no_check": "a TiDB has registered"},
+            {"consistency": True},
+            ExitCode.REFUSED,
+            "a TiDB has registered",
+            id="check refused",
+        ),
+        pytest.param(
+            {}, {"success_criteria": ["unsettled = 0"]}, ExitCode.OK, "all criteria passed", id="oracle passes"
+        ),
+        pytest.param(
             {"oracles": UNEQUAL, "halt_at": 35},
             {"success_criteria": ["unequal_replicas = 0"]},
             ExitCode.CHECK_FAILED,
             "failed: tikv1 lacks",
+            id="oracle failure outranks the kill switch",
         ),
-        (
+        pytest.param(
             {"oracles": UNTESTED},
             {"success_criteria": ["unequal_replicas = 0"]},
             ExitCode.NOT_RUN,
             "measured: tikv1 is silent",
+            id="oracle not measured",
         ),
     ],
 )
@@ -139,24 +182,32 @@ async def test_consistency_check_and_other_gates_determine_exit_code(
 async def test_a_file_that_does_not_ask_for_the_check_runs_without_it() -> None:
     world = CheckedWorld(analysis=VIOLATED)
     run = await run_experiment(world)
-    assert (run.status, run.check, "check" in world.calls) == (Status.CONFIRMED, None, False)
+
+    assert run.status == Status.CONFIRMED
+    assert run.check is None
+    assert "check" not in world.calls
     assert "## Consistency" not in build_report(run)
 
 
 async def test_stale_reads_are_limited_to_fault_and_marked_in_report() -> None:
     world = CheckedWorld(analysis=VIOLATED)
     run = await run_experiment(world, build_experiment(consistency="stale-reads"))
+
     calls = [call for call in world.calls if call not in ("hypothesis", "canary written")]
     assert calls == ["check", "inject kill n-1", "stale True", "stale False", "put back", "check ended"]
     assert [gate.name for gate in run.gates if gate.mandatory and not gate.passed] == ["No Data Corruption"]
+
     report = build_report(run)
     lanes = build_journal(run)["chaos-console"]["consistency"]["lanes"]
     assert "4,812 operations checked, 7 writes got no response, VIOLATED" in report
     assert "| 3 | r1 | read 41 | tikv2 | ok | 30.000 | 30.100 |" in report
     assert "\n".join(lanes) in report
-    (marked,) = (lane for lane in lanes if "!" in lane)
-    assert marked.startswith("client 3")
-    assert lanes[1][marked.index("!")] == "#"  # The violation (!) is within the fault (#).
+
+    # In the report's timeline, the violation (!) is within the fault (#).
+    fault_lane = lanes[1]
+    (violating_lane,) = (lane for lane in lanes if "!" in lane)
+    assert violating_lane.startswith("client 3")
+    assert fault_lane[violating_lane.index("!")] == "#"
 
 
 @pytest.mark.thorough
@@ -167,18 +218,26 @@ async def test_stale_reads_experiment_is_rejected_on_simulator(tmp_path: Path, m
         await session.start()
         db = session.resources.database
         experiment = load_experiment("consistency-stale-reads")
-        run = await runner.run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
+        run = await runner.run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
         stored = await runs.find_run(db, run.id)
     finally:
         await session.close("the test is over")
-    assert (run.exit_code, run.steady_after) == (ExitCode.CHECK_FAILED, True), run.why
+
+    assert run.exit_code == ExitCode.CHECK_FAILED, run.why
+    assert run.steady_after is True, run.why
     assert "read" in {each.function for each in run.check.analysis.evidence}
+
+    # Only the register history shows the stale reads.
     assert History(Path(stored.folder, "history-register.jsonl"), Model.REGISTER).evaluate().verdict is Verdict.VIOLATED
     assert History(Path(stored.folder, "history-set.jsonl"), Model.SET).evaluate().verdict is Verdict.VALID
+
+    # The archive has what is needed to reproduce the finding.
     archive = read_archive(Path(stored.folder, ARCHIVE_NAME))
     assert {"history-register.jsonl", "logs/tikv1.log", "settings/pd0.json", "settings/tikv2.json"} <= archive.keys()
     assert "chaos-console experiment run experiment.yaml --sim" in archive["README.md"]
     assert stored.facts["versions"]["tikv0"] == "8.5.5"
+
+    # The HTML and JUnit reports include the check.
     results = Results("", [("stale", stored)])
     assert '<span class="bad">!' in build_page(results)
     assert f'name="consistency_checked" value="{run.check.analysis.checked}"' in build_junit(results)
@@ -217,11 +276,19 @@ def test_seed_repeats_the_schedule_and_a_failing_one_is_saved(explore: Any, tmp_
     result = explore(worlds, "--seed", "7", "--no-shrink", "--out", str(tmp_path / "found.yaml"))
     first, second = (each["experiment"] for each in result["rounds"])
     saved = check_experiment(read_document(Path(result["saved"])))
-    assert (result["exit_code"], saved.raw, saved.consistency) == (ExitCode.CHECK_FAILED, second, True)
+
+    assert result["exit_code"] == ExitCode.CHECK_FAILED
+    assert saved.raw == second
+    assert saved.consistency is True
+    # The method ends with four faults, with reverts in between.
     assert [step.injects for step in saved.method][-7:] == [True, False] * 3 + [True]
     assert first["method"] != second["method"]
+
+    # The same seed gives the same second round. It tests no operations this time, so nothing is saved.
     again = explore([CheckedWorld(rate=0) for _ in range(3)], "--seed", "7")
-    assert (again["exit_code"], again["saved"], again["rounds"][1]["experiment"]) == (ExitCode.NOT_RUN, None, second)
+    assert again["exit_code"] == ExitCode.NOT_RUN
+    assert again["saved"] is None
+    assert again["rounds"][1]["experiment"] == second
 
 
 @pytest.mark.thorough
@@ -235,6 +302,7 @@ def test_shrinking_preserves_original_failure(explore: Any) -> None:
     kinds = [word for kind in ("kill", "pause", "random-merge", "shuffle-leader") for word in ("--fault", kind)]
     result = explore(choose_world, "--seed", "7", "--oracle", "unequal_replicas", *kinds)
     saved = check_experiment(read_document(Path(result["saved"])))
+
     assert [step.kind for step in saved.method] == ["random-merge", "kill"]
     assert saved.criteria == ("violations = 0", "unequal_replicas = 0")
     assert (result["exit_code"], result["shrinking_ended"]) == (ExitCode.CHECK_FAILED, "")
@@ -243,10 +311,13 @@ def test_shrinking_preserves_original_failure(explore: Any) -> None:
 
 @pytest.mark.thorough
 def test_exploration_respects_guard_and_campaign_budget(explore: Any, tmp_path: Path) -> None:
-    assert explore([], "--read-only")["exit_code"] == ExitCode.REFUSED
+    result = explore([], "--read-only")
+    assert result["exit_code"] == ExitCode.REFUSED
+
     (tmp_path / "c.yaml").write_text(
         "title: T\nexperiments: [tier-client]\nbudget: {blast_radius: {target_seconds: 40}}"
     )
     result = explore([], "--budget", str(tmp_path / "c.yaml"), "--fault", "kill")
-    assert (result["exit_code"], result["rounds"]) == (ExitCode.NOT_RUN, [])
+    assert result["exit_code"] == ExitCode.NOT_RUN
+    assert result["rounds"] == []
     assert result["ended"].startswith("blast radius: 0 of 40 target-seconds")

@@ -68,7 +68,7 @@ class ToolkitWorld(FakeWorld):
         await self.toolkit.apply_controls(level, scope, step.path if step else "", state)
 
 
-def add_our_block(path: Path, folder: Path, **changes: Any) -> Path:
+def add_console_block(path: Path, folder: Path, **changes: Any) -> Path:
     """Write a file of the corpus with the console's block, for both commands."""
     data = {**dict(read_document(path).data), **changes}
     data["extensions"] = [*data.get("extensions", []), CONSOLE_BLOCK]
@@ -96,7 +96,7 @@ def summarize_journal(data: Mapping[str, Any]) -> dict[str, Any]:
 def order_activities(entries: list[dict[str, Any]]) -> list[tuple[str, str]]:
     """Return activities with their status; those in the background come last, because their start varies."""
     entries = sorted(entries, key=lambda r: bool(r["activity"].get("background")))
-    return [(r["activity"]["name"], r["status"]) for r in entries]
+    return [(entry["activity"]["name"], entry["status"]) for entry in entries]
 
 
 REVERT_NAME = "put back"  # the console's own revert, which the journal of `chaos` cannot have
@@ -128,15 +128,13 @@ async def run_with_console(
     try:
         assert await world.toolkit.list_complaints() == []
         await world.toolkit.open()
-        run_state = await Execution(experiment, world, lambda what, said: None).run()
+        run_state = await Execution(experiment, world, lambda *_: None).run()
     finally:
         await world.toolkit.close()
-    return evaluate_run(
-        run_state,
-        RunSetting(
-            "r1", "lab", "LIVE", began_wall=100.0, ended_wall=160.0, environments=["test"], rerun_command="again"
-        ),
-    ), read_lines(call_log)
+    setting = RunSetting(
+        "r1", "lab", "LIVE", began_wall=100.0, ended_wall=160.0, environments=["test"], rerun_command="again"
+    )
+    return evaluate_run(run_state, setting), read_lines(call_log)
 
 
 def read_lines(call_log: Path) -> list[str]:
@@ -147,25 +145,26 @@ async def run_with_both(
     path: Path, folder: Path, monkeypatch: pytest.MonkeyPatch, *options: str, **overrides: Any
 ) -> tuple[Run, list[str], list[str]]:
     """Run the same file with both and check that their journals agree; return the run and both call logs."""
-    file = add_our_block(path, folder)
-    (released, theirs), (run, ours) = await asyncio.gather(
+    file = add_console_block(path, folder)
+    (chaos_journal, chaos_calls), (run, console_calls) = await asyncio.gather(
         run_with_chaos(file, folder, *options), run_with_console(file, folder, monkeypatch, **overrides)
     )
-    assert summarize_journal(build_journal(run)) == summarize_journal(released), run.why
-    return run, ours, theirs
+    assert summarize_journal(build_journal(run)) == summarize_journal(chaos_journal), run.why
+    return run, console_calls, chaos_calls
 
 
 def remove_repeats(call_log: list[str]) -> list[str]:
     """Return each line once: some activities are repeated as often as time allows."""
-    return [line for n, line in enumerate(call_log) if line not in call_log[:n]]
+    return list(dict.fromkeys(call_log))
 
 
-@pytest.mark.parametrize("path", VALID_FILES, ids=lambda p: p.stem)
+@pytest.mark.parametrize("path", VALID_FILES, ids=lambda path: path.stem)
 async def test_corpus_file_runs_as_with_chaostoolkit(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch)
-    assert ours == theirs
+    run, console_calls, chaos_calls = await run_with_both(path, tmp_path, monkeypatch)
+    assert console_calls == chaos_calls
+
     deviated = build_journal(run)["deviated"]
     assert (run.status is Status.REJECTED) == deviated, run.why
 
@@ -175,8 +174,8 @@ async def test_dry_runs_skip_the_same_activities_as_chaostoolkit(
     dry: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = CORPUS_FOLDER / "valid" / "controls.yaml"
-    run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch, "--dry", dry, dry=dry)
-    assert ours == theirs
+    run, console_calls, chaos_calls = await run_with_both(path, tmp_path, monkeypatch, "--dry", dry, dry=dry)
+    assert console_calls == chaos_calls
     assert (dry in ("actions", "activities")) == (f"a dry run ({dry})" in run.why)
 
 
@@ -185,7 +184,7 @@ async def test_fail_fast_ends_the_method_without_a_deviation(
     strategy: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Chaos Toolkit reports the run as failed and not deviated; the console rejects the hypothesis."""
-    path = add_our_block(
+    path = add_console_block(
         CORPUS_FOLDER / "valid" / "strategy-during.json",
         tmp_path,
         **{
@@ -195,10 +194,11 @@ async def test_fail_fast_ends_the_method_without_a_deviation(
     )
     options = ("--hypothesis-strategy", strategy, "--fail-fast", "--hypothesis-frequency", "0.2")
     overrides = {"hypothesis": strategy, "fail_fast": True, "frequency_s": 0.2}
-    run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch, *options, **overrides)
-    assert "two" not in ours
-    assert "two" not in theirs
-    assert remove_repeats(ours) == remove_repeats(theirs)
+    run, console_calls, chaos_calls = await run_with_both(path, tmp_path, monkeypatch, *options, **overrides)
+
+    assert "two" not in console_calls
+    assert "two" not in chaos_calls
+    assert remove_repeats(console_calls) == remove_repeats(chaos_calls)
     assert (run.status, run.exit_code) == (Status.REJECTED, ExitCode.CHECK_FAILED)
     assert any(not state.met for state in run.during)
     assert "hypothesis failed during the method" in run.why
@@ -222,34 +222,37 @@ def build_slow_action(word: str) -> dict[str, Any]:
 async def test_failed_continuous_probe_is_reported_and_does_not_end_the_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    path = add_our_block(
+    path = add_console_block(
         CORPUS_FOLDER / "valid" / "strategy-continuously.json",
         tmp_path,
         **{"steady-state-hypothesis": DRIFTING_HYPOTHESIS, "method": [build_slow_action("one")]},
     )
-    run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch)
-    assert remove_repeats(ours) == remove_repeats(theirs)
+    run, console_calls, chaos_calls = await run_with_both(path, tmp_path, monkeypatch)
+
+    assert remove_repeats(console_calls) == remove_repeats(chaos_calls)
     assert run.status is Status.CONFIRMED
     assert any("checks during the method" in message for message in run.unexpected)
     assert build_journal(run)["steady_states"]["during"]
 
 
-@pytest.mark.parametrize("path", INVALID_FILES, ids=lambda p: p.stem)
+@pytest.mark.parametrize("path", INVALID_FILES, ids=lambda path: path.stem)
 async def test_file_that_chaostoolkit_rejects_is_rejected(path: Path, tmp_path: Path) -> None:
     """The problem is reported with file, line and field."""
-    file = add_our_block(path, tmp_path)
+    file = add_console_block(path, tmp_path)
     process = await asyncio.create_subprocess_exec(
         str(CHAOS_COMMAND), "--no-version-check", "validate", str(file), cwd=tmp_path, stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
     )  # fmt: skip
     out, _ = await process.communicate()
+
     assert process.returncode == 1, out.decode()
+
     document = read_document(file)
-    found = add_complaints(document, check_experiment(document), await list_complaints(document.data))
-    assert isinstance(found, list), "it should not have been accepted"
-    assert all(isinstance(p, FileProblem) and p.exit_code == ExitCode.USAGE for p in found)
-    assert str(found[0]).startswith(f"{file}:")
-    assert found[0].field
+    problems = add_complaints(document, check_experiment(document), await list_complaints(document.data))
+    assert isinstance(problems, list), "the invalid file was accepted"
+    assert all(isinstance(problem, FileProblem) and problem.exit_code == ExitCode.USAGE for problem in problems)
+    assert str(problems[0]).startswith(f"{file}:")
+    assert problems[0].field
 
 
 ANY_VALUES: tuple[Any, ...] = (None, "a word", 5, [None], {"a": None}, "${who}")
@@ -276,16 +279,23 @@ def replace_value(data: Any, path: tuple[Any, ...], value: Any) -> dict[str, Any
     return changed
 
 
-@pytest.mark.parametrize("path", [library.find_experiment("domain-n-1"), CORPUS_FOLDER / "valid" / "controls.yaml",
-                                  CORPUS_FOLDER / "valid" / "substitution.yaml"], ids=lambda p: p.stem)  # fmt: skip
+@pytest.mark.parametrize(
+    "path",
+    [
+        library.find_experiment("domain-n-1"),
+        CORPUS_FOLDER / "valid" / "controls.yaml",
+        CORPUS_FOLDER / "valid" / "substitution.yaml",
+    ],
+    ids=lambda path: path.stem,
+)
 def test_check_never_raises_on_arbitrary_values(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The check reports one line for each problem or accepts the file, and never raises."""
     monkeypatch.syspath_prepend(str(CORPUS_FOLDER))
     data = {"runtime": {"hypothesis": {}}, "tags": ["a"], "extensions": [CONSOLE_BLOCK], **read_document(path).data}
-    for place in list_paths(data):
+    for field_path in list_paths(data):
         for value in ANY_VALUES:
-            document = ExperimentDocument("x.yaml", replace_value(data, place, value))
-            found = add_complaints(document, check_experiment(document), all_complaints(document.data, {}))
-            assert isinstance(found, Experiment) or all("\n" not in str(p) for p in found)
+            document = ExperimentDocument("x.yaml", replace_value(data, field_path, value))
+            result = add_complaints(document, check_experiment(document), all_complaints(document.data, {}))
+            assert isinstance(result, Experiment) or all("\n" not in str(problem) for problem in result)
             with contextlib.suppress(ReadingError):
                 convert_experiment(document)

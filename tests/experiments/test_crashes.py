@@ -67,6 +67,7 @@ def list_diagnosed_faults(diagnosed: object, component: str) -> list[str]:
 
 @pytest.mark.parametrize("server", PLATFORMS, indirect=True)
 async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimServer, session: Session) -> None:
+    # tikv1 panics, and its supervisor restarts it.
     server.call(lambda world: panic_under_supervisor(world, "tikv1"))
     assert await session.wait_until(lambda: session.view().cluster.crashes, TIMEOUT_S)
     assert await session.wait_until(lambda: server.call(lambda w: w.find_container("tikv1").running), TIMEOUT_S)
@@ -75,25 +76,30 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
     assert diagnosis.narrative.startswith(f"tikv1 crashed: {SNAPSHOT_WORDS}.")
     assert diagnosis.action.startswith("Back up tikv1's logs and data")
 
+    # An external kill counts as a second crash, unless kills are allowed.
     server.call(lambda world: world.crash(world.find_container("tikv1")))
     assert await session.wait_until(
         lambda: list_diagnosed_faults(session.diagnosed, "tikv1") == ["crash", "kill"], TIMEOUT_S
     )
-    assert len(await session.list_crashes(0.0, allows_kills=True)) == 1
-    unexpected = await session.list_crashes(0.0, allows_kills=False)
+    assert len(await session.list_crashes(since=0.0, allows_kills=True)) == 1
+    unexpected = await session.list_crashes(since=0.0, allows_kills=False)
     assert unexpected[1].summary == "tikv1 crashed: it exited with code 137, not caused by an injected fault"
-    assert (
-        await session.list_crashes(0.0, [OrderedEnd("tikv1", 0.0, session.now())], allows_kills=False) == unexpected[:1]
-    )
 
-    reverted = OrderedEnd("tikv1", 0.0, session.now(), revert_began=unexpected[0].t - 0.001)
+    # An injected fault explains the kill, but not the panic.
+    injected = OrderedEnd("tikv1", since=0.0, until=session.now())
+    assert await session.list_crashes(0.0, [injected], allows_kills=False) == unexpected[:1]
+
+    # It explains neither if its revert began before both.
+    reverted = OrderedEnd("tikv1", since=0.0, until=session.now(), revert_began=unexpected[0].t - 0.001)
     assert await session.list_crashes(0.0, [reverted], allows_kills=False) == unexpected
 
+    # The ticket quotes the log.
     await session.ticket_writer.write_tickets(include_unsettled=True)
     similar = await tickets.find_similar_tickets(session.resources.db, session.ticket_writer.lab, "tikv1", "crashed")
-    (ticket,) = (t for t in similar if t.symptom == "crashed")
+    (ticket,) = (ticket for ticket in similar if ticket.symptom == "crashed")
     assert any(line.startswith("log of tikv1: ") and "[FATAL]" in line for line in ticket.evidence)
 
+    # Replaying the recording gives the same diagnoses.
     await session.close("the record is read")
     for blind in (False, True):
         replay = DiagnosisPipeline(blind=blind)
@@ -105,7 +111,8 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
 async def test_pd_panic_is_reported(server: SimServer, session: Session) -> None:
     server.call(lambda world: panic(world.engine, world.find_container("pd2")))
     assert await session.wait_until(lambda: session.view().cluster.crashes, TIMEOUT_S)
-    (crash,) = await session.list_crashes(0.0, allows_kills=False)
+
+    (crash,) = await session.list_crashes(since=0.0, allows_kills=False)
     assert (
         crash.summary
         == "pd2 crashed: runtime error: invalid memory address or nil pointer dereference (cluster.go:1712)"
@@ -125,10 +132,14 @@ def buggy_cluster(tmp_path: Path) -> Iterator[tuple[SimServer, ConsoleRunner]]:
 def test_a_crash_after_the_revert_rejects_the_experiment(
     buggy_cluster: tuple[SimServer, ConsoleRunner], tmp_path: Path
 ) -> None:
+    _, runner = buggy_cluster
     file = tmp_path / "kill.json"
     file.write_text(json.dumps(build_short_experiment("domain-n-1", duration=2)))
-    code, output = buggy_cluster[1].run("experiment", "run", str(file), "--live")
-    assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (ExitCode.CHECK_FAILED, True), output
+    code, output = runner.run("experiment", "run", str(file), "--live")
+
+    assert code == ExitCode.CHECK_FAILED, output
+    assert f"crashed: {SNAPSHOT_WORDS}" in output, output
+
     (folder,) = (tmp_path / "state" / "experiments").iterdir()
     report = (folder / "report.md").read_text()
     assert "**Status: HYPOTHESIS_REJECTED**" in report
@@ -138,10 +149,12 @@ def test_a_crash_after_the_revert_rejects_the_experiment(
 
 
 def test_a_crash_ends_an_exploration(buggy_cluster: tuple[SimServer, ConsoleRunner]) -> None:
-    code, output = buggy_cluster[1].run(
+    _, runner = buggy_cluster
+    code, output = runner.run(
         "experiment", "explore", "--live", "--raw", "--fault", "restart", "--for", "25s", "--seed", "1"
     )
-    assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (ExitCode.CHECK_FAILED, True), output
+    assert code == ExitCode.CHECK_FAILED, output
+    assert f"crashed: {SNAPSHOT_WORDS}" in output, output
 
 
 def test_a_crash_rejects_a_recorded_history(buggy_cluster: tuple[SimServer, ConsoleRunner], tmp_path: Path) -> None:
@@ -150,5 +163,6 @@ def test_a_crash_rejects_a_recorded_history(buggy_cluster: tuple[SimServer, Cons
     wait_until(lambda: any((tmp_path / "state").glob("histories/*/*.jsonl")), "history", TIMEOUT_S)
     server.call(lambda world: panic(world.engine, world.find_container("tikv0")))
     output = recording.communicate(timeout=TIMEOUT_S)[0]
+
     assert recording.returncode == ExitCode.CHECK_FAILED, output
     assert json.loads(output)["crashes"][0]["component"] == "tikv0"

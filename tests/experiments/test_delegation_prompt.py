@@ -39,40 +39,38 @@ Freeze `store-with-most-leaders` for 90 seconds; at most 1 target.
 
 
 def check_data(data: object) -> Experiment:
-    found = check_experiment(parse_document(yaml.safe_dump(data, sort_keys=False).encode(), "x.yaml"))
-    assert isinstance(found, Experiment), found
-    return found
+    experiment = check_experiment(parse_document(yaml.safe_dump(data, sort_keys=False).encode(), "x.yaml"))
+    assert isinstance(experiment, Experiment), experiment
+    return experiment
 
 
 def test_free_form_prompt_becomes_an_experiment() -> None:
     draft = draft_experiment(PROMPT)
     experiment = check_data(draft.data)
-    assert (experiment.title, experiment.environment, experiment.duration_s, experiment.max_targets) == (
-        "Lose the busiest store",
-        "staging",
-        90,
-        1,
-    )
-    assert (experiment.target, [s.kind for s in experiment.method]) == ("store-with-most-leaders", ["pause"])
+
+    assert experiment.title == "Lose the busiest store"
+    assert experiment.environment == "staging"
+    assert experiment.duration_s == 90
+    assert experiment.max_targets == 1
+    assert experiment.target == "store-with-most-leaders"
+    assert [step.kind for step in experiment.method] == ["pause"]
     assert experiment.rollback_plan == ("unpause it", "wait for steady state")
     assert len(draft.gaps) == 1
     assert "boss" in draft.gaps[0]
     assert "happy" in draft.notes[0]
 
 
-@pytest.mark.parametrize("path", library.list_files(), ids=lambda p: p.stem)
+@pytest.mark.parametrize("path", library.list_files(), ids=lambda path: path.stem)
 def test_brief_survives_the_round_trip(path: Path) -> None:
     experiment = check_experiment(read_document(path))
     assert isinstance(experiment, Experiment)
     extension = draft_experiment(build_brief(experiment, None)).data["extensions"][0]
     assert extension["hypothesis"].rstrip(".") == " ".join(experiment.hypothesis.split()).rstrip(".")
-    assert (extension["target_component"], extension["environment"], extension["experiment_type"]) == (
-        experiment.target,
-        experiment.environment,
-        experiment.type,
-    )
+    assert extension["target_component"] == experiment.target
+    assert extension["environment"] == experiment.environment
+    assert extension["experiment_type"] == experiment.type
     assert extension["blast_radius"] == {"max_targets": experiment.max_targets}
-    assert extension["success_criteria"] == [str(c) for c in experiment.criteria]
+    assert extension["success_criteria"] == [str(criterion) for criterion in experiment.criteria]
     assert extension["duration"] == experiment.duration_s
     assert not list_manual_steps(experiment)
 
@@ -94,15 +92,13 @@ def test_fault_can_be_given_by_its_name(word: str) -> None:
 
 @pytest.mark.thorough
 def test_brief_without_abort_conditions_reports_no_abort_gap() -> None:
-    without_abort = [
-        experiment
-        for p in library.list_files()
-        if isinstance(experiment := check_experiment(read_document(p)), Experiment) and not experiment.abort_if
-    ]
+    results = [check_experiment(read_document(path)) for path in library.list_files()]
+    without_abort = [result for result in results if isinstance(result, Experiment) and not result.abort_if]
     assert without_abort
-    assert not [
-        g for experiment in without_abort for g in draft_experiment(build_brief(experiment, None)).gaps if "abort" in g
-    ]
+
+    for experiment in without_abort:
+        draft = draft_experiment(build_brief(experiment, None))
+        assert not any("abort" in gap for gap in draft.gaps)
 
 
 LABELED_PROMPT = """## Chaos Experiment: Lose a store
@@ -153,19 +149,22 @@ When Dr. No's store is gone, the system should:
 def test_every_section_is_imported_or_reported(text: str) -> None:
     draft = draft_experiment(text)
     experiment = check_data(draft.data)
-    assert (experiment.title, experiment.type, experiment.environment) == ("Lose a store", "Schedule", "test")
-    assert (experiment.target, experiment.max_targets, experiment.duration_s, experiment.method[0].kind) == (
-        "tikv1",
-        1,
-        300,
-        "kill",
-    )
+
+    assert experiment.title == "Lose a store"
+    assert experiment.type == "Schedule"
+    assert experiment.environment == "test"
+    assert experiment.target == "tikv1"
+    assert experiment.max_targets == 1
+    assert experiment.duration_s == 300
+    assert experiment.method[0].kind == "kill"
     assert experiment.hypothesis.endswith("Go on serving.")
     assert experiment.criteria == ("detection <= 60s", "recovery < 120s")
-    assert (experiment.abort_if, experiment.abort_after) == (("moving > 120s",), ("errors > 50%",))
+    assert experiment.abort_if == ("moving > 120s",)
+    assert experiment.abort_after == ("errors > 50%",)
     assert experiment.context == {"monitoring": ("the board",)}
     assert list_manual_steps(experiment) == ["Tell the night shift"]
-    assert ["Nobody complains" in gap for gap in draft.gaps] == [True]
+    assert len(draft.gaps) == 1
+    assert "Nobody complains" in draft.gaps[0]
     assert "Rack 10 only" in experiment.description
     assert "A cake" in experiment.description
     assert draft.notes
@@ -191,14 +190,13 @@ def test_prose_is_parsed_where_a_field_is_missing() -> None:
         "## Context\nAdd 200ms of latency to tikv0 for two minutes on staging. I expect throughput to stay above 50%. "
         "Stop if errors go over 5% or rebalancing takes longer than 2 minutes."
     )
+
     (extension,) = draft.data["extensions"]
     arguments = draft.data["method"][0]["provider"]["arguments"]
     assert arguments == {"kind": "latency", "target": "tikv0", "duration": 120, "params": {"delay": 200}}
     assert (draft.data["title"], extension["environment"]) == ("latency on tikv0", "staging")
-    assert (extension["abort_if"], extension["success_criteria"]) == (
-        ["errors > 5%", "moving > 120s"],
-        ["throughput > 50%"],
-    )
+    assert extension["abort_if"] == ["errors > 5%", "moving > 120s"]
+    assert extension["success_criteria"] == ["throughput > 50%"]
 
 
 @pytest.mark.parametrize("text", ["Do not run it on staging.", "Kill tikv1 on staging, then in production."])
@@ -217,8 +215,11 @@ def test_title_and_on_call_exclude_unrelated_text() -> None:
 
 def test_packet_loss_and_success_criterion_are_parsed_from_prose() -> None:
     draft = draft_experiment("Drop 20% of packets on tikv2 for 45 seconds. Throughput must stay above 80%.")
+
     arguments = draft.data["method"][0]["provider"]["arguments"]
-    assert (arguments["kind"], arguments["target"], list(arguments["params"].values())) == ("loss", "tikv2", [20])
+    assert arguments["kind"] == "loss"
+    assert arguments["target"] == "tikv2"
+    assert list(arguments["params"].values()) == [20]
     assert draft.data["extensions"][0]["success_criteria"] == ["throughput > 80%"]
 
 
@@ -233,13 +234,13 @@ def test_prompt_with_deliverables_becomes_valid_experiment() -> None:
         "EXPECTED OUTPUT:\n- A full report\n- N-1 pass or fail\n- recovery < 60 s\n"
     )
     experiment = check_data(draft.data)
+
     assert not draft.gaps
-    assert (experiment.title, experiment.type, experiment.target, experiment.max_targets) == (
-        "Test how the stores cope",
-        "Infrastructure",
-        "hottest-store",
-        1,
-    )
-    assert (experiment.criteria, experiment.abort_after) == (("recovery < 60s",), ("errors >5%",))
+    assert experiment.title == "Test how the stores cope"
+    assert experiment.type == "Infrastructure"
+    assert experiment.target == "hottest-store"
+    assert experiment.max_targets == 1
+    assert experiment.criteria == ("recovery < 60s",)
+    assert experiment.abort_after == ("errors >5%",)
     assert "A full report; N-1 pass or fail" in experiment.description
     assert sum("not specified" in note for note in draft.notes) == 2

@@ -49,7 +49,8 @@ def test_bursts_of_errors_since_the_injection_are_added_up():
 
 
 def test_a_secret_in_the_log_fails_its_criterion():
-    assert evaluate("logged_secrets = 0", watch_kill({20: "[2026/01/01] retry with password=hunter2222"})) is False
+    run = watch_kill({20: "[2026/01/01] retry with password=hunter2222"})
+    assert evaluate("logged_secrets = 0", run) is False
 
 
 def test_log_criteria_are_not_measured_without_a_log():

@@ -26,8 +26,13 @@ def test_finding_has_control_experiment_and_is_documented(name: str) -> None:
     """The control changes either the fault or the lab, never both, and uses the same criteria."""
     finding = load_experiment(name)
     control = load_experiment(f"{name}-control")
-    methods = [[replace(step, path="") for step in each.method] for each in (finding, control)]
-    assert (methods[0] == methods[1]) != (finding.lab == control.lab)
+    finding_steps = [replace(step, path="") for step in finding.method]
+    control_steps = [replace(step, path="") for step in control.method]
+
+    changes_fault = finding_steps != control_steps
+    changes_lab = finding.lab != control.lab
+
+    assert changes_fault != changes_lab
     assert (finding.criteria, finding.duration_s) == (control.criteria, control.duration_s)
     assert f"experiment run {name}`" in MANUAL.read_text()
 
@@ -45,7 +50,7 @@ def test_scratch_lab_experiment_rejects_conflicting_options(
 
 
 def test_archived_experiment_preserves_lab_spec() -> None:
-    spec = ScratchSpec(4, "v8.5.7", ("pd:lease=3",))
+    spec = ScratchSpec(stores=4, version="v8.5.7", settings=("pd:lease=3",))
     text = yaml.safe_dump(add_lab(load_experiment("domain-n-1").raw, spec))
     assert check_experiment(parse_document(text.encode(), "experiment.yaml")).lab == spec
 
@@ -63,4 +68,5 @@ def test_online_changes_are_limited_to_the_stores_of_a_scratch_lab(changes: dict
     block = {**document["extensions"][0], **changes}
     document["extensions"] = [{key: value for key, value in block.items() if value is not None}]
     (problem,) = check_experiment(parse_document(yaml.safe_dump(document).encode(), "experiment.yaml"))
+
     assert message in problem.message

@@ -36,30 +36,41 @@ def test_a_killed_run_is_listed_and_reverted(tmp_path: Path) -> None:
                 return [s for (s,) in db.execute("SELECT state FROM injections")]
 
         assert list_states() != ["reverted"]
+
+        # The run is listed as interrupted, and has no report.
         code, output = runner.run("experiment", "runs", "--json")
         (listed,) = json.loads(output)
-        assert (code, listed["status"], listed["folder"]) == (ExitCode.OK, "INTERRUPTED", "")
+        assert code == ExitCode.OK
+        assert listed["status"] == "INTERRUPTED"
+        assert listed["folder"] == ""
         assert f"process {console.pid} exited before the run finished" in listed["why"]
         assert Path(listed["record"]).exists()
+
         code, output = runner.run("experiment", "report", listed["id"])
-        assert (code, "INTERRUPTED" in output) == (ExitCode.NOT_RUN, True)
+        assert code == ExitCode.NOT_RUN
+        assert "INTERRUPTED" in output
+
+        # The watchdog reverts the fault, and the cluster passes verification.
         wait_until(lambda: list_states() == ["reverted"], "end of the injection")
         code, output = runner.run("verify", listed["id"], "--json")
         verified = json.loads(output)
+
         assert verified["healthy"] is True, output
-        checks = {c["check"]: c["passed"] for c in verified["checks"]}
-        assert (code, checks["injections"], checks["files"], checks["traces"]) == (ExitCode.OK, True, None, True), (
-            output
-        )
+
+        checks = {check["check"]: check["passed"] for check in verified["checks"]}
+        assert code == ExitCode.OK, output
+        assert checks["injections"] is True, output
+        assert checks["files"] is None, output
+        assert checks["traces"] is True, output
         assert all(checks[name] for name in ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2"))
 
 
 def load_short_experiment() -> Experiment:
-    found = check_experiment(
+    experiment = check_experiment(
         parse_document(yaml.safe_dump(build_short_experiment("domain-n-1", duration=5)).encode(), "x.yaml")
     )
-    assert isinstance(found, Experiment)
-    return found
+    assert isinstance(experiment, Experiment)
+    return experiment
 
 
 @pytest.mark.parametrize(
@@ -76,10 +87,13 @@ async def test_run_status_follows_its_process(tmp_path: Path, process: ProcessId
     location = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
     await started_runs.add_begun_run(db, "r1", load_short_experiment(), location, 1.0, "/nowhere")
     await db.execute("UPDATE runs_begun SET pid=?, process=?, boot=?", (process.pid, process.start, process.boot))
-    (found,) = await started_runs.list_unfinished_runs(db)
-    assert (found.process.alive, found.status) == (alive, "RUNNING" if alive else "INTERRUPTED")
+    (run,) = await started_runs.list_unfinished_runs(db)
+
+    assert run.process.alive == alive
+    assert run.status == ("RUNNING" if alive else "INTERRUPTED")
+
     await started_runs.record_failure(db, "r1", "interrupted")
-    (found,) = await started_runs.list_unfinished_runs(db)
-    assert (found.status, found.why) == ("INTERRUPTED", "interrupted")
-    assert found == await started_runs.find_begun_run(db, "r")
+    (run,) = await started_runs.list_unfinished_runs(db)
+    assert (run.status, run.why) == ("INTERRUPTED", "interrupted")
+    assert run == await started_runs.find_begun_run(db, "r")  # by ID prefix
     await db.close()

@@ -15,39 +15,51 @@ async def collect_statuses(world: FakeWorld) -> list[LiveStatus]:
     def record_status(state: RunState) -> None:
         statuses.append(read_live_status(state))
 
-    await Execution(build_experiment(), world, lambda what, said: None, record_status).run()
+    await Execution(build_experiment(), world, lambda *_: None, record_status).run()
     return statuses
+
+
+def get_last_during_fault(statuses: list[LiveStatus]) -> LiveStatus:
+    return [status for status in statuses if status.phase == "fault"][-1]
 
 
 async def test_gauges_show_baseline_live_and_delta() -> None:
     statuses = await collect_statuses(FakeWorld(loss=0.6))  # The fault costs 60% of 1,000 ops/s.
-    assert {s.phase for s in statuses} == {"baseline", "fault", "recovery"}
-    fault = [s for s in statuses if s.phase == "fault"][-1]
-    ops = next(g for g in fault.gauges if g.name == "throughput")
-    assert (ops.baseline, ops.live, ops.delta) == (1000.0, 400.0, -600.0)
-    stores = next(g for g in fault.gauges if g.name == "stores up")
-    assert (stores.baseline, stores.live) == (3, 2)
-    latency = next(g for g in fault.gauges if g.name == "latency")
-    assert (latency.limit, latency.kept) == ("<= 200", True)
+    assert {status.phase for status in statuses} == {"baseline", "fault", "recovery"}
+
+    gauges = {gauge.name: gauge for gauge in get_last_during_fault(statuses).gauges}
+
+    assert gauges["throughput"].baseline == 1000.0
+    assert gauges["throughput"].live == 400.0
+    assert gauges["throughput"].delta == -600.0
+    assert (gauges["stores up"].baseline, gauges["stores up"].live) == (3, 2)
+    assert gauges["latency"].limit == "<= 200"
+    assert gauges["latency"].kept is True
 
 
 async def test_criteria_and_gates_are_not_evaluated_early() -> None:
     statuses = await collect_statuses(FakeWorld(loss=0.6))
-    before = next(s for s in statuses if s.phase == "baseline")
+    before = next(status for status in statuses if status.phase == "baseline")
     assert before.verdicts == ()
-    assert {g.name: g.passed for g in before.gates if g.name != "No Data Corruption"} == dict.fromkeys(
-        ("Rollback Complete", "Hypothesis Tested", "Blast Radius Measured", "Safety Observed")
-    )
-    fault = [s for s in statuses if s.phase == "fault"][-1]
-    assert {v.criterion: v.passed for v in fault.verdicts}["throughput >= 50%"] is False
-    gates = {g.name: g for g in fault.gates}
+    assert {g.name: g.passed for g in before.gates if g.name != "No Data Corruption"} == {
+        "Rollback Complete": None,
+        "Hypothesis Tested": None,
+        "Blast Radius Measured": None,
+        "Safety Observed": None,
+    }
+
+    fault = get_last_during_fault(statuses)
+    assert {verdict.criterion: verdict.passed for verdict in fault.verdicts}["throughput >= 50%"] is False
+
+    gates = {gate.name: gate for gate in fault.gates}
     assert gates["Rollback Complete"].passed is None
     assert gates["Blast Radius Measured"].message == "intended tikv1; affected tikv1"
+
     after = statuses[-1]
-    assert {g.name: g.passed for g in after.gates}["Rollback Complete"] is True
+    assert {gate.name: gate.passed for gate in after.gates}["Rollback Complete"] is True
 
 
 async def test_unintended_deviation_is_named() -> None:
     statuses = await collect_statuses(FakeWorld(blame=("tikv0", "tikv1")))
-    fault = [s for s in statuses if s.phase == "fault"][-1]
-    assert "unintended tikv0" in next(g.message for g in fault.gates if g.name == "Blast Radius Measured")
+    fault = get_last_during_fault(statuses)
+    assert "unintended tikv0" in next(gate.message for gate in fault.gates if gate.name == "Blast Radius Measured")

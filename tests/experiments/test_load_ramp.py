@@ -31,7 +31,7 @@ SCRAPE_S = 5.0
 
 def list_actions(world: FakeWorld) -> list[str]:
     """Return the actions on the world, without the checks of the hypothesis."""
-    return [c for c in world.calls if c != "hypothesis"]
+    return [call for call in world.calls if call != "hypothesis"]
 
 
 def check_data(data: dict[str, Any]) -> Experiment | list[FileProblem]:
@@ -39,9 +39,9 @@ def check_data(data: dict[str, Any]) -> Experiment | list[FileProblem]:
 
 
 def read_ramp() -> Experiment:
-    found = check_data(yaml.safe_load(RAMP_TEXT))
-    assert isinstance(found, Experiment), found
-    return found
+    experiment = check_data(yaml.safe_load(RAMP_TEXT))
+    assert isinstance(experiment, Experiment), experiment
+    return experiment
 
 
 @dataclass
@@ -76,23 +76,23 @@ class LoadedWorld(FakeWorld):
         await super().sleep(seconds)
 
     def cluster(self) -> Cluster:
-        found = super().cluster()
+        cluster = super().cluster()
         steps = tuple(build_traffic(t=self.t - n, ops=self.ops, mean_us=1500) for n in range(60, -1, -1))
         at, n = self.last_scrape
         values = {
             "process_start_time_seconds": self.process_start_time,
             **({"grpc_n": n / 3} if self.has_counters else {}),
         }
-        stores = {k: replace(s, metrics=StoreMetrics(at, values, {})) for k, s in found.stores.items()}
-        probes = {**found.probes, "tikv1": found.probes["tikv0"]}
-        return replace(found, stores=stores, probes=probes, workload=replace(found.workload, intervals=steps))
+        stores = {k: replace(s, metrics=StoreMetrics(at, values, {})) for k, s in cluster.stores.items()}
+        probes = {**cluster.probes, "tikv1": cluster.probes["tikv0"]}
+        return replace(cluster, stores=stores, probes=probes, workload=replace(cluster.workload, intervals=steps))
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
-        done = await super().inject(request)
+        result = await super().inject(request)
         rate = request.params.get("rate", 0)
         self.calls[-1] += f" {rate:g}"
         self.extra_ops = rate or 1e9
-        return done
+        return result
 
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
         return not self.load_ends_early
@@ -107,6 +107,7 @@ async def test_each_step_offers_percentage_of_measured_peak() -> None:
     world = LoadedWorld()
     run = await run_experiment(world, read_ramp())
     assert run.status is Status.CONFIRMED, run.why
+
     rates = (0, 5400, 5800, 6200, 6600)  # unlimited, then each step minus the client's 1,000
     expected = [c for rate in rates for c in (f"inject overload load {rate}", "put back")]
     assert list_actions(world) == expected
@@ -114,7 +115,7 @@ async def test_each_step_offers_percentage_of_measured_peak() -> None:
     assert [load.offered for load in run.loads] == [None, 6400, 6800, 7200, 7600]
     assert [load.reached for load in run.loads] == pytest.approx([8000, 6400, 6800, 7200, 7600], rel=0.01)
     assert {(load.latency_ms, load.errors_percent) for load in run.loads} == {(1.5, 0.0)}
-    assert [m.what for m in run.marks].count("reverted") == 4
+    assert [mark.what for mark in run.marks].count("reverted") == 4
 
 
 async def test_load_steps_are_in_report_and_journal() -> None:
@@ -123,6 +124,7 @@ async def test_load_steps_are_in_report_and_journal() -> None:
     assert "## Load steps" in text
     assert "| find-the-peak | peak | unlimited | 8,000 | 1.50 | 0.000 |" in text
     assert "| 85-percent | 85% | 6,800 | 6,800 | 1.50 | 0.000 |" in text
+
     block = build_journal(run)["chaos-console"]
     assert [load["percent"] for load in block["loads"]] == [None, 80, 85, 90, 95]
     assert "highest load step mean, excluding the peak" in text
@@ -132,40 +134,40 @@ async def test_extra_load_is_minimal_if_client_exceeds_step_rate() -> None:
     """The second client is limited to 1 op/s, because a rate of 0 means unlimited."""
     world = LoadedWorld(ops=7900)
     await run_experiment(world, read_ramp())
-    assert [c.split()[-1] for c in list_actions(world) if c.startswith("inject")] == ["0", "1", "1", "1", "1"]
-
-
-UNMEASURED_CASES: list[tuple[str, Callable[[], LoadedWorld], str, int]] = [
-    (
-        "no counts",
-        lambda: LoadedWorld(has_counters=False),
-        "could not be measured: no request counters from tikv0",
-        0,
-    ),
-    (
-        "load ends early",
-        lambda: LoadedWorld(load_ends_early=True),
-        "find-the-peak: could not be measured: the workload stopped early",
-        1,
-    ),
-    (
-        "scrapes stop",
-        lambda: LoadedWorld(scrapes_stop_at=18),
-        "find-the-peak: could not be measured: fewer than two request counter samples from tikv0, tikv1, tikv2",
-        1,
-    ),
-]
+    rates = [call.split()[-1] for call in list_actions(world) if call.startswith("inject")]
+    assert rates == ["0", "1", "1", "1", "1"]  # the peak, then the four steps
 
 
 @pytest.mark.parametrize(
-    ("build_world", "why", "injected"), [u[1:] for u in UNMEASURED_CASES], ids=[u[0] for u in UNMEASURED_CASES]
+    ("build_world", "why", "injected"),
+    [
+        pytest.param(
+            lambda: LoadedWorld(has_counters=False),
+            "could not be measured: no request counters from tikv0",
+            0,
+            id="no counts",
+        ),
+        pytest.param(
+            lambda: LoadedWorld(load_ends_early=True),
+            "find-the-peak: could not be measured: the workload stopped early",
+            1,
+            id="load ends early",
+        ),
+        pytest.param(
+            lambda: LoadedWorld(scrapes_stop_at=18),
+            "find-the-peak: could not be measured: fewer than two request counter samples from tikv0, tikv1, tikv2",
+            1,
+            id="scrapes stop",
+        ),
+    ],
 )
 async def test_unmeasurable_peak_fails_the_run(build_world: Callable[[], LoadedWorld], why: str, injected: int) -> None:
     world = build_world()
     run = await run_experiment(world, read_ramp())
+
     assert (run.status, run.exit_code, run.rollback) == (Status.FAILED, ExitCode.NOT_RUN, Outcome.COMPLETE)
     assert why in run.why
-    assert len([c for c in list_actions(world) if c.startswith("inject")]) == injected
+    assert len([call for call in list_actions(world) if call.startswith("inject")]) == injected
     assert not injected or list_actions(world)[-1] == "put back"
 
 
@@ -187,73 +189,93 @@ async def test_the_steps_can_be_evaluated_without_the_peak() -> None:
     """If the peak does not last, the hypothesis is rejected because too little of the offered load was served."""
     data = yaml.safe_load(RAMP_TEXT)
     data["extensions"][0]["success_criteria"] = ["steps_reached >= 95%", "steps_latency < 2 ms", "steps_errors <= 0%"]
-    found = check_data(data)
-    assert isinstance(found, Experiment)
+    experiment = check_data(data)
+    assert isinstance(experiment, Experiment)
 
     class DegradingWorld(LoadedWorld):
         async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
             self.max_ops = 6500
             return await super().revert(reason)
 
-    run = await run_experiment(DegradingWorld(), found)
+    run = await run_experiment(DegradingWorld(), experiment)
     assert run.status is Status.REJECTED
     assert run.why == "steps_reached >= 95% failed: 85.5%"
-    assert [v.passed for v in run.verdicts] == [False, True, True]
+    assert [verdict.passed for verdict in run.verdicts] == [False, True, True]
 
 
 def find_problem(change: Callable[[dict[str, Any]], None]) -> FileProblem:
     data = yaml.safe_load(RAMP_TEXT)
     change(data)
-    found = check_data(data)
-    assert isinstance(found, list), "it should not have been accepted"
-    return found[0]
+    problems = check_data(data)
+    assert isinstance(problems, list), "the invalid file was accepted"
+    return problems[0]
 
 
 def get_arguments(data: dict[str, Any], n: int = 2) -> dict[str, Any]:
     """Return the arguments of the n-th step; the third is the first with a percentage of the peak."""
-    found: dict[str, Any] = data["method"][n]["provider"]["arguments"]
-    return found
+    arguments: dict[str, Any] = data["method"][n]["provider"]["arguments"]
+    return arguments
 
 
-PERCENT_MISTAKES: list[tuple[str, Callable[[dict[str, Any]], None], str]] = [
-    ("0", lambda w: get_arguments(w).update(percent_of_peak=0), "0 is not a percentage from 1 to 100"),
-    ("101", lambda w: get_arguments(w).update(percent_of_peak=101), "101 is not a percentage from 1 to 100"),
-    ("text", lambda w: get_arguments(w).update(percent_of_peak="most"), "'most' is not a percentage"),
-    ("true", lambda w: get_arguments(w).update(percent_of_peak=True), "True is not a percentage"),
-    ("no peak", lambda w: w["method"].pop(0), "requires a measured peak"),
-    ("a rate", lambda w: get_arguments(w, 0).update(params={"rate": 500}), "requires a measured peak"),
-    (
-        "peak load still active",
-        lambda w: w["method"].pop(1),
-        "'find-the-peak' is still active: add a revert_all step in between",
-    ),
-    ("both", lambda w: get_arguments(w).update(params={"rate": 5}), "the rate is derived from the peak"),
-    ("other kind", lambda w: get_arguments(w).update(kind="hot-keys"), "applies only to overload"),
-]
-
-
-@pytest.mark.parametrize(("change", "message"), [m[1:] for m in PERCENT_MISTAKES], ids=[m[0] for m in PERCENT_MISTAKES])
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        pytest.param(
+            lambda data: get_arguments(data).update(percent_of_peak=0), "0 is not a percentage from 1 to 100", id="0"
+        ),
+        pytest.param(
+            lambda data: get_arguments(data).update(percent_of_peak=101),
+            "101 is not a percentage from 1 to 100",
+            id="101",
+        ),
+        pytest.param(
+            lambda data: get_arguments(data).update(percent_of_peak="most"), "'most' is not a percentage", id="text"
+        ),
+        pytest.param(
+            lambda data: get_arguments(data).update(percent_of_peak=True), "True is not a percentage", id="true"
+        ),
+        pytest.param(lambda data: data["method"].pop(0), "requires a measured peak", id="no peak"),
+        pytest.param(
+            lambda data: get_arguments(data, 0).update(params={"rate": 500}), "requires a measured peak", id="a rate"
+        ),
+        pytest.param(
+            lambda data: data["method"].pop(1),
+            "'find-the-peak' is still active: add a revert_all step in between",
+            id="peak load still active",
+        ),
+        pytest.param(
+            lambda data: get_arguments(data).update(params={"rate": 5}), "the rate is derived from the peak", id="both"
+        ),
+        pytest.param(
+            lambda data: get_arguments(data).update(kind="hot-keys"), "applies only to overload", id="other kind"
+        ),
+    ],
+)
 def test_each_mistake_has_its_own_message(change: Callable[[dict[str, Any]], None], message: str) -> None:
-    found = find_problem(change)
-    assert (found.exit_code, found.code) == (ExitCode.USAGE, "INVALID")
-    assert found.field.endswith("/percent_of_peak")
-    assert message in found.message
+    problem = find_problem(change)
+    assert (problem.exit_code, problem.code) == (ExitCode.USAGE, "INVALID")
+    assert problem.field.endswith("/percent_of_peak")
+    assert message in problem.message
 
 
 def test_mistake_names_the_line_of_its_argument() -> None:
     text = RAMP_TEXT.replace("percent_of_peak: 85}", "percent_of_peak: 185}")
     line = next(n for n, row in enumerate(text.splitlines(), 1) if "percent_of_peak: 185" in row)
-    found = check_experiment(parse_document(text.encode(), "ramp.yaml"))
-    assert isinstance(found, list)
-    assert [p.where for p in found] == [f"ramp.yaml:{line}"]
+    problems = check_experiment(parse_document(text.encode(), "ramp.yaml"))
+
+    assert isinstance(problems, list)
+    assert [problem.where for problem in problems] == [f"ramp.yaml:{line}"]
 
 
 def test_standalone_overload_does_not_measure_peak() -> None:
     """The peak is measured only if a later step uses `percent_of_peak`, so other files need no metrics."""
-    found = check_experiment(parse_document(library.find_experiment("load-overload").read_bytes(), "x.yaml"))  # type: ignore[union-attr]
-    assert isinstance(found, Experiment)
-    assert not any(s.measured for s in found.method)
-    assert [s.peak for s in read_ramp().method if s.injects] == [True, False, False, False, False]
+    experiment = check_experiment(parse_document(library.find_experiment("load-overload").read_bytes(), "x.yaml"))  # type: ignore[union-attr]
+    assert isinstance(experiment, Experiment)
+    assert not any(step.measured for step in experiment.method)
+
+
+def test_only_the_first_ramp_step_measures_the_peak() -> None:
+    assert [step.peak for step in read_ramp().method if step.injects] == [True, False, False, False, False]
 
 
 def test_chaos_run_says_that_it_measures_no_peak() -> None:

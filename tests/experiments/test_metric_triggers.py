@@ -267,4 +267,7 @@ def test_healthy_cluster_trips_no_abort_condition() -> None:
 def test_criterion_verdicts(name: str, tmp_path: Path) -> None:
     cases = [case for case in CRITERION_CASES if name in (case.fails_in, case.passes_in)]
     expected = {case.criterion: name == case.passes_in for case in cases}
-    assert run_in_virtual_time(evaluate_criteria(SCENARIOS[name], list(expected), tmp_path)) == expected
+
+    verdicts = run_in_virtual_time(evaluate_criteria(SCENARIOS[name], list(expected), tmp_path))
+
+    assert verdicts == expected

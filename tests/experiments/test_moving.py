@@ -14,7 +14,9 @@ from tests.support.builders import build_run_measures
 )
 def test_moves_count_even_if_no_operator_was_seen(change_times, seconds):
     phases = ["baseline"] * 11 + ["fault"] * 70 + ["recovery"] * 10  # one sample per second
-    samples = [
-        Sample(t, phase, moving_s=0.0, placement=sum(t >= c for c in change_times)) for t, phase in enumerate(phases)
-    ]
+    samples = []
+    for second, phase in enumerate(phases):
+        changes_so_far = sum(second >= changed_at for changed_at in change_times)
+        samples.append(Sample(second, phase, moving_s=0.0, placement=changes_so_far))
+
     assert _find_longest_move(build_run_measures(samples)) == seconds

@@ -37,5 +37,6 @@ async def test_report_shows_the_outage_beside_the_verdict() -> None:
     run = await run_experiment(FakeWorld(loss=1.0))
     assert run.outage.startswith("Clients stalled for 39s")
     assert build_report(run).splitlines()[4] == f"**{run.outage}.**"
+
     facts = build_journal(run)["chaos-console"]
     assert (facts["outage"], facts["outage_s"]) == (run.outage, run.outage_s)

@@ -21,6 +21,7 @@ from tests.support.builders import build_run_measures
     ],
 )
 def test_coverage_does_not_pass_on_stale_pd_data(criterion, fault_s, outdated_s, coverage, passed):
+    """PD reports `coverage` throughout. For the first `outdated_s`, the actual coverage is 33 points lower."""
     samples = [
         Sample(t, "fault", coverage_percent=coverage - 33.0 * (t < outdated_s), reported_coverage_percent=coverage)
         for t in range(fault_s + 5)

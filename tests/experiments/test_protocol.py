@@ -1,9 +1,13 @@
-"""Test the status and exit code of every experiment outcome, on a mock cluster with a virtual clock."""
+"""Test the status and exit code of every experiment outcome.
+
+`FakeWorld` is a mock cluster with a virtual clock. By default, `run_experiment` kills tikv1 on it for 40s, which costs
+the fraction `loss` of its 1,000 ops/s. "put back" is the recorded name of a revert.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pytest
@@ -37,29 +41,32 @@ from .fake_world import EXPERIMENT_TEXT, FakeWorld, build_experiment, run_experi
 async def test_confirmed_run_has_all_phases_and_consistent_metrics() -> None:
     """All phases run in order, and the report, journal and plot show the same values."""
     world = FakeWorld()
+
     run = await run_experiment(world)
+
     assert (run.status, run.rollback, run.exit_code) == (Status.CONFIRMED, Outcome.COMPLETE, ExitCode.OK), run.why
-    assert [m.what for m in run.marks] == ["steady state", "injected", "putting back", "put back", "recovered"]
+    assert [mark.what for mark in run.marks] == ["steady state", "injected", "putting back", "put back", "recovered"]
     assert world.calls == ["hypothesis", "canary written", "inject kill n-1", "put back", "hypothesis"]
     assert run.detection_s == pytest.approx(0.3)  # FakeWorld opens its incident after 0.3s.
-    assert {s.phase for s in run.samples} == {"baseline", "fault", "recovery"}
-    assert all(g.passed for g in run.gates if g.mandatory)
-    text = build_report(run)
+    assert {sample.phase for sample in run.samples} == {"baseline", "fault", "recovery"}
+    assert all(gate.passed for gate in run.gates if gate.mandatory)
+
+    report = build_report(run)
     for section in ("Hypothesis", "Execution Summary", "Results", "Unexpected Behaviors", "Recommendations", "Gates"):
-        assert f"## {section}" in text
-    for v in run.verdicts:
-        assert v.meaning
-        assert f"{v.meaning} | " in text
-        assert f"| {v.actual.replace(' ', '')} | PASS |" in text
-    assert "| probe (direct requests to every port) | 0.30s |" in text
-    assert "| PD (control plane) | not detected |" in text
-    assert "diagnosed kill of tikv1 (0.97); injected kill of tikv1" in text
-    data = build_journal(run)
-    assert (data["status"], data["deviated"], data["steady_states"]["after"]["steady_state_met"]) == (
-        "completed",
-        False,
-        True,
-    )
+        assert f"## {section}" in report
+    for verdict in run.verdicts:
+        assert verdict.meaning
+        assert f"{verdict.meaning} | " in report
+        assert f"| {verdict.actual.replace(' ', '')} | PASS |" in report
+    assert "| probe (direct requests to every port) | 0.30s |" in report
+    assert "| PD (control plane) | not detected |" in report
+    assert "diagnosed kill of tikv1 (0.97); injected kill of tikv1" in report
+
+    journal = build_journal(run)
+    assert journal["status"] == "completed"
+    assert journal["deviated"] is False
+    assert journal["steady_states"]["after"]["steady_state_met"] is True
+
     svg = draw_plot("N-1", build_journal(run)["chaos-console"])
     assert svg.startswith("<svg")
     assert svg.rstrip().endswith("</svg>")
@@ -77,41 +84,41 @@ async def test_recovery_is_not_evaluated_after_destructive_fault() -> None:
     baseline = build_experiment(success_criteria=["throughput >= 50%"], canary=False)
     destructive = replace(baseline, method=(replace(baseline.method[0], kind="lying-disk"),))
     run = await run_experiment(FakeWorld(sick_after=True), destructive)
-    assert (run.status, run.steady_after, run.recovery_s) == (Status.CONFIRMED, None, None), run.why
+
+    assert run.status == Status.CONFIRMED, run.why
+    assert run.steady_after is None, run.why
+    assert run.recovery_s is None, run.why
     assert "steady state" not in run.why
 
 
-ENDINGS: list[tuple[str, Callable[[], FakeWorld], Status, int, str]] = [
-    (
-        "throughput",
-        lambda: FakeWorld(loss=0.9),
-        Status.REJECTED,
-        ExitCode.CHECK_FAILED,
-        "throughput >= 50% failed: 10%",
-    ),
-    ("no recovery", lambda: FakeWorld(sick_after=True), Status.REJECTED, ExitCode.CHECK_FAILED, "recovery < 120 s"),
-    ("partial", lambda: FakeWorld(outcome=Outcome.PARTIAL), Status.FAILED, ExitCode.ROLLBACK, "Rollback Complete"),
-    ("failed", lambda: FakeWorld(outcome=Outcome.FAILED), Status.FAILED, ExitCode.ROLLBACK, "Rollback Complete"),
-    ("refused", lambda: FakeWorld(refusal=Refusal("QUORUM", "no")), Status.FAILED, ExitCode.REFUSED, "QUORUM: no"),
-    ("halted", lambda: FakeWorld(halt_at=20), Status.FAILED, ExitCode.NOT_RUN, "the kill switch"),
-    (
-        "data lost",
-        lambda: FakeWorld(canary=(False, "2 of 8 missing")),
-        Status.FAILED,
-        ExitCode.NOT_RUN,
-        "2 of 8 missing",
-    ),
-    ("unknown data", lambda: FakeWorld(canary=(None, "no client")), Status.FAILED, ExitCode.NOT_RUN, "no client"),
-]
-
-
-@pytest.mark.parametrize(("world", "status", "code", "why"), [e[1:] for e in ENDINGS], ids=[e[0] for e in ENDINGS])
+@pytest.mark.parametrize(
+    ("world_fields", "status", "code", "why"),
+    [
+        pytest.param(
+            {"loss": 0.9}, Status.REJECTED, ExitCode.CHECK_FAILED, "throughput >= 50% failed: 10%", id="throughput"
+        ),
+        pytest.param(
+            {"sick_after": True}, Status.REJECTED, ExitCode.CHECK_FAILED, "recovery < 120 s", id="no recovery"
+        ),
+        pytest.param({"outcome": Outcome.PARTIAL}, Status.FAILED, ExitCode.ROLLBACK, "Rollback Complete", id="partial"),
+        pytest.param({"outcome": Outcome.FAILED}, Status.FAILED, ExitCode.ROLLBACK, "Rollback Complete", id="failed"),
+        pytest.param({"refusal": Refusal("QUORUM", "no")}, Status.FAILED, ExitCode.REFUSED, "QUORUM: no", id="refused"),
+        pytest.param({"halt_at": 20}, Status.FAILED, ExitCode.NOT_RUN, "the kill switch", id="halted"),
+        pytest.param(
+            {"canary": (False, "2 of 8 missing")}, Status.FAILED, ExitCode.NOT_RUN, "2 of 8 missing", id="data lost"
+        ),
+        pytest.param({"canary": (None, "no client")}, Status.FAILED, ExitCode.NOT_RUN, "no client", id="unknown data"),
+    ],
+)
 async def test_each_unconfirmed_run_has_its_status_and_exit_code(
-    world: Callable[[], FakeWorld], status: Status, code: int, why: str
+    world_fields: dict[str, Any], status: Status, code: int, why: str
 ) -> None:
-    run = await run_experiment(world())
+    run = await run_experiment(FakeWorld(**world_fields))
+
+    unmet_criteria = [verdict.criterion for verdict in run.verdicts if verdict.passed is not True]
+
     assert (run.status, run.exit_code) == (status, code), run.why
-    assert why in run.why or any(why in v.criterion for v in run.verdicts if v.passed is not True)
+    assert why in run.why or any(why in criterion for criterion in unmet_criteria)
     assert build_report(run)
     assert draw_plot("N-1", build_journal(run)["chaos-console"])
     assert build_journal(run)["chaos-console"]["exit_code"] == code
@@ -128,7 +135,8 @@ REASONS: list[tuple[FakeWorld, dict[str, Any], str]] = [
 async def test_revert_reason_says_why_the_faults_ended(world: FakeWorld, changes: dict[str, Any], reason: str) -> None:
     run = await run_experiment(world, build_experiment(**changes))
     assert world.revert_reason.startswith(reason)
-    (message,) = [m.message for m in run.marks if m.what == "putting back"]
+
+    (message,) = [mark.message for mark in run.marks if mark.what == "putting back"]
     assert message == f"1 injection: {world.revert_reason}"
 
 
@@ -136,7 +144,10 @@ async def test_unsteady_cluster_gets_no_injection() -> None:
     """Without a steady baseline no experiment begins."""
     world = FakeWorld()
     run = await run_experiment(world, build_experiment(steady_state={"latency_ms": 1}))
-    assert (run.exit_code, run.refused, run.rollback) == (ExitCode.REFUSED, "NOT_STEADY", Outcome.COMPLETE)
+
+    assert run.exit_code == ExitCode.REFUSED
+    assert run.refused == "NOT_STEADY"
+    assert run.rollback == Outcome.COMPLETE
     assert "latency 1.5ms is over 1ms" in run.why
     assert world.calls == []
 
@@ -145,8 +156,10 @@ async def test_unsteady_cluster_gets_no_injection() -> None:
 async def test_baseline_waits_only_for_unconfirmed_incident(is_confirmed: bool, status: Status) -> None:
     class EarlyIncidentWorld(FakeWorld):
         def list_incidents(self) -> Sequence[Incident]:
-            silence = Finding(Vantage.PROBE, Symptom.SILENT, "tikv0", 0.0, 0.0, "silent")
-            early = Incident("i0", 0.0, 0.0, (silence,), ("tikv0",), is_confirmed=is_confirmed)
+            silence = Finding(Vantage.PROBE, Symptom.SILENT, "tikv0", onset=0.0, seen=0.0, text="silent")
+            early = Incident(
+                "i0", began=0.0, opened=0.0, findings=(silence,), components=("tikv0",), is_confirmed=is_confirmed
+            )
             return [early] if self.t < 30 else super().list_incidents()
 
     run = await run_experiment(EarlyIncidentWorld())
@@ -157,15 +170,20 @@ async def test_run_without_load_generator_skips_canary_check() -> None:
     world = FakeWorld(canary_missing="no load generator is running", has_client=False)
     run = await run_experiment(world)
     assert (run.exit_code, run.refused) == (ExitCode.OK, "")
-    (gate,) = [g for g in run.gates if g.name == "No Data Corruption"]
-    assert (gate.passed, gate.message) == (True, "not checked: no load generator is running")
+
+    (gate,) = [gate for gate in run.gates if gate.name == "No Data Corruption"]
+    assert gate.passed is True
+    assert gate.message == "not checked: no load generator is running"
 
 
 @pytest.mark.parametrize(("has_client", "needs_canary"), [(True, False), (False, True)], ids=["unwritable", "required"])
 async def test_run_without_canary_records_is_refused(has_client: bool, needs_canary: bool) -> None:
     world = FakeWorld(canary_missing="no load generator is running", has_client=has_client)
     run = await run_experiment(world, build_experiment(**({"canary": True} if needs_canary else {})))
-    assert (run.exit_code, run.refused, run.rollback) == (ExitCode.REFUSED, "NO_CANARY", Outcome.COMPLETE)
+
+    assert run.exit_code == ExitCode.REFUSED
+    assert run.refused == "NO_CANARY"
+    assert run.rollback == Outcome.COMPLETE
     assert "no load generator is running; skip this check with `--no-canary`" in run.why
     assert "inject kill n-1" not in world.calls
 
@@ -173,9 +191,8 @@ async def test_run_without_canary_records_is_refused(has_client: bool, needs_can
 async def test_abort_condition_ends_the_run_and_is_named() -> None:
     world = FakeWorld(loss=0.9)
     run = await run_experiment(world, build_experiment(abort_if=["throughput < 20% for 3 s"]))
-    assert (run.status, run.exit_code) == (Status.REJECTED, ExitCode.CHECK_FAILED), (
-        "the measurements reject the hypothesis"
-    )
+
+    assert (run.status, run.exit_code) == (Status.REJECTED, ExitCode.CHECK_FAILED)
     assert "abort condition: throughput < 20% for 3s" in run.why
     assert world.reverted_at is not None
     assert world.injected is not None
@@ -184,26 +201,32 @@ async def test_abort_condition_ends_the_run_and_is_named() -> None:
 
 async def test_abort_condition_can_apply_only_after_restore() -> None:
     """The condition is ignored during the fault, and afterwards ends the wait for a recovery."""
-    after = {"if": "throughput < 50% for 5 s", "phase": "after_restore"}
+    condition = {"if": "throughput < 50% for 5 s", "phase": "after_restore"}
     world = FakeWorld(loss=0.9, sick_after=True)
-    run = await run_experiment(world, build_experiment(abort_if=[after]))
+    run = await run_experiment(world, build_experiment(abort_if=[condition]))
+
     assert (run.status, run.exit_code, run.rollback) == (Status.REJECTED, ExitCode.CHECK_FAILED, Outcome.COMPLETE)
     assert "abort condition after the restore: throughput < 50% for 5s" in run.why
     assert world.injected is not None
     assert world.reverted_at is not None
     assert world.reverted_at - world.injected == pytest.approx(40, abs=2), "the fault lasted as long as it was meant to"
     assert world.t - world.reverted_at < 20, "the run did not wait the full two minutes"
-    recovered = await run_experiment(FakeWorld(), build_experiment(abort_if=["errors > 50%", after]))
-    assert recovered.status is Status.CONFIRMED, recovered.why
+
+
+async def test_abort_condition_after_restore_does_not_trip_on_a_recovered_cluster() -> None:
+    condition = {"if": "throughput < 50% for 5 s", "phase": "after_restore"}
+    run = await run_experiment(FakeWorld(), build_experiment(abort_if=["errors > 50%", condition]))
+    assert run.status is Status.CONFIRMED, run.why
 
 
 async def test_failing_activity_ends_the_run_and_reverts_all() -> None:
     data = yaml.safe_load(EXPERIMENT_TEXT)
     data["method"].append({"type": "action", "name": "theirs", "provider": {"type": "process", "path": "false"}})
-    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml"))
-    assert isinstance(found, Experiment)
+    experiment = check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml"))
+
+    assert isinstance(experiment, Experiment)
     world = FakeWorld()
-    run = await run_experiment(world, found)
+    run = await run_experiment(world, experiment)
     assert (run.status, run.exit_code) == (Status.FAILED, ExitCode.NOT_RUN)
     assert "theirs does not work" in run.why
     assert world.calls[-2:] == ["put back", "hypothesis"]
@@ -218,6 +241,7 @@ async def test_cancelled_run_reverts_first() -> None:
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
+
     assert world.calls[-1] == "put back"
     assert world.revert_reason.startswith("the run was interrupted")
     assert world.reverted_at is not None
@@ -226,9 +250,11 @@ async def test_cancelled_run_reverts_first() -> None:
 
 async def test_deviating_components_are_measured() -> None:
     run = await run_experiment(FakeWorld(blame=("tikv1", "tikv2")))
-    assert (run.intended, run.deviated) == (("tikv1",), ("tikv1", "tikv2"))
+
+    assert run.intended == ("tikv1",)
+    assert run.deviated == ("tikv1", "tikv2")
     assert "Unintended: tikv2" in build_report(run)
-    assert any("failure domains" in a for a in run.advice)
+    assert any("failure domains" in advice for advice in run.advice)
 
 
 async def test_untrusted_text_stays_text_in_the_report() -> None:
@@ -237,6 +263,7 @@ async def test_untrusted_text_stays_text_in_the_report() -> None:
         run, unexpected=("\x1b[31m<script>alert(1)</script>|",), experiment=replace(run.experiment, title="a\n# b")
     )
     text = build_report(hostile)
+
     assert "\x1b" not in text
     assert "<script" not in text
     assert "\n# b" not in text
@@ -266,17 +293,25 @@ async def test_outage_is_reported_with_its_cost() -> None:
     """The gap is reported in seconds, with the operations that the baseline would have done, and with advice."""
     world = FakeWorld(loss=1.0)
     run = await run_experiment(world, build_experiment(success_criteria=["detection < 60 s"]))
-    (gap,) = [s for s in run.unexpected if "stalled" in s]
+    (gap,) = [message for message in run.unexpected if "stalled" in message]
     seconds = sum(not interval.ops for interval in world.intervals)
+
     assert gap.startswith(f"clients stalled for {seconds:.0f}s")
     assert f"{round(seconds * 1000):,}" in gap  # The baseline is 1,000 ops/s.
-    assert any("add a success criterion for throughput" in a for a in run.advice)
+    assert any("add a success criterion for throughput" in advice for advice in run.advice)
     assert gap in build_report(run)
-    slowed = await run_experiment(FakeWorld(loss=0.7), build_experiment(success_criteria=["throughput >= 10%"]))
-    assert any("clients slowed for" in s for s in slowed.unexpected)
-    assert any("balance leaders" in a for a in slowed.advice)
-    assert not any("success criterion" in a for a in slowed.advice)
-    assert not (await run_experiment(FakeWorld(loss=0.1))).unexpected
+
+
+async def test_slowdown_is_reported_with_advice_to_balance_leaders() -> None:
+    run = await run_experiment(FakeWorld(loss=0.7), build_experiment(success_criteria=["throughput >= 10%"]))
+    assert any("clients slowed for" in message for message in run.unexpected)
+    assert any("balance leaders" in advice for advice in run.advice)
+    assert not any("success criterion" in advice for advice in run.advice)
+
+
+async def test_small_throughput_loss_is_not_reported() -> None:
+    run = await run_experiment(FakeWorld(loss=0.1))
+    assert not run.unexpected
 
 
 @pytest.mark.parametrize(
@@ -303,11 +338,11 @@ async def test_missing_metric_fails_run_without_rejecting_it() -> None:
 
     class StaleMonitoringWorld(FakeWorld):
         def cluster(self) -> Cluster:
-            seen = super().cluster()
+            cluster = super().cluster()
             if self.injected is None or self.reverted_at is not None:
-                return seen
+                return cluster
             old = SourceHealth("docker", ok=True, since=self.injected, at=self.injected, last_ok=self.injected)
-            return replace(seen, sources={"docker": old})
+            return replace(cluster, sources={"docker": old})
 
     run = await run_experiment(StaleMonitoringWorld())
     assert (run.status, run.exit_code) == (Status.FAILED, ExitCode.NOT_RUN)
@@ -316,8 +351,10 @@ async def test_missing_metric_fails_run_without_rejecting_it() -> None:
 
 async def test_refused_run_reports_blast_radius_as_not_measured() -> None:
     run = await run_experiment(FakeWorld(), build_experiment(steady_state={"latency_ms": 1}))
-    (gate,) = [g for g in run.gates if g.name == "Blast Radius Measured"]
-    assert (gate.passed, gate.message) == (None, "not measured: nothing was injected")
+    (gate,) = [gate for gate in run.gates if gate.name == "Blast Radius Measured"]
+    assert gate.passed is None
+    assert gate.message == "not measured: nothing was injected"
+
     text = build_report(run)
     assert "not measured: nothing was injected" in text
     assert "not checked: the method did not start" in text
@@ -329,9 +366,14 @@ async def test_affected_components_are_compared_with_the_intended() -> None:
         "Verdict: intended tikv1; affected tikv1, ycsb: beyond the intended radius by 1 component(s)"
         in build_report(run)
     )
-    (gate,) = [g for g in run.gates if g.name == "Blast Radius Measured"]
+
+    (gate,) = [gate for gate in run.gates if gate.name == "Blast Radius Measured"]
     assert gate.message.endswith("intended tikv1; affected tikv1, ycsb")
-    assert "affected tikv1: within the intended radius" in build_report(await run_experiment(FakeWorld()))
+
+
+async def test_run_that_affects_only_its_target_is_within_the_intended_radius() -> None:
+    run = await run_experiment(FakeWorld())
+    assert "affected tikv1: within the intended radius" in build_report(run)
 
 
 async def test_controls_wrap_every_level() -> None:
@@ -353,6 +395,7 @@ async def test_control_interrupts_the_run_and_faults_are_reverted() -> None:
 
     world = InterruptingWorld()
     run = await run_experiment(world)
+
     assert (run.status, run.exit_code, run.rollback) == (Status.FAILED, ExitCode.NOT_RUN, Outcome.COMPLETE)
     assert "interrupted by a control" in run.why
     assert world.reverted_at is not None
@@ -363,13 +406,14 @@ async def test_control_interrupts_the_run_and_faults_are_reverted() -> None:
 async def test_injections_are_reverted_with_any_rollback_strategy(strategy: str) -> None:
     data = yaml.safe_load(EXPERIMENT_TEXT)
     data["runtime"] = {"rollbacks": {"strategy": strategy}}
-    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml"))
-    assert isinstance(found, Experiment)
+    experiment = check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml"))
+
+    assert isinstance(experiment, Experiment)
     world = FakeWorld()
-    run = await run_experiment(world, found)
+    run = await run_experiment(world, experiment)
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE)
     assert world.reverted_at is not None
-    (message,) = [m.message for m in run.marks if m.what == "rollbacks"]
+    (message,) = [mark.message for mark in run.marks if mark.what == "rollbacks"]
     assert message.endswith("injected faults are always reverted")
 
 
@@ -377,7 +421,9 @@ async def test_dry_run_injects_nothing_and_evaluates_no_criteria() -> None:
     experiment = build_experiment()
     world = FakeWorld()
     run = await run_experiment(world, replace(experiment, runtime=Runtime(dry="actions")))
-    assert (run.status, world.injected) == (Status.CONFIRMED, None)
+
+    assert run.status == Status.CONFIRMED
+    assert world.injected is None
     assert "nothing was injected: a dry run (actions); no criteria were evaluated" in run.why
     assert "Dry run: actions were skipped" in build_report(run)
     assert build_journal(run)["chaos-console"]["dry"] == "actions"
@@ -399,21 +445,30 @@ async def test_a_slow_revert_does_not_count_as_service_during_the_fault() -> Non
 
     experiment = build_experiment(abort_if=["throughput < 90% for 2 s"], success_criteria=["throughput >= 50%"])
     run = await run_experiment(SlowRevertWorld(loss=1.0), experiment)
-    assert [(v.actual, v.passed) for v in run.verdicts] == [("0%", False)]
+    assert [(verdict.actual, verdict.passed) for verdict in run.verdicts] == [("0%", False)]
 
 
-async def test_revert_step_reverts_only_given_fault_type() -> None:
+def build_document_with_revert_step(reverted_kind: str) -> ExperimentDocument:
     method = [
         build_action("shuffle", "inject", {"kind": "shuffle-leader", "target": "pd-leader"}),
         build_action("kill", "inject", {"kind": "kill", "target": "tikv1"}),
-        build_action("return", "revert", {"kind": "kill"}),
+        build_action("return", "revert", {"kind": reverted_kind}),
     ]
-    experiment = check_experiment(ExperimentDocument("x.yaml", {**build_experiment().raw, "method": method}))
+    return ExperimentDocument("x.yaml", {**build_experiment().raw, "method": method})
+
+
+async def test_revert_step_reverts_only_given_fault_type() -> None:
+    experiment = check_experiment(build_document_with_revert_step("kill"))
     world = FakeWorld()
+
     await run_experiment(world, experiment)
-    assert [call for call in world.calls if call.startswith("put back")] == ["put back kill", "put back"]
-    method[2] = build_action("return", "revert", {"kind": "kil"})
-    (problem,) = check_experiment(ExperimentDocument("x.yaml", {**build_experiment().raw, "method": method}))
+
+    reverts = [call for call in world.calls if call.startswith("put back")]
+    assert reverts == ["put back kill", "put back"]  # the step, then the final revert of all faults
+
+
+def test_revert_step_with_unknown_fault_type_is_invalid() -> None:
+    (problem,) = check_experiment(build_document_with_revert_step("kil"))
     assert "the fault type to revert" in str(problem)
 
 

@@ -71,7 +71,8 @@ async def test_poor_monitoring_neither_confirms_nor_rejects(loss: float) -> None
 
 
 async def test_brief_console_starvation_does_not_fail_the_run() -> None:
-    assert (await run_experiment(LaggingConsoleWorld(seconds=3))).status is Status.CONFIRMED
+    run = await run_experiment(LaggingConsoleWorld(seconds=3))
+    assert run.status is Status.CONFIRMED
 
 
 class PdLostAfterRevertWorld(FakeWorld):

@@ -46,10 +46,12 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
         await session.start()
         if experiment.widens:  # the smaller experiment comes first
             smaller = await run_experiment(
-                RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda what, said: None
+                RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda *_: None
             )
             assert smaller.status is Status.CONFIRMED, smaller.why
-        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
+        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
+
+        # Some experiments are not expected to be confirmed on this cluster.
         if name == "domain-replica-repair":  # tests/faults/test_down_time.py has a fourth store
             assert "requires a spare store" in run.why
             return
@@ -59,10 +61,12 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
         if experiment.stale_reads:
             assert run.why.startswith("consistency violation")
             return
+
         assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
-        assert all(g.passed for g in run.gates if g.mandatory), run.gates
+        assert all(gate.passed for gate in run.gates if gate.mandatory), run.gates
         assert session.resources.actor is not None
         assert not session.resources.actor.live
+
         row = await runs.find_run(session.resources.database, run.id)
         assert row is not None
         assert has_run_files(Path(row.folder), run.id)
@@ -78,7 +82,7 @@ async def test_two_targets_need_a_confirmed_run_with_one(tmp_path: Path) -> None
     )
     try:
         await session.start()
-        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
+        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
         assert (run.exit_code, run.refused) == (ExitCode.REFUSED, "BLAST_RADIUS")
         assert not session.view().injections
     finally:
@@ -90,11 +94,12 @@ async def test_invalid_chaostoolkit_file_is_refused_before_any_action(tmp_path: 
     data = dict(load_experiment("domain-n-1").raw)
     undo = {"type": "action", "name": "undo", "provider": {"type": "python", "module": "not_there", "func": "f"}}
     experiment = check_experiment(ExperimentDocument("x.yaml", {**data, "rollbacks": [undo]}))
+
     assert isinstance(experiment, Experiment)
     session = await open_session(Options(sim=True, seed=3, speed=5, home=tmp_path, settings=Settings()))
     try:
         await session.start()
-        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
+        run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
         assert (run.exit_code, run.refused) == (ExitCode.REFUSED, "INVALID")
         assert "rollbacks/0/provider/module: could not find Python module 'not_there'" in run.why
         assert not session.view().injections
@@ -111,9 +116,9 @@ async def test_a_disarmed_session_measures_no_baseline(tmp_path: Path) -> None:
         await session.operations.revert_all("enough")
         with pytest.raises(RefusedError, match="disarmed; press A"):
             session.operations.run_experiment("domain-n-1")
-        run = await run_experiment(
-            RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda what, said: None
-        )
-        assert (run.refused, run.samples) == ("DISARMED", ())
+        run = await run_experiment(RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda *_: None)
+
+        assert run.refused == "DISARMED"
+        assert run.samples == ()
     finally:
         await session.close("the test is over")

@@ -34,6 +34,7 @@ def test_client_impact_comes_from_the_records_of_this_run() -> None:
         FaultRecord("kill tikv1", 110, injections, reverted=150, healthy=152),
     ]
     impact = summarize_result(build_run(Status.CONFIRMED, Outcome.COMPLETE), records).client_impact
+
     assert impact.startswith("kill tikv1: ")
     assert impact.endswith("healthy 2.0s after the revert")
 

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from console.boundary.caps import EXPERIMENT_FILE
 from console.experiments import library
 from console.experiments.file_format import REQUIRED_FIELDS, add_approval
-from console.experiments.parser import FileProblem, ReadingError, parse_document, read_document
+from console.experiments.parser import ExperimentDocument, FileProblem, ReadingError, parse_document, read_document
 from console.experiments.validation import check_experiment
 from console.extras.converters.importer import FILL_IN, convert_experiment
 from console.model.exit_codes import ExitCode
@@ -37,58 +37,75 @@ def build_data(**changes: Any) -> dict[str, Any]:
     return data
 
 
+def to_document(data: dict[str, Any]) -> ExperimentDocument:
+    return parse_document(yaml.safe_dump(data).encode(), "x.yaml")
+
+
 def list_problems(data: dict[str, Any]) -> list[FileProblem]:
-    found = check_experiment(parse_document(yaml.safe_dump(data, sort_keys=False).encode(), "x.yaml"))
-    assert not isinstance(found, Experiment), "it should not have been accepted"
-    return found
+    problems = check_experiment(parse_document(yaml.safe_dump(data, sort_keys=False).encode(), "x.yaml"))
+    assert not isinstance(problems, Experiment), "the invalid experiment was accepted"
+    return problems
 
 
 def find_only_problem(data: dict[str, Any]) -> FileProblem:
-    (found,) = list_problems(data)
-    return found
+    (problem,) = list_problems(data)
+    return problem
 
 
-@pytest.mark.parametrize("path", library.list_files(), ids=lambda p: p.stem)
+@pytest.mark.parametrize("path", library.list_files(), ids=lambda path: path.stem)
 def test_every_library_experiment_is_valid(path: Path) -> None:
-    found = check_experiment(read_document(path))
-    assert isinstance(found, Experiment), found
-    assert found.failure_type in ("latency", "error", "crash", "resource")
-    assert found.criteria
-    assert found.scope
-    assert found.raw["runtime"]["rollbacks"]["strategy"] == "always"
+    experiment = check_experiment(read_document(path))
+
+    assert isinstance(experiment, Experiment), experiment
+    assert experiment.failure_type in ("latency", "error", "crash", "resource")
+    assert experiment.criteria
+    assert experiment.scope
+    assert experiment.raw["runtime"]["rollbacks"]["strategy"] == "always"
 
 
 def test_library_covers_every_type_and_scope() -> None:
     """It has every type and scope; N-1, N-2, most critical, each tier, load and more."""
-    found = [check_experiment(read_document(p)) for p in library.list_files()]
-    assert len(found) >= 20
-    experiments = [e for e in found if isinstance(e, Experiment)]
-    assert {e.type for e in experiments} == {"Infrastructure", "Schedule", "Data"}
+    results = [check_experiment(read_document(path)) for path in library.list_files()]
+    assert len(results) >= 20
+
+    experiments = [result for result in results if isinstance(result, Experiment)]
+    assert {experiment.type for experiment in experiments} == {"Infrastructure", "Schedule", "Data"}
+
     scopes = {"db-failure", "service-degradation", "load", "dependency", "recovery-time", "blast-radius"}
-    assert {e.scope for e in experiments} == scopes
-    names = {e.name for e in experiments}
+    assert {experiment.scope for experiment in experiments} == scopes
+
+    names = {experiment.name for experiment in experiments}
     wanted = {"domain-n-1", "domain-n-2", "domain-n-1-critical", "domain-super-spreader", "blast-measure"}
     assert wanted | {"tier-control-plane", "tier-storage", "tier-client"} <= names
 
 
 def test_operator_can_approve_an_experiment() -> None:
-    """The operator is added to the approvers in the file. An empty name is not an approval."""
-    document = parse_document(yaml.safe_dump(build_data(experiment_type="Data")).encode(), "x.yaml")
-    assert not isinstance(check_experiment(add_approval(document, "")), Experiment)
-    found = check_experiment(add_approval(document, "ann"))
-    assert isinstance(found, Experiment)
-    assert found.approved_by == "ann"
-    named = parse_document(yaml.safe_dump(build_data(approved_by="bo")).encode(), "x.yaml")
-    again = check_experiment(add_approval(add_approval(named, "ann"), "ann"))
-    assert isinstance(again, Experiment)
-    assert again.approved_by == "bo, ann, ann"
+    document = to_document(build_data(experiment_type="Data"))
+    experiment = check_experiment(add_approval(document, "ann"))
+    assert isinstance(experiment, Experiment)
+    assert experiment.approved_by == "ann"
+
+
+def test_empty_name_is_not_an_approval() -> None:
+    document = to_document(build_data(experiment_type="Data"))
+    result = check_experiment(add_approval(document, ""))
+    assert not isinstance(result, Experiment)
+
+
+def test_each_approval_is_appended_to_those_in_the_file() -> None:
+    document = to_document(build_data(approved_by="bo"))
+    approved_twice = add_approval(add_approval(document, "ann"), "ann")
+    experiment = check_experiment(approved_twice)
+
+    assert isinstance(experiment, Experiment)
+    assert experiment.approved_by == "bo, ann, ann"
 
 
 @pytest.mark.parametrize("field", REQUIRED_FIELDS)
 def test_each_required_field_has_its_own_message(field: str) -> None:
-    found = find_only_problem(build_data(**{field: None}))
-    assert (found.field, found.exit_code) == (field, ExitCode.USAGE)
-    assert "missing" in found.message
+    problem = find_only_problem(build_data(**{field: None}))
+    assert (problem.field, problem.exit_code) == (field, ExitCode.USAGE)
+    assert "missing" in problem.message
 
 
 @pytest.mark.parametrize(
@@ -124,15 +141,13 @@ def test_each_required_field_has_its_own_message(field: str) -> None:
     ],
 )
 def test_each_mistake_has_its_own_message(changes: dict[str, Any], exit_code: int, code: str, message: str) -> None:
-    found = find_only_problem(build_data(**changes))
-    assert (found.exit_code, found.code) == (exit_code, code)
-    assert message in found.message
+    problem = find_only_problem(build_data(**changes))
+    assert (problem.exit_code, problem.code) == (exit_code, code)
+    assert message in problem.message
 
 
 def test_600_seconds_pass_and_601_do_not() -> None:
-    assert isinstance(
-        check_experiment(parse_document(yaml.safe_dump(build_data(duration=600)).encode(), "x.yaml")), Experiment
-    )
+    assert isinstance(check_experiment(to_document(build_data(duration=600))), Experiment)
     assert find_only_problem(build_data(duration=601)).field == "duration"
 
 
@@ -140,18 +155,24 @@ def test_numbers_may_have_a_unit() -> None:
     data = build_data(duration="1m30s", baseline_s="5 s", steady_state={"latency_ms": "0.1s", "errors_percent": "5%"})
     arguments = data["method"][0]["provider"]["arguments"]
     arguments.update(kind="latency", duration="1m", params={"delay": "0.2s"})
-    found = check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml"))
-    assert isinstance(found, Experiment), found
-    assert (found.duration_s, found.baseline_s, found.limits.latency_ms, found.limits.errors_percent) == (90, 5, 100, 5)
-    assert (found.method[0].duration_s, found.method[0].params) == (60, {"delay": 200})
+    experiment = check_experiment(to_document(data))
+
+    assert isinstance(experiment, Experiment), experiment
+    assert experiment.duration_s == 90
+    assert experiment.baseline_s == 5
+    assert experiment.limits.latency_ms == 100
+    assert experiment.limits.errors_percent == 5
+    assert experiment.method[0].duration_s == 60
+    assert experiment.method[0].params == {"delay": 200}
 
 
 def test_mistake_names_the_line_of_its_field() -> None:
     text = EXPERIMENT_TEXT.replace("duration: 40\n", "duration: 601\n")
     line = next(n for n, row in enumerate(text.splitlines(), 1) if row.strip() == "duration: 601")
-    found = check_experiment(parse_document(text.encode(), "x.yaml"))
-    assert isinstance(found, list)
-    assert found[0].where == f"x.yaml:{line}"
+    problems = check_experiment(parse_document(text.encode(), "x.yaml"))
+
+    assert isinstance(problems, list)
+    assert problems[0].where == f"x.yaml:{line}"
 
 
 def test_json_is_accepted_like_yaml() -> None:
@@ -174,9 +195,10 @@ def test_injections_are_checked_too(argument: str, value: Any, message: str) -> 
 
 
 def test_all_problems_are_reported_in_file_order() -> None:
-    found = list_problems(build_data(duration=601, environment="production", rollback_plan=None))
-    assert {p.field for p in found} == {"duration", "environment", "rollback_plan"}
-    lines = [int(p.where.rpartition(":")[2]) for p in found]
+    problems = list_problems(build_data(duration=601, environment="production", rollback_plan=None))
+    assert {problem.field for problem in problems} == {"duration", "environment", "rollback_plan"}
+
+    lines = [int(problem.where.rpartition(":")[2]) for problem in problems]
     assert lines == sorted(lines)
 
 
@@ -220,17 +242,21 @@ def test_foreign_file_is_imported() -> None:
         "method": [{"type": "action", "name": "a", "provider": {"type": "process", "path": "true"}}],
         "rollbacks": [{"type": "action", "name": "undo it", "provider": {"type": "process", "path": "true"}}],
     }
+
+    # The import keeps all original fields, and adds placeholders for the console's.
     text = convert_experiment(parse_document(json.dumps(foreign_data).encode(), "theirs.json"))
     data = yaml.safe_load(text)
     assert {k: data[k] for k in foreign_data} == foreign_data
     assert FILL_IN in text
-    fields = {p.field for p in list_problems(data)}
+    fields = {problem.field for problem in list_problems(data)}
     assert {"experiment_type", "target_component", "hypothesis", "environment"} <= fields
     block = data["extensions"][0]
     assert block["rollback_plan"] == ["undo it"]
+
+    # Filling in the placeholders makes the file valid.
     block |= {"experiment_type": "Infrastructure", "hypothesis": "When x, it should y", "environment": "test"}
     block["target_component"] = "tikv1"
-    assert isinstance(check_experiment(parse_document(yaml.safe_dump(data).encode(), "x.yaml")), Experiment)
+    assert isinstance(check_experiment(to_document(data)), Experiment)
 
 
 def build_file(**changes: Any) -> dict[str, Any]:
@@ -253,47 +279,68 @@ def build_file(**changes: Any) -> dict[str, Any]:
     ],
 )
 def test_unknown_strategy_is_named(changes: dict[str, Any], field: str, message: str) -> None:
-    found = find_only_problem(build_file(**changes))
-    assert (found.field, found.exit_code) == (field, ExitCode.USAGE)
-    assert message in found.message
+    problem = find_only_problem(build_file(**changes))
+    assert (problem.field, problem.exit_code) == (field, ExitCode.USAGE)
+    assert message in problem.message
+
+
+# "continously" is an accepted misspelling.
+RUNTIME = {"hypothesis": {"strategy": "continously", "frequency": 2, "fail_fast": True}, "rollbacks": None}
+
+
+def test_strategies_are_read_from_the_file() -> None:
+    experiment = check_experiment(to_document(build_file(runtime=RUNTIME)))
+
+    assert isinstance(experiment, Experiment)
+    assert experiment.runtime.hypothesis == "continuously"
+    assert experiment.runtime.frequency_s == 2.0
+    assert experiment.runtime.fail_fast is True
+    assert experiment.runtime.rollbacks == "default"
 
 
 def test_command_line_overrides_the_strategies_of_the_file() -> None:
-    runtime = {"hypothesis": {"strategy": "continously", "frequency": 2, "fail_fast": True}, "rollbacks": None}
-    raw = yaml.safe_dump(build_file(runtime=runtime)).encode()
-    found = check_experiment(parse_document(raw, "x.yaml"))
-    assert isinstance(found, Experiment)
-    assert (found.runtime.hypothesis, found.runtime.frequency_s, found.runtime.fail_fast) == ("continuously", 2.0, True)
-    assert found.runtime.rollbacks == "default"
-    found = check_experiment(
-        parse_document(raw, "x.yaml"), {"hypothesis": "skip", "rollbacks": "never", "fail_fast": None}
-    )
-    assert isinstance(found, Experiment)
-    assert (found.runtime.hypothesis, found.runtime.fail_fast, found.runtime.rollbacks) == ("skip", True, "never")
+    overrides = {"hypothesis": "skip", "rollbacks": "never", "fail_fast": None}
+
+    experiment = check_experiment(to_document(build_file(runtime=RUNTIME)), overrides)
+
+    assert isinstance(experiment, Experiment)
+    assert experiment.runtime.hypothesis == "skip"
+    assert experiment.runtime.rollbacks == "never"
+    assert experiment.runtime.fail_fast is True  # None keeps the file's value.
 
 
-def test_variables_are_substituted_in_pauses_and_injections(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Variables work in pauses and in injections, and values of the command line win over the file's."""
+@pytest.fixture
+def data_with_variables(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     monkeypatch.setenv("REST", "3")
     data = build_file(configuration={"settle": 2, "rest": {"type": "env", "key": "REST"}, "kind": "kill", "long": 30})
     step = data["method"][0]
     step["pauses"] = {"before": "${settle}", "after": "${rest}"}
     step["provider"]["arguments"] |= {"kind": "${kind}", "duration": "${long}"}
-    raw = yaml.safe_dump(data).encode()
-    found = check_experiment(parse_document(raw, "x.yaml"))
-    assert isinstance(found, Experiment), found
-    (parsed,) = found.method
-    assert (parsed.before_s, parsed.after_s, parsed.kind, parsed.duration_s) == (2.0, 3.0, "kill", 30.0)
-    found = check_experiment(parse_document(raw, "x.yaml"), {"variables": {"configuration": {"settle": 5}}})
-    assert isinstance(found, Experiment), found
-    assert found.method[0].before_s == 5.0
-    del data["configuration"]["settle"]
-    assert find_only_problem(data).field == "method/0/pauses"
+    return data
+
+
+def test_variables_are_substituted_in_pauses_and_injections(data_with_variables: dict[str, Any]) -> None:
+    experiment = check_experiment(to_document(data_with_variables))
+    assert isinstance(experiment, Experiment), experiment
+    (step,) = experiment.method
+    assert (step.before_s, step.after_s) == (2.0, 3.0)
+    assert (step.kind, step.duration_s) == ("kill", 30.0)
+
+
+def test_command_line_variable_overrides_the_file(data_with_variables: dict[str, Any]) -> None:
+    experiment = check_experiment(to_document(data_with_variables), {"variables": {"configuration": {"settle": 5}}})
+    assert isinstance(experiment, Experiment), experiment
+    assert experiment.method[0].before_s == 5.0
+
+
+def test_undefined_variable_is_reported_where_it_is_used(data_with_variables: dict[str, Any]) -> None:
+    del data_with_variables["configuration"]["settle"]
+    assert find_only_problem(data_with_variables).field == "method/0/pauses"
 
 
 @pytest.mark.parametrize("changes", [{"runtime": None}, {"extensions": None}, {"rollbacks": None}, {"runtime": {}}])
 def test_import_treats_null_as_absent(changes: dict[str, Any]) -> None:
-    data = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(build_file(**changes)).encode(), "x.yaml")))
+    data = yaml.safe_load(convert_experiment(to_document(build_file(**changes))))
     assert data["runtime"]["rollbacks"]["strategy"] == "always"
     assert data["extensions"][0]["name"] == "chaos-console"
 
@@ -301,10 +348,10 @@ def test_import_treats_null_as_absent(changes: dict[str, Any]) -> None:
 @pytest.mark.parametrize(("name", "value"), [("runtime", "default"), ("extensions", 5), ("runtime", [])])
 def test_file_that_cannot_take_the_extension_is_a_one_line_error(name: str, value: Any) -> None:
     with pytest.raises(ReadingError, match=f"x.yaml:[0-9]+: {name}: expected a "):
-        convert_experiment(parse_document(yaml.safe_dump(build_file(**{name: value})).encode(), "x.yaml"))
+        convert_experiment(to_document(build_file(**{name: value})))
 
 
 def test_a_rollback_that_is_a_reference_keeps_its_name() -> None:
     foreign_data = {**build_file(), "rollbacks": [{"ref": "note"}, {"name": "back"}, 5], "extensions": []}
-    data = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(foreign_data).encode(), "x.yaml")))
+    data = yaml.safe_load(convert_experiment(to_document(foreign_data)))
     assert data["extensions"][0]["rollback_plan"] == ["note", "back"]

@@ -64,8 +64,8 @@ from tests.conftest import RECORDS
 from tests.consistency.histories import format_lines, generate_case
 from tests.diagnose.model_answers import KILL_BUNDLE, build_answer
 from tests.extras.converters.source_files import FILES_OF_OTHER_TOOLS
-from tests.extras.watch.chat.bench import DISCORD_SETTINGS, Bench, sign_discord_request
-from tests.extras.watch.chat.bench import build_interaction as slash_command
+from tests.extras.watch.chat.fake_chat import DISCORD_SETTINGS, FakeChat, sign_discord_request
+from tests.extras.watch.chat.fake_chat import build_interaction as slash_command
 from tests.extras.watch.github.payloads import PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
 
 from .flights import generate_flights, run_flight, shrink_flight
@@ -314,7 +314,7 @@ def answer_interaction(given: Any) -> None:
     """Handle a Discord interaction that has a valid signature."""
     with contextlib.suppress(ValueError, ForbiddenError):
         asyncio.run(
-            Discord(DISCORD_SETTINGS, Bench().commands, LateAnswers()).handle_request(*sign_discord_request(given))
+            Discord(DISCORD_SETTINGS, FakeChat().commands, LateAnswers()).handle_request(*sign_discord_request(given))
         )
 
 

@@ -13,6 +13,7 @@ import pytest
 from console.application.verify_command import VerifyAttempt, VerifyCommand
 from console.cli import app, rehearse
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from console.session.live import Session
 from console.session.simulation.world_lab import WorldLab
 
@@ -22,6 +23,8 @@ pytestmark = pytest.mark.thorough
 
 
 def after_injection(*, number: int = 1, crash: str = "", interrupt_s: float | None = None) -> Script:
+    """Return a script that waits for the nth injection, then optionally crashes a server and presses Ctrl+C."""
+
     async def script(session: Session, interrupt) -> None:
         await wait_for_injections(session, number)
         if crash:
@@ -35,6 +38,8 @@ def after_injection(*, number: int = 1, crash: str = "", interrupt_s: float | No
 
 @pytest.fixture
 def run_app_test(tmp_path: Path, monkeypatch, capsys):
+    """Return a function that runs `app test` alongside a script, and returns the JSON and JUnit reports."""
+
     def run_command(
         script: Script, faults: str, *options: str, url: str = "sim:healthy"
     ) -> tuple[dict, ET.ElementTree]:
@@ -48,23 +53,28 @@ def run_app_test(tmp_path: Path, monkeypatch, capsys):
     return run_command
 
 
-@pytest.mark.parametrize(("interrupt_s", "code"), [(None, 1), (5, 130)])
+@pytest.mark.parametrize(("interrupt_s", "code"), [(None, ExitCode.CHECK_FAILED), (5, ExitCode.INTERRUPTED)])
 def test_server_crash_fails_app_test(run_app_test, interrupt_s: float | None, code: int) -> None:
     report, junit = run_app_test(after_injection(crash="pd2", interrupt_s=interrupt_s), "store-kill")
-    assert (report["result"], report["exit_code"], report["faults"][0]["verdict"]) == ("FAIL", code, "server crashed")
+
+    assert report["result"] == "FAIL"
+    assert report["exit_code"] == code
+    assert report["faults"][0]["verdict"] == "server crashed"
     assert "pd2 crashed" in junit.find(".//failure").text
 
 
 def test_interrupt_keeps_failed_revert(run_app_test, monkeypatch) -> None:
     break_server_start(monkeypatch)
     report, junit = run_app_test(after_injection(interrupt_s=5), "store-kill")
-    assert (report["exit_code"], report["faults"][0]["rollback"]) == (4, "FAILED")
+    assert report["exit_code"] == ExitCode.ROLLBACK
+    assert report["faults"][0]["rollback"] == "FAILED"
     assert junit.find(".//error[@type='exit 4']") is not None
 
 
 def test_interrupt_keeps_missed_deadline(run_app_test) -> None:
     report, _ = run_app_test(after_injection(interrupt_s=35), "pd-leader-pause", url="sim:stuck")
-    assert (report["result"], report["exit_code"]) == ("FAIL", 130)
+    assert report["result"] == "FAIL"
+    assert report["exit_code"] == ExitCode.INTERRUPTED
 
 
 def test_interrupt_keeps_data_damage(run_app_test, monkeypatch) -> None:
@@ -83,21 +93,25 @@ def test_interrupt_keeps_data_damage(run_app_test, monkeypatch) -> None:
         monkeypatch.setattr(session.actor, "record_action", record_slowly)
 
     report, junit = run_app_test(interrupt_on_damage, "pd-leader-transfer", "--verify", "audit")
-    assert (report["result"], report["exit_code"], report["data"]["output"]) == ("FAIL", 130, ["lost"])
+
+    assert report["result"] == "FAIL"
+    assert report["exit_code"] == ExitCode.INTERRUPTED
+    assert report["data"]["output"] == ["lost"]
     assert junit.find(".//testcase[@name='verify_failures = 0']/failure") is not None
 
 
 def test_interrupt_after_passed_fault_is_inconclusive(run_app_test) -> None:
     faults = "store-kill,pd-leader-transfer,rolling-restart"
     report, junit = run_app_test(after_injection(number=2, interrupt_s=3), faults)
-    assert (report["result"], [row["result"] for row in report["faults"]]) == (
-        "INCONCLUSIVE",
-        ["PASS", "ERROR", "SKIP"],
-    )
+    assert report["result"] == "INCONCLUSIVE"
+    assert [row["result"] for row in report["faults"]] == ["PASS", "ERROR", "SKIP"]
     assert junit.find("testsuite[@name='pd-leader-transfer']//property[@name='outage_s'][@value='0.0']") is None
 
 
-@pytest.mark.parametrize(("interrupt_s", "can_revert", "code"), [(None, True, 1), (5, True, 130), (5, False, 4)])
+@pytest.mark.parametrize(
+    ("interrupt_s", "can_revert", "code"),
+    [(None, True, ExitCode.CHECK_FAILED), (5, True, ExitCode.INTERRUPTED), (5, False, ExitCode.ROLLBACK)],
+)
 def test_rehearsal_keeps_crash_and_revert(monkeypatch, capsys, interrupt_s, can_revert: bool, code: int) -> None:
     use_virtual_time(monkeypatch, rehearse, after_injection(crash="pd2", interrupt_s=interrupt_s))
     monkeypatch.setattr(WorldLab, "take_snapshot", AsyncMock(return_value={}))
@@ -107,5 +121,6 @@ def test_rehearsal_keeps_crash_and_revert(monkeypatch, capsys, interrupt_s, can_
     exit_code = run(["experiment", "rehearse", "domain-n-1", "--sim", "--json", "--for", "10"])
 
     (step,) = json.loads(capsys.readouterr().out)
-    assert (exit_code, step["outcome"]) == (code, "COMPLETE" if can_revert else "FAILED")
+    assert exit_code == code
+    assert step["outcome"] == ("COMPLETE" if can_revert else "FAILED")
     assert "no-crashes" in [check["name"] for check in step["checks"] if check["status"] == "fail"]

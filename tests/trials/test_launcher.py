@@ -31,6 +31,8 @@ TIMEOUT_S = 1000  # Virtual seconds.
 
 @pytest.fixture
 def run_in_session(tmp_path):
+    """Return a function that runs `script(session)` in a new simulated session."""
+
     def run(script, **options):
         async def open_and_run():
             session = await open_session(Options(sim=True, seed=1, home=tmp_path, **options))
@@ -60,7 +62,9 @@ async def wait_for_result(session):
 def test_result_matches_the_dashboard_and_is_stored(run_in_session):
     async def script(session):
         await start_test(session, "store-kill")
-        assert (await session.live.launcher.plan(Task.DEMO)).problem == TEST_RUNNING
+        plan = await session.live.launcher.plan(Task.DEMO)
+        assert plan.problem == TEST_RUNNING
+
         checklist = await wait_for_result(session)
         (row,) = checklist.rows
         assert checklist.verdict == "PASS"
@@ -76,11 +80,14 @@ def test_kill_switch_stops_the_test_and_keeps_its_results(run_in_session):
         await start_test(session, "store-kill", "store-pause", "pd-leader-kill")
         await wait_for_injections(session, count=2)
         await asyncio.sleep(5)
+
         await session.live.revert_all("kill switch")
         checklist = await wait_for_result(session)
         assert [row.verdict for row in checklist.rows] == ["PASS", "INCONCLUSIVE", "SKIP"]
         assert ("Stopped", "the kill switch was used") in checklist.notes
-        assert "press A" in (await session.live.launcher.plan(Task.CLUSTER_TEST)).problem
+
+        plan = await session.live.launcher.plan(Task.CLUSTER_TEST)
+        assert "press A" in plan.problem
 
     run_in_session(script)
 
@@ -90,6 +97,7 @@ def test_stopped_test_leaves_no_workload(run_in_session, delay_s):
     async def script(session):
         await start_test(session, "zone-kill")
         await asyncio.sleep(delay_s)
+
         await session.actor.disarm("another console")
         checklist = await wait_for_result(session)
         assert checklist.summary.status is CheckStatus.UNKNOWN
@@ -102,6 +110,7 @@ def test_quitting_reverts_and_saves_the_test(run_in_session, tmp_path):
     async def script(session):
         await start_test(session, "store-kill", "store-pause")
         await wait_for_injections(session)
+
         await session.close("quit")
         assert [injection.state.undone for injection in session.actor.injections] == [True]
 
@@ -129,9 +138,11 @@ def test_result_is_saved_if_the_session_closes_as_the_workload_stops(run_in_sess
 def test_running_workload_is_replaced_during_the_test(run_in_session):
     async def script(session):
         await session.builtin_load.start(LoadRequest(workload="c"))
+
         await start_test(session, "tidb-pause")
         await wait_for_injections(session)
         assert session.builtin_load.state.workload == session.settings.load.workload != "c"
+
         checklist = await wait_for_result(session)
         assert checklist.verdict == "FAIL"  # The usual workload would time out and pass.
         assert session.builtin_load.is_running
@@ -144,6 +155,7 @@ def test_fault_since_the_plan_prevents_the_start(run_in_session):
     async def script(session):
         plan = await session.live.launcher.plan(Task.CLUSTER_TEST)
         await session.live.inject(InjectionRequest("pause", "tikv1"))
+
         with pytest.raises(RefusedError, match="a fault is active"):
             session.live.launcher.start(plan, ["store-kill"])
 
@@ -154,7 +166,8 @@ def test_fault_since_the_plan_prevents_the_start(run_in_session):
 def test_app_test_judges_the_app_of_the_session(run_in_session, url, verdict):
     async def script(session):
         await start_test(session, "pd-leader-pause", task=Task.APP_TEST)
-        assert (await wait_for_result(session)).verdict == verdict
+        checklist = await wait_for_result(session)
+        assert checklist.verdict == verdict
 
     run_in_session(script, application=ApplicationSettings(url))
 
@@ -170,7 +183,7 @@ def test_commands_of_a_simulated_session_stay_on_the_simulator(run_in_session):
 
 @pytest.mark.parametrize("seed", range(2))
 def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     keys = [*"nfFyCeRAazv3jk", "enter", "enter", "escape", "escape", "escape", "space", "tab", "right"]
 
     async def script(session):
@@ -178,10 +191,11 @@ def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
             await start_test(session, "store-kill")
             ui.app.tick()
             while not any(row.phase == "rejoining" for row in session.view().checklist.rows):
-                ui.app.post_message(Key(chance.choice(keys), None))
+                ui.app.post_message(Key(rng.choice(keys), None))
                 await asyncio.sleep(0.4)
             assert not ui.app.error_places
-        assert (await wait_for_result(session)).verdict == "PASS"
+        checklist = await wait_for_result(session)
+        assert checklist.verdict == "PASS"
         assert len(session.actor.injections) == 1
 
     run_in_session(script)
@@ -194,8 +208,10 @@ def test_app_test_does_not_start_on_damaged_data(run_in_session, monkeypatch):
     async def script(session):
         await session.application.wait_until_ready()
         verify.return_value = VerifyAttempt("exit code 1")
+
         await start_test(session, "store-kill", task=Task.APP_TEST)
-        assert "verify command fails" in (await wait_for_result(session)).summary.verdict
+        checklist = await wait_for_result(session)
+        assert "verify command fails" in checklist.summary.verdict
         assert not session.actor.injections
 
     run_in_session(script, application=ApplicationSettings("sim:healthy", verify="audit"))

@@ -12,6 +12,7 @@ from console.experiments.runs.harness import RunHarness
 from console.experiments.validation import check_experiment
 from console.faults.kind import Undo
 from console.faults.revert_procedure import RevertPace
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.fault import Outcome, Refusal
 from console.platforms.docker.lab import DockerLab
@@ -27,11 +28,11 @@ from tests.support.unhurried import relax_deadlines
 
 
 def build_experiment() -> Experiment:
-    whole = build_short_experiment("domain-n-1", duration=30, baseline_s=6)
-    whole["method"].append({"type": "action", "name": "theirs", "provider": {"type": "process", "path": "true"}})
-    found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "n1.yaml"))
-    assert isinstance(found, Experiment)
-    return found
+    data = build_short_experiment("domain-n-1", duration=30, baseline_s=6)
+    data["method"].append({"type": "action", "name": "theirs", "provider": {"type": "process", "path": "true"}})
+    experiment = check_experiment(parse_document(yaml.safe_dump(data).encode(), "n1.yaml"))
+    assert isinstance(experiment, Experiment)
+    return experiment
 
 
 @pytest.mark.thorough
@@ -52,17 +53,23 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
         assert session.resources.actor is not None
         session.resources.actor._scheduler._pace = RevertPace(stable_s=0.4, poll_s=0.05)
         rehearsal = Rehearsal(RunHarness(session, tmp_path), build_experiment(), record_step)
+
+        # Planning injects nothing.
         for _ in range(4):  # on a busy machine the guard may refuse because monitoring is stale
             await session.wait_until(lambda: is_calm(session), 60)
-            planned, theirs = await rehearsal.plan_steps()
-            if planned.refusal is None:
+            kill_step, foreign_step = await rehearsal.plan_steps()
+            if kill_step.refusal is None:
                 break
-        assert (planned.refusal, len(planned.targets), choose_exit_code([planned, theirs])) == (None, 1, 0)
-        assert "docker start" in planned.undo
+        assert kill_step.refusal is None
+        assert len(kill_step.targets) == 1
+        assert choose_exit_code([kill_step, foreign_step]) == ExitCode.OK
+        assert "docker start" in kill_step.undo
         assert not session.view().injections
+
+        # Rehearse with the real revert, then with one that is not idempotent.
         await _check_complete(rehearsal, reported)
         await _check_not_idempotent(session, rehearsal, monkeypatch)
-        assert [r.action for r in await audit.read_rows(db)].count("rehearse") >= 2
+        assert [row.action for row in await audit.read_rows(db)].count("rehearse") >= 2
         assert not session.resources.actor.live
     finally:
         await db.close()
@@ -72,24 +79,24 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
 def is_calm(session: Session) -> bool:
     """Return whether a rehearsal may begin: a busy machine may have caused an incident, which has to end first."""
     view = session.view()
-    return view.level.value == "GREEN" and all(i.ended is not None for i in view.incidents)
+    return view.level.value == "GREEN" and all(incident.ended is not None for incident in view.incidents)
 
 
 async def run_rehearsal(rehearsal: Rehearsal, hold_s: float) -> list[RehearsedStep]:
     """Run the rehearsal, again if the guard refused it because the machine is busy."""
     for _ in range(4):
         await rehearsal._session.wait_until(lambda: is_calm(rehearsal._session), 60)
-        done = await rehearsal.run(hold_s)
-        if done[0].refusal is None or done[0].refusal.code not in ("NOT_STEADY", "STALE_MONITORING", "QUORUM"):
+        steps = await rehearsal.run(hold_s)
+        if steps[0].refusal is None or steps[0].refusal.code not in ("NOT_STEADY", "STALE_MONITORING", "QUORUM"):
             break
-    return done
+    return steps
 
 
 async def _check_complete(rehearsal: Rehearsal, reported: list[tuple[str, str]]) -> None:
-    done = await run_rehearsal(rehearsal, 2)
+    steps = await run_rehearsal(rehearsal, hold_s=2)
     del reported[:-4]  # drop the lines of refused attempts
-    assert [(d.outcome, d.refusal) for d in done] == [(Outcome.COMPLETE, None), (None, None)], done
-    assert choose_exit_code(done) == 0
+    assert [(step.outcome, step.refusal) for step in steps] == [(Outcome.COMPLETE, None), (None, None)], steps
+    assert choose_exit_code(steps) == ExitCode.OK
     assert [what for what, _ in reported] == ["steady state", "injected", "put back", "second revert"]
     assert reported[-1][1] == "COMPLETE: no changes"
 
@@ -103,23 +110,26 @@ async def _check_not_idempotent(session: Session, rehearsal: Rehearsal, monkeypa
 
     monkeypatch.setattr(kill, "revert", restart)
     assert await session.wait_until(lambda: session.view().level.value == "GREEN", 30)
-    done = await run_rehearsal(rehearsal, 1)
-    assert choose_exit_code(done) == 4, done
-    assert done[0].message.startswith("the second revert changed tikv")
+    steps = await run_rehearsal(rehearsal, hold_s=1)
+    assert choose_exit_code(steps) == ExitCode.ROLLBACK, steps
+    assert steps[0].message.startswith("the second revert changed tikv")
 
 
 @pytest.mark.parametrize(
-    ("done", "code"),
+    ("steps", "code"),
     [
-        ([], 0),
-        ([RehearsedStep("a", "", outcome=Outcome.COMPLETE), RehearsedStep("b", "")], 0),
-        ([RehearsedStep("a", "", refusal=Refusal("QUORUM", "x"))], 3),
-        ([RehearsedStep("a", "", refusal=Refusal("NOT_APPLIED", "x"))], 6),
-        ([RehearsedStep("a", "", refusal=Refusal("QUORUM", "x")), RehearsedStep("b", "", outcome=Outcome.PARTIAL)], 4),
+        ([], ExitCode.OK),
+        ([RehearsedStep("a", "", outcome=Outcome.COMPLETE), RehearsedStep("b", "")], ExitCode.OK),
+        ([RehearsedStep("a", "", refusal=Refusal("QUORUM", "x"))], ExitCode.REFUSED),
+        ([RehearsedStep("a", "", refusal=Refusal("NOT_APPLIED", "x"))], ExitCode.NOT_RUN),
+        (
+            [RehearsedStep("a", "", refusal=Refusal("QUORUM", "x")), RehearsedStep("b", "", outcome=Outcome.PARTIAL)],
+            ExitCode.ROLLBACK,
+        ),
     ],
 )
-def test_rehearsal_result_sets_the_exit_code(done: list[RehearsedStep], code: int) -> None:
-    assert choose_exit_code(done) == code
+def test_rehearsal_result_sets_the_exit_code(steps: list[RehearsedStep], code: int) -> None:
+    assert choose_exit_code(steps) == code
 
 
 def test_differences_list_the_changed_keys() -> None:

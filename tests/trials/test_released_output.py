@@ -11,6 +11,7 @@ import pytest
 
 from console.cli import app, rehearse
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from console.session.simulation.world_lab import WorldLab
 
 from .virtual_commands import break_server_start, use_virtual_time
@@ -29,10 +30,17 @@ STEP_KEYS = "step what targets undo said outcome refused"
 @pytest.mark.parametrize(
     ("url", "fault", "code", "overall", "values", "junit_tags"),
     [
-        ("sim:healthy", "pd-leader-transfer", 0, "PASS", ("PASS", "survived", "COMPLETE"), []),
-        ("sim:stuck", "pd-leader-pause", 1, "FAIL", ("FAIL", "only after the revert", "COMPLETE"), ["failure"]),
-        ("sim:healthy", "store-kill", 4, "INCONCLUSIVE", ("ERROR", "not judged", "FAILED"), ["error"]),
-        ("sim:healthy", "tidb-kill", 3, "INCONCLUSIVE", ("SKIP", "not played", "COMPLETE"), ["skipped"]),
+        ("sim:healthy", "pd-leader-transfer", ExitCode.OK, "PASS", ("PASS", "survived", "COMPLETE"), []),
+        (
+            "sim:stuck",
+            "pd-leader-pause",
+            ExitCode.CHECK_FAILED,
+            "FAIL",
+            ("FAIL", "only after the revert", "COMPLETE"),
+            ["failure"],
+        ),
+        ("sim:healthy", "store-kill", ExitCode.ROLLBACK, "INCONCLUSIVE", ("ERROR", "not judged", "FAILED"), ["error"]),
+        ("sim:healthy", "tidb-kill", ExitCode.REFUSED, "INCONCLUSIVE", ("SKIP", "not played", "COMPLETE"), ["skipped"]),
     ],
 )
 def test_app_test_output(tmp_path: Path, monkeypatch, capsys, *, url, fault, code, overall, values, junit_tags) -> None:
@@ -46,17 +54,25 @@ def test_app_test_output(tmp_path: Path, monkeypatch, capsys, *, url, fault, cod
     (row,) = report["faults"]
     assert report.keys() >= set(APP_KEYS.split())
     assert row.keys() >= set(FAULT_KEYS.split())
-    assert (exit_code, report["exit_code"], report["result"]) == (code, code, overall)
+    assert exit_code == code
+    assert report["exit_code"] == code
+    assert report["result"] == overall
     assert (row["result"], row["verdict"], row["rollback"]) == values
     assert report["data"] == {"status": "not checked", "first_failed_after": None, "output": []}
+
     verdict, *others = ET.parse(junit).iter("testcase")
-    assert (verdict.get("classname"), verdict.get("name")) == (fault, "verdict")
+    assert verdict.get("classname") == fault
+    assert verdict.get("name") == "verdict"
     assert [child.tag for child in verdict if child.tag != "system-out"] == junit_tags
+
     names = ["app_lag <= 10 s", "verify_failures = 0"] if row["run"] else ["runs to completion"]
     assert [case.get("name") for case in others] == names
 
 
-@pytest.mark.parametrize(("options", "code", "outcome"), [([], 0, "COMPLETE"), ([], 4, "FAILED"), (["--dry"], 0, None)])
+@pytest.mark.parametrize(
+    ("options", "code", "outcome"),
+    [([], ExitCode.OK, "COMPLETE"), ([], ExitCode.ROLLBACK, "FAILED"), (["--dry"], ExitCode.OK, None)],
+)
 def test_rehearsal_output(monkeypatch, capsys, options: list[str], code: int, outcome: str | None) -> None:
     use_virtual_time(monkeypatch, rehearse)
     monkeypatch.setattr(WorldLab, "take_snapshot", AsyncMock(return_value={}))
@@ -66,5 +82,9 @@ def test_rehearsal_output(monkeypatch, capsys, options: list[str], code: int, ou
     exit_code = run(["experiment", "rehearse", "domain-n-1", "--sim", "--json", *options])
 
     (step,) = json.loads(capsys.readouterr().out)
+
     assert step.keys() >= set(STEP_KEYS.split())
-    assert (exit_code, step["outcome"], step["refused"], len(step["targets"])) == (code, outcome, None, 1)
+    assert exit_code == code
+    assert step["outcome"] == outcome
+    assert step["refused"] is None
+    assert len(step["targets"]) == 1

@@ -64,8 +64,10 @@ class KillTrial(Trial):
 
 
 def run_trial(*targets: str, cluster: ClusterSpec | None = None, **actions: Callable) -> KillTrial:
+    """Run a trial that kills each target. Each keyword names a phase, and gives a callback for its start."""
+
     async def run() -> KillTrial:
-        async with open_virtual_session(1, limit=3, cluster=cluster) as session:
+        async with open_virtual_session(seed=1, limit=3, cluster=cluster) as session:
             trial = KillTrial(RunHarness(session, Path()), targets, actions)
             await asyncio.wait([trial.task])
             instances = await session.actor.lab.list_instances()
@@ -96,8 +98,11 @@ def slow_kill(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_phases_repeat_for_each_fault() -> None:
     trial = run_trial("tikv0", "pd1")
+
     assert trial.phases == ["prepare", *["inject", "hold", "revert", "recover"] * 2, "check"]
-    assert (trial.status, trial.servers_down, len(trial.evidence.reverts)) == ("pass", [], 2)
+    assert trial.status == "pass"
+    assert trial.servers_down == []
+    assert len(trial.evidence.reverts) == 2
 
 
 @pytest.mark.usefixtures("slow_kill")
@@ -105,8 +110,13 @@ def test_phases_repeat_for_each_fault() -> None:
 def test_interrupt_reverts_and_collects_in_every_phase(phase: Phase) -> None:
     trial = run_trial("tikv0", **{phase: interrupt_after(0.5)})
     assert trial.task.cancelled()
-    assert set(trial.phases[trial.phases.index(phase) :]) == {phase, Phase.CHECK}
-    assert (trial.status, trial.servers_down, trial.has_collected) == ("unknown", [], True)
+
+    later_phases = trial.phases[trial.phases.index(phase) :]
+    assert set(later_phases) == {phase, Phase.CHECK}
+    assert trial.status == "unknown"
+    assert trial.servers_down == []
+    assert trial.has_collected is True
+
     expected_reverts = [] if phase is Phase.PREPARE else [Outcome.COMPLETE]
     assert [revert.outcome for revert in trial.evidence.reverts] == expected_reverts
 
@@ -116,13 +126,16 @@ def test_interrupt_reverts_and_collects_in_every_phase(phase: Phase) -> None:
 def test_interrupt_keeps_failed_revert(monkeypatch: pytest.MonkeyPatch, phase: Phase) -> None:
     break_server_start(monkeypatch)
     trial = run_trial("tikv0", **{phase: interrupt_after(0.5)})
-    assert (trial.status, trial.evidence.rollback, trial.servers_down) == ("fail", Outcome.FAILED, ["tikv0"])
+    assert trial.status == "fail"
+    assert trial.evidence.rollback == Outcome.FAILED
+    assert trial.servers_down == ["tikv0"]
 
 
 def test_second_interrupt_leaves_revert_unverified() -> None:
     trial = run_trial("tikv0", hold=interrupt_after(1, 1.1))
     assert trial.task.cancelled()
-    assert (trial.status, trial.evidence.describe_rollback()) == ("fail", "tikv0: not verified")
+    assert trial.status == "fail"
+    assert trial.evidence.describe_rollback() == "tikv0: not verified"
 
 
 @pytest.mark.parametrize("delays_s", [(4,), (4, 4.1)])
@@ -166,14 +179,18 @@ def test_partly_applied_fault_is_reverted(monkeypatch: pytest.MonkeyPatch) -> No
 
     monkeypatch.setattr(_WorldControl, "kill", fail_second_kill)
     trial = run_trial("zone:a", cluster=ClusterSpec(seed=1, stores=6, zones=3))
+
     assert trial.evidence.refusal.code == "NOT_APPLIED", trial.evidence.gap
-    assert (trial.status, trial.servers_down, len(trial.evidence.reverts)) == ("unknown", [], 3)
+    assert trial.status == "unknown"
+    assert trial.servers_down == []
+    assert len(trial.evidence.reverts) == 3
 
 
 @pytest.mark.parametrize("targets", [(), ("tikv9",)])
 def test_trial_without_injection_does_not_pass(targets: tuple[str, ...]) -> None:
     trial = run_trial(*targets)
-    assert (trial.status, trial.evidence.fault) == ("unknown", None)
+    assert trial.status == "unknown"
+    assert trial.evidence.fault is None
 
 
 @pytest.mark.parametrize("error", [InconclusiveError("no traffic"), BrokenPipeError()])
@@ -182,5 +199,6 @@ def test_error_during_fault_still_reverts(error: Exception) -> None:
         raise error
 
     trial = run_trial("tikv0", hold=fail)
-    assert (trial.status, trial.servers_down) == ("unknown", [])
+    assert trial.status == "unknown"
+    assert trial.servers_down == []
     assert trial.task.exception() is (None if isinstance(error, InconclusiveError) else error)

@@ -39,17 +39,17 @@ def build_campaign(**fields: Any) -> Campaign:
 
 @dataclass
 class CampaignSession:
-    """A fake session with scripted run results. Each run lasts `took` seconds and violates the SLOs for `bad`."""
+    """A fake session with scripted run results. Each run lasts `run_s` seconds and violates the SLOs for `bad_s`."""
 
     db: Database
     ends: dict[str, dict[str, Any]] = field(default_factory=dict)
-    took: float = 60.0
-    bad: int = 0
+    run_s: float = 60.0
+    bad_s: int = 0
     t: float = 0.0
-    ran: list[str] = field(default_factory=list)
+    started: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     disarmed: str = ""
-    hang: str = ""
+    hanging_experiment: str = ""
 
     project = mode = is_embedded = settings = pipeline = None  # unused by campaigns
 
@@ -71,21 +71,21 @@ class CampaignSession:
         self.notes.append(text)
 
     async def execute(self, harness: RunHarness, e: Experiment, emit: Any, run_id: str, on_sample: Any) -> Run:
-        course = RunState(e)
-        on_sample(course)
-        self.ran.append(e.name)
-        if e.name == self.hang:
+        state = RunState(e)
+        on_sample(state)
+        self.started.append(e.name)
+        if e.name == self.hanging_experiment:
             await asyncio.sleep(60)
-        course.samples += [Sample(self.t, "baseline", ops=100.0, latency_ms=1.0)]
-        course.samples += [Sample(self.t + n + 1, "fault", ops=0.0, latency_ms=1.0) for n in range(self.bad)]
-        self.t += self.took
+        state.samples += [Sample(self.t, "baseline", ops=100.0, latency_ms=1.0)]
+        state.samples += [Sample(self.t + n + 1, "fault", ops=0.0, latency_ms=1.0) for n in range(self.bad_s)]
+        self.t += self.run_s
         given = {
             "status": Status.CONFIRMED,
             "rollback": Outcome.COMPLETE,
             "why": "so it was",
             **self.ends.get(e.name, {}),
         }
-        wall = 1000.0 + len(self.ran)
+        wall = 1000.0 + len(self.started)
         run = Run(run_id, e, project="lab", mode="LIVE", began_wall=wall, ended_wall=wall, recovery_s=20.0, **given)
         await runs.add_run(harness.db, run, "/nowhere", build_journal(run))
         return run
@@ -94,10 +94,10 @@ class CampaignSession:
 @pytest.fixture
 async def campaign_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     db = await Database.open(tmp_path / "console.db")
-    made = CampaignSession(db)
-    monkeypatch.setattr(campaign, "run_experiment", made.execute)
+    session = CampaignSession(db)
+    monkeypatch.setattr(campaign, "run_experiment", session.execute)
     monkeypatch.setattr(campaign, "BEAT_S", 0.02)
-    yield made
+    yield session
     await db.close()
 
 
@@ -110,8 +110,8 @@ async def begin_campaign(campaign_session: CampaignSession, plan: Campaign, id_:
     return id_
 
 
-def create_runner(campaign_session: CampaignSession, id_: str = "c1", **telling: Any) -> CampaignRunner:
-    return CampaignRunner(RunHarness(campaign_session, Path("/nowhere")), id_, CampaignListener(**telling))  # type: ignore[arg-type]
+def create_runner(campaign_session: CampaignSession, id_: str = "c1", **callbacks: Any) -> CampaignRunner:
+    return CampaignRunner(RunHarness(campaign_session, Path("/nowhere")), id_, CampaignListener(**callbacks))  # type: ignore[arg-type]
 
 
 async def read_campaign_record(campaign_session: CampaignSession, id_: str = "c1") -> CampaignRecord:

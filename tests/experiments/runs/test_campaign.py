@@ -1,6 +1,7 @@
 """Test campaign outcomes, output files and resuming.
 
-`stage` is a mock session. Each of the three experiments takes 60s and is confirmed, unless `stage.ends` overrides it.
+`campaign_session` is a mock session. The campaign runs tier-client, domain-n-1 and tier-storage. Each takes 60s and is
+confirmed, unless `campaign_session.ends` overrides its result.
 """
 
 from __future__ import annotations
@@ -27,47 +28,62 @@ from .campaigns import CampaignSession, begin_campaign, build_campaign, create_r
 
 FAILED_RUN = {"status": Status.FAILED}
 REJECTED_RUN = {"status": Status.REJECTED}
-# Each row has an ID, scripted run results and campaign fields, then the final state, exit code, runs and reason.
-CAMPAIGN_ENDINGS: list[tuple[str, dict[str, Any], dict[str, Any], str, int, int, str]] = [
-    ("all confirmed", {}, {}, "done", ExitCode.OK, 3, ""),
-    ("one rejected", {"domain-n-1": REJECTED_RUN}, {}, "done", ExitCode.CHECK_FAILED, 3, ""),
-    ("one failed", {"domain-n-1": FAILED_RUN, "tier-client": REJECTED_RUN}, {}, "done", ExitCode.NOT_RUN, 3, ""),
-    ("one refused", {"domain-n-1": {**FAILED_RUN, "refused": "UNAVAILABLE"}}, {}, "done", ExitCode.REFUSED, 3, ""),
-    (
-        "stop on rejected",
-        {"domain-n-1": REJECTED_RUN},
-        {"stop_on": ["rejected"]},
-        "stopped",
-        ExitCode.CHECK_FAILED,
-        2,
-        "stop_on rejected",
-    ),
-    (
-        "rollback",
-        {"tier-client": {**FAILED_RUN, "rollback": Outcome.PARTIAL}},
-        {},
-        "stopped",
-        ExitCode.ROLLBACK,
-        1,
-        "rollback PARTIAL",
-    ),
-    ("time", {}, {"budget": {"time": 120}}, "stopped", ExitCode.CHECK_FAILED, 2, "time budget: 120 of 120s"),
-    (
-        "not steady",
-        {"domain-n-1": {**FAILED_RUN, "refused": "NOT_STEADY"}},
-        {},
-        "interrupted",
-        ExitCode.REFUSED,
-        4,
-        "NOT_STEADY",
-    ),
-]
 
 
 @pytest.mark.parametrize(
     ("run_results", "fields", "state", "code", "run_count", "reason"),
-    [e[1:] for e in CAMPAIGN_ENDINGS],
-    ids=[e[0] for e in CAMPAIGN_ENDINGS],
+    [
+        pytest.param({}, {}, "done", ExitCode.OK, 3, "", id="all confirmed"),
+        pytest.param({"domain-n-1": REJECTED_RUN}, {}, "done", ExitCode.CHECK_FAILED, 3, "", id="one rejected"),
+        pytest.param(
+            {"domain-n-1": FAILED_RUN, "tier-client": REJECTED_RUN},
+            {},
+            "done",
+            ExitCode.NOT_RUN,
+            3,
+            "",
+            id="one failed",
+        ),
+        pytest.param(
+            {"domain-n-1": {**FAILED_RUN, "refused": "UNAVAILABLE"}},
+            {},
+            "done",
+            ExitCode.REFUSED,
+            3,
+            "",
+            id="one refused",
+        ),
+        pytest.param(
+            {"domain-n-1": REJECTED_RUN},
+            {"stop_on": ["rejected"]},
+            "stopped",
+            ExitCode.CHECK_FAILED,
+            2,
+            "stop_on rejected",
+            id="stop on rejected",
+        ),
+        pytest.param(
+            {"tier-client": {**FAILED_RUN, "rollback": Outcome.PARTIAL}},
+            {},
+            "stopped",
+            ExitCode.ROLLBACK,
+            1,
+            "rollback PARTIAL",
+            id="rollback",
+        ),
+        pytest.param(
+            {}, {"budget": {"time": 120}}, "stopped", ExitCode.CHECK_FAILED, 2, "time budget: 120 of 120s", id="time"
+        ),
+        pytest.param(
+            {"domain-n-1": {**FAILED_RUN, "refused": "NOT_STEADY"}},
+            {},
+            "interrupted",
+            ExitCode.REFUSED,
+            4,
+            "NOT_STEADY",
+            id="not steady",
+        ),
+    ],
 )
 async def test_each_campaign_outcome_has_its_exit_code(
     campaign_session: CampaignSession,
@@ -81,33 +97,41 @@ async def test_each_campaign_outcome_has_its_exit_code(
     """Check the ending, its exit code, and the state of the runs that were left out."""
     campaign_session.ends = run_results
     await begin_campaign(campaign_session, build_campaign(**fields))
-    assert (await create_runner(campaign_session).run()).value == state
+
+    final_state = await create_runner(campaign_session).run()
+
+    assert final_state.value == state
+
     record = await read_campaign_record(campaign_session)
-    assert (record.campaign.state.value, choose_exit_code(record), len(campaign_session.ran)) == (
-        state,
-        code,
-        run_count,
-    )
+    assert record.campaign.state.value == state
+    assert choose_exit_code(record) == code
+    assert len(campaign_session.started) == run_count
     assert reason in record.campaign.reason
-    remaining_states = {i.state for i in record.items if i.name not in campaign_session.ran}
+
+    remaining_states = {item.state for item in record.items if item.name not in campaign_session.started}
     assert remaining_states <= ({ItemState.PLANNED} if state == "interrupted" else {ItemState.SKIPPED})
+
     text = build_report(record)
     for part in ("Budget", "Matrix", "Trend", "Skipped or Unfinished"):
         assert f"## {part}" in text
+
     data = to_data(record)
-    assert (data["exit_code"], len({i["seq"] for i in data["items"]})) == (code, 3)
+    assert data["exit_code"] == code
+    assert len({item["seq"] for item in data["items"]}) == 3
     assert json.dumps(data)
 
 
 async def test_error_budget_stops_the_campaign(campaign_session: CampaignSession) -> None:
     """Each run has 25 bad seconds and 43.2 are allowed, so that the budget is used up after two runs."""
-    campaign_session.bad = 25
+    campaign_session.bad_s = 25
     slo = {"slo": {"availability": 99.9, "window": 86400}, "error_budget": 50}
     await begin_campaign(campaign_session, build_campaign(budget=slo))
+
     assert await create_runner(campaign_session).run() is CampaignState.STOPPED
+
     record = await read_campaign_record(campaign_session)
     assert record.campaign.reason == "error budget: 50 of 43.2s outside the SLO"
-    assert [i.spent.bad_s for i in record.items] == [25, 25, 0]
+    assert [item.spent.bad_s for item in record.items] == [25, 25, 0]
     assert record.items[2].reason == record.campaign.reason
     assert "| error budget | 50s | 43.2s | 116% |" in build_report(record)
 
@@ -117,16 +141,20 @@ async def test_kill_switch_ends_the_campaign_and_it_can_be_resumed(campaign_sess
     campaign_session.ends = {"tier-client": FAILED_RUN}
     campaign_session.disarmed = "kill switch (by ann)"
     await begin_campaign(campaign_session, build_campaign())
+
     assert await create_runner(campaign_session).run() is CampaignState.INTERRUPTED
+
     first = await read_campaign_record(campaign_session)
     assert choose_exit_code(first) == ExitCode.REFUSED
-    assert [i.state.value for i in first.items] == ["stopped", "planned", "planned"]
+    assert [item.state.value for item in first.items] == ["stopped", "planned", "planned"]
+
+    # Re-arm the console and resume.
     campaign_session.ends = {}
     campaign_session.disarmed = ""
     assert await create_runner(campaign_session).run() is CampaignState.DONE
     record = await read_campaign_record(campaign_session)
     assert choose_exit_code(record) == ExitCode.OK
-    assert [(i.seq, i.attempt, i.state.value) for i in record.items] == [
+    assert [(item.seq, item.attempt, item.state.value) for item in record.items] == [
         (0, 0, "stopped"), (0, 1, "done"), (1, 0, "done"), (2, 0, "done"),
     ]  # fmt: skip
     assert replace(first.items[0]) == record.items[0]
@@ -136,46 +164,55 @@ async def test_campaign_waits_for_an_unsteady_cluster(campaign_session: Campaign
     """The unsteady cluster refuses two attempts; the third is confirmed. Each has its row, and the campaign goes on."""
     unsteady = {"status": Status.FAILED, "refused": "NOT_STEADY"}
     campaign_session.ends = {"domain-n-1": unsteady}
-    callbacks: dict[str, Any] = {
-        "on_run_start": lambda item, of: campaign_session.ends.clear() if item.attempt == 2 else None
-    }
+
+    def recover_before_third_attempt(item: Any, _total: int) -> None:
+        if item.attempt == 2:
+            campaign_session.ends.clear()
+
     await begin_campaign(campaign_session, build_campaign())
-    assert await create_runner(campaign_session, **callbacks).run() is CampaignState.DONE
+    state = await create_runner(campaign_session, on_run_start=recover_before_third_attempt).run()
+    assert state is CampaignState.DONE
+
     record = await read_campaign_record(campaign_session)
-    assert [i.state.value for i in record.items if i.seq == 1] == ["stopped", "stopped", "done"]
+    assert [item.state.value for item in record.items if item.seq == 1] == ["stopped", "stopped", "done"]
     assert choose_exit_code(record) == ExitCode.OK
 
 
 async def test_campaign_runs_in_one_process_at_a_time(campaign_session: CampaignSession) -> None:
-    campaign_session.hang = "tier-client"
+    campaign_session.hanging_experiment = "tier-client"
     await begin_campaign(campaign_session, build_campaign())
     first = asyncio.create_task(create_runner(campaign_session).run())
-    while not campaign_session.ran:  # noqa: ASYNC110 - no event to wait for
+    while not campaign_session.started:  # noqa: ASYNC110 - no event to wait for
         await asyncio.sleep(0.01)
+
     with pytest.raises(CampaignError, match="is already being run by process"):
         await create_runner(campaign_session).run()
-    assert campaign_session.ran == ["tier-client"]
+    assert campaign_session.started == ["tier-client"]
+
+    # Canceling the first runner records an interruption.
     first.cancel()
     with pytest.raises(asyncio.CancelledError):
         await first
     record = await read_campaign_record(campaign_session)
-    assert (record.campaign.state, choose_exit_code(record)) == (CampaignState.INTERRUPTED, ExitCode.INTERRUPTED)
+    assert record.campaign.state == CampaignState.INTERRUPTED
+    assert choose_exit_code(record) == ExitCode.INTERRUPTED
     assert (record.items[0].state, record.items[0].reason) == (ItemState.STOPPED, "interrupted by a signal")
 
 
 async def test_process_that_lost_the_lease_stops(campaign_session: CampaignSession) -> None:
     """A process that was frozen past its lease expiry stops when it finds that another has taken over."""
-    campaign_session.hang = "tier-client"
+    campaign_session.hanging_experiment = "tier-client"
     await begin_campaign(campaign_session, build_campaign())
     first = asyncio.create_task(create_runner(campaign_session).run())
-    while not campaign_session.ran:  # noqa: ASYNC110
+    while not campaign_session.started:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
+
     await campaign_session.db.execute("UPDATE leases SET holder = 'another' WHERE name = 'campaign'")
     with pytest.raises(CampaignError, match="taken over"):
         await first
-    assert (await read_campaign_record(campaign_session)).items[0].state is ItemState.RUNNING, (
-        "the other process owns this state"
-    )
+
+    record = await read_campaign_record(campaign_session)
+    assert record.items[0].state is ItemState.RUNNING, "the other process owns this state"
 
 
 async def test_the_trend_compares_the_same_experiment(campaign_session: CampaignSession) -> None:
@@ -185,6 +222,7 @@ async def test_the_trend_compares_the_same_experiment(campaign_session: Campaign
     campaign_session.ends = {"domain-n-1": REJECTED_RUN}
     await create_runner(campaign_session, "c2").run()
     text = build_report(await read_campaign_record(campaign_session, "c2"))
+
     assert "| N-1: single store failure | recovery | 1 | 20.0 | 20.0 | 20.0 | 20.0 | unchanged |" in text
     assert "| Tier failure: client | detection | 0 | - | - | - | - | not measured |" in text
 
@@ -206,28 +244,41 @@ def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
         yaml.safe_dump(build_short_experiment("tier-control-plane", duration=30, baseline_s=8))
     )
     file.write_text("title: x\nexperiments: [one.yaml]\n")
-    with open_runner(home, module=unhurried.MODULE_NAME) as served:
-        code, output = served.run("experiment", "campaign", "run", str(file), "--sim")
-        assert (code, "--yes" in output) == (ExitCode.USAGE, True)
-        first = served.start("experiment", "campaign", "run", str(file), "--sim", "--speed", "5", "--yes")
-        refused: list[tuple[int, str]] = []
-        # "2" is a prefix of the campaign ID.
-        output = served.kill_at(
-            first, "injected", lambda: refused.append(served.run("experiment", "campaign", "resume", "2"))
-        )
-        assert (refused[0][0], "another process" in refused[0][1]) == (ExitCode.REFUSED, True)
-        campaign = output.split()[1]
-        code, shown = served.run("experiment", "campaign", "show", campaign, "--json")
+    with open_runner(home, module=unhurried.MODULE_NAME) as runner:
+        code, output = runner.run("experiment", "campaign", "run", str(file), "--sim")
+        assert code == ExitCode.USAGE
+        assert "--yes" in output
+
+        # While the first process runs, a second one cannot resume its campaign.
+        first = runner.start("experiment", "campaign", "run", str(file), "--sim", "--speed", "5", "--yes")
+
+        def check_resume_is_refused() -> None:
+            code, output = runner.run("experiment", "campaign", "resume", "2")  # a prefix of the campaign ID
+            assert code == ExitCode.REFUSED
+            assert "another process" in output
+
+        output = runner.kill_at(first, "injected", before=check_resume_is_refused)
+
+        # After SIGKILL, the campaign is listed as interrupted.
+        campaign_id = output.split()[1]
+        code, shown = runner.run("experiment", "campaign", "show", campaign_id, "--json")
         assert (code, json.loads(shown)["state"]) == (ExitCode.INTERRUPTED, "interrupted")
-        code, output = served.run("experiment", "campaign", "resume", campaign)
-        assert code == ("HYPOTHESIS_REJECTED" in output), output  # as it may be on a busy machine
+
+        # Resuming repeats the run. On a busy machine, its hypothesis may be rejected.
+        code, output = runner.run("experiment", "campaign", "resume", campaign_id)
+        assert code == (ExitCode.CHECK_FAILED if "HYPOTHESIS_REJECTED" in output else ExitCode.OK), output
         assert "interrupted: the process exited before the campaign finished" in output
         assert "1 of 1: one, attempt 2" in output
-        code, shown = served.run("experiment", "campaign", "show", campaign, "--json")
+
+        # Both attempts are recorded.
+        code, shown = runner.run("experiment", "campaign", "show", campaign_id, "--json")
         data = json.loads(shown)
-        assert [(i["seq"], i["attempt"], i["state"]) for i in data["items"]] == [
+        assert [(item["seq"], item["attempt"], item["state"]) for item in data["items"]] == [
             (0, 0, "stopped"), (0, 1, "done"),
         ]  # fmt: skip
         assert data["items"][0]["spent_s"] > 0
-        code, output = served.run("experiment", "campaign", "resume", campaign)
-        assert (code, "there is nothing left to run" in output) == (ExitCode.REFUSED, True)
+
+        # A finished campaign cannot be resumed.
+        code, output = runner.run("experiment", "campaign", "resume", campaign_id)
+        assert code == ExitCode.REFUSED
+        assert "there is nothing left to run" in output

@@ -20,9 +20,12 @@ async def test_incomplete_rollback_creates_held_ticket(tmp_path: Path) -> None:
         await escalate_run(db, "lab/1", tmp_path, build_run("r2", ended=2000.0))
         (ticket,) = await tickets.list_tickets(db, unresolved=True)
         (row, _) = await audit.read_rows(db)
-    assert (ticket.state, ticket.severity, ticket.symptom, ticket.count, ticket.run) == (
-        TicketState.HELD, "critical", "rollback PARTIAL", 2, "r2",
-    )  # fmt: skip
+
+    assert ticket.state == TicketState.HELD
+    assert ticket.severity == "critical"
+    assert ticket.symptom == "rollback PARTIAL"
+    assert ticket.count == 2
+    assert ticket.run == "r2"
     assert json.loads(row.data)["on_call"] == "ann, 555-0100"
     assert "ann, 555-0100" in (tmp_path / "escalation.md").read_text()
 

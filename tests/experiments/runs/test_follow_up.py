@@ -29,9 +29,12 @@ def test_ci_script_propagates_exit_code(run: Run, tmp_path: Path) -> None:
         replace(run, experiment=experiment, rerun_command="chaos-console experiment run 'my file.yaml' --sim")
     )
     env = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
-    done = subprocess.run(["/bin/sh"], input=script, env=env, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout) == (1, "experiment run my file.yaml --sim\n")
+    process = subprocess.run(["/bin/sh"], input=script, env=env, capture_output=True, text=True, check=False)
+
+    assert (process.returncode, process.stdout) == (1, "experiment run my file.yaml --sim\n")
     assert "\nrm" not in script
+
+    # Without the mock on PATH, the script says what is missing.
     bare = {"PATH": "/usr/bin:/bin"}
     not_installed = subprocess.run(["/bin/sh"], input=script, env=bare, capture_output=True, text=True, check=False)
     assert (not_installed.returncode, not_installed.stderr) == (127, "chaos-console is not installed\n")
@@ -43,9 +46,11 @@ def test_only_reports_with_passed_gates_reach_the_outbox(run: Run, tmp_path: Pat
     for name in SHARED_FILES:
         (folder / name).write_text(name)
     failed_run = replace(run, gates=(GateResult("rollback", mandatory=True, passed=False, message="it is not back"),))
+
     assert not copy_to_outbox(failed_run, folder, tmp_path / "outbox")
     assert not copy_to_outbox(replace(run, gates=()), folder, tmp_path / "outbox")
     assert not (tmp_path / "outbox").exists()
+
     passed_run = replace(
         run,
         gates=(

@@ -24,7 +24,8 @@ from console.storage import Database, StorageError, audit
 from console.util.structs import replace
 
 HOME_FOLDER = Path("/nowhere")
-ONE_TARGET, MANY_TARGETS = "tier-client", "domain-n-2"
+ONE_TARGET = "tier-client"
+MANY_TARGETS = "domain-n-2"
 
 
 @dataclass
@@ -81,11 +82,13 @@ class Execution:
     started: list[str] = field(default_factory=list)
     approved: list[str] = field(default_factory=list)
 
-    async def __call__(self, harness: Any, e: Experiment, emit: Any, *, on_sample: Callable[[RunState], None]) -> Run:
-        self.started.append(e.name)
-        self.approved.append(e.approved_by)
+    async def __call__(
+        self, harness: Any, experiment: Experiment, emit: Any, *, on_sample: Callable[[RunState], None]
+    ) -> Run:
+        self.started.append(experiment.name)
+        self.approved.append(experiment.approved_by)
         emit("injected", "kill on \x1b[31mtikv1")
-        on_sample(RunState(e, samples=[Sample(6.0, "baseline", ops=100.0)], phase="fault"))
+        on_sample(RunState(experiment, samples=[Sample(6.0, "baseline", ops=100.0)], phase="fault"))
         self.while_running()
         if self.hold is not None:
             await self.hold.wait()
@@ -96,9 +99,18 @@ class Execution:
             GateResult("Repeatability", mandatory=False, passed=True, message="again"),
         )
         return Run(
-            "r1", e, Status.CONFIRMED, Outcome.COMPLETE, "so it was", "lab", "LIVE", began_wall=0.0, ended_wall=1.0,
-            verdicts=(CriterionVerdict("stores >= 2", "3", passed=True),), gates=gates,
-        )  # fmt: skip
+            "r1",
+            experiment,
+            Status.CONFIRMED,
+            Outcome.COMPLETE,
+            "so it was",
+            "lab",
+            "LIVE",
+            began_wall=0.0,
+            ended_wall=1.0,
+            verdicts=(CriterionVerdict("stores >= 2", "3", passed=True),),
+            gates=gates,
+        )
 
 
 @pytest.fixture
@@ -109,10 +121,10 @@ def execution(monkeypatch: pytest.MonkeyPatch) -> Execution:
 
 
 def test_library_listing_includes_preview_fields() -> None:
-    entries = {e.name: e for e in create_experiments(ExperimentSession()).list_experiments()}
+    entries = {entry.name: entry for entry in create_experiments(ExperimentSession()).list_experiments()}
     assert {ONE_TARGET, MANY_TARGETS} <= set(entries)
     assert entries[MANY_TARGETS].targets == 2
-    assert all(e.hypothesis and e.method and e.duration_s > 0 for e in entries.values())
+    assert all(entry.hypothesis and entry.method and entry.duration_s > 0 for entry in entries.values())
 
 
 async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execution: Execution, tmp_path: Path) -> None:
@@ -122,12 +134,17 @@ async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execut
         experiments = LibraryExperiments(cast(Session, session), HOME_FOLDER, db)
         experiments.begin(ONE_TARGET)
         await session.wait_until_ended()
+
         assert experiments.run is not None
         experiments.run = replace(experiments.run, awaits_confirmation=True)
+
         with pytest.raises(RefusedError, match="1 down-peer"):
             await experiments.confirm_rollback()
+
+        # The down peer recovers.
         session.cluster = Cluster(regions=Regions(12))
         await experiments.confirm_rollback()
+
         with pytest.raises(RefusedError, match="no rollback to confirm"):
             await experiments.confirm_rollback()
         assert [(row.actor, row.action) for row in await audit.read_rows(db)] == [("ann", "confirm")]
@@ -137,19 +154,24 @@ async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execut
 
 async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> None:
     session = ExperimentSession()
-    during = list[Any]()
+    snapshots = list[Any]()
     experiments = create_experiments(session)
-    execution.while_running = lambda: during.append(experiments.run)
+    execution.while_running = lambda: snapshots.append(experiments.run)
+
     experiments.begin(ONE_TARGET)
     await session.wait_until_ended()
-    (seen,) = during
-    assert (seen.running, seen.phase) == (True, "fault")
-    assert seen.steps == ((5.0, "injected", "kill on tikv1"),), "run output is sanitized"
-    assert next(g for g in seen.gauges if g.name == "throughput").live == 100.0
-    assert len(seen.gates) == 5
+
+    (in_progress,) = snapshots
+    assert in_progress.running is True
+    assert in_progress.phase == "fault"
+    assert in_progress.steps == ((5.0, "injected", "kill on tikv1"),), "run output is sanitized"
+    assert next(gauge for gauge in in_progress.gauges if gauge.name == "throughput").live == 100.0
+    assert len(in_progress.gates) == 5
+
     run = experiments.run
     assert run is not None
-    assert (run.running, run.status) == (False, "HYPOTHESIS_CONFIRMED")
+    assert run.running is False
+    assert run.status == "HYPOTHESIS_CONFIRMED"
     assert run.summary.verdict.startswith("PASS")
     assert run.verdicts == (("stores >= 2", "3", True),)
     assert run.gates == (("Rollback Complete", "COMPLETE", True),), "only mandatory gates are listed"
@@ -162,6 +184,7 @@ async def test_operator_approves_an_experiment_that_changes_data(execution: Exec
     for name in ("data-no-loss-on-crash", ONE_TARGET):
         create_experiments(session).begin(name)
     await session.wait_until_ended()
+
     assert "ann, in the UI" in execution.approved[0]
     assert execution.approved[1] == ""
 
@@ -196,8 +219,11 @@ async def test_session_runs_one_experiment_at_a_time(execution: Execution) -> No
     execution.hold = asyncio.Event()
     experiments.begin(ONE_TARGET)
     await asyncio.sleep(0)
+
     with pytest.raises(RefusedError, match=re.escape(f"{ONE_TARGET} is still running")):
         experiments.begin(ONE_TARGET)
+
+    # Once the first run has ended, another can start.
     execution.hold.set()
     await session.wait_until_ended()
     experiments.begin(ONE_TARGET)
@@ -212,17 +238,19 @@ async def test_run_that_cannot_be_saved_has_failed(execution: Execution, error: 
     experiments = create_experiments(session)
     experiments.begin(ONE_TARGET)
     await session.wait_until_ended()
+
     assert experiments.run is not None
-    assert (experiments.run.status, experiments.run.running) == ("EXPERIMENT_FAILED", False)
+    assert experiments.run.status == "EXPERIMENT_FAILED"
+    assert experiments.run.running is False
     assert str(error) in experiments.run.summary.verdict
     assert session.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, failed to save the run: {error}"]
 
 
-def test_session_without_a_database_has_no_experiments() -> None:
-    for db in (None, cast(Database, object())):
-        installed = []
-        install_experiments(cast(Session, SimpleNamespace(db=db, set_experiments=installed.append)), HOME_FOLDER)
-        assert len(installed) == (0 if db is None else 1)
+@pytest.mark.parametrize(("db", "install_count"), [(None, 0), (object(), 1)], ids=["no database", "database"])
+def test_session_without_a_database_has_no_experiments(db: object, install_count: int) -> None:
+    installed = []
+    install_experiments(cast(Session, SimpleNamespace(db=db, set_experiments=installed.append)), HOME_FOLDER)
+    assert len(installed) == install_count
 
 
 async def test_report_delivery_is_noted_in_timeline(execution: Execution) -> None:
@@ -232,4 +260,5 @@ async def test_report_delivery_is_noted_in_timeline(execution: Execution) -> Non
     )
     experiments.begin(ONE_TARGET)
     await session.wait_until_ended()
+
     assert session.notes == [f"experiment {ONE_TARGET}: sent r1"]

@@ -26,7 +26,7 @@ def test_failed_revert_of_failed_injection_is_reported(tmp_path: Path, monkeypat
         raise PlatformError("connection reset")
 
     async def inject_and_revert() -> tuple[str, list[Outcome]]:
-        async with open_virtual_session(1) as session:
+        async with open_virtual_session(seed=1) as session:
             await asyncio.sleep(WARM_UP_S)
             context = SessionContext(RunHarness(session, tmp_path), load_experiment("domain-n-1"))
             refusal = await context.inject(InjectionRequest("kill", "tikv0"))

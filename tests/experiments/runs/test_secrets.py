@@ -87,35 +87,48 @@ def test_no_output_contains_a_secret(tmp_path: Path) -> None:
         **os.environ, **PLANTED_VARIABLES, "CHAOS_CONSOLE_HOME": str(home),
         "PYTHONPATH": os.pathsep.join([str(ROOT), str(tmp_path)]),
     }  # fmt: skip
-    words = ["experiment", "run", str(file), "--sim", "--seed", "3", "--speed", "2"]
-    done = subprocess.run(
-        [sys.executable, "-m", "console", *words], cwd=tmp_path, env=env, capture_output=True, text=True, check=False
+    arguments = ["experiment", "run", str(file), "--sim", "--seed", "3", "--speed", "2"]
+    process = subprocess.run(
+        [sys.executable, "-m", "console", *arguments],
+        cwd=tmp_path,
+        env=env,
+        capture_output=True,
+        text=True,
+        check=False,
     )
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "inline=[[redacted]] at=[http://shop]" in done.stdout
-    assert "short: [redacted]" in done.stdout
-    written = {"standard output": done.stdout.encode(), "standard error": done.stderr.encode()}
-    written |= {str(p): p.read_bytes() for p in home.rglob("*") if p.is_file()}
+
+    assert process.returncode == 0, process.stdout + process.stderr
+    assert "inline=[[redacted]] at=[http://shop]" in process.stdout
+    assert "short: [redacted]" in process.stdout
+
+    written = {"standard output": process.stdout.encode(), "standard error": process.stderr.encode()}
+    written |= {str(path): path.read_bytes() for path in home.rglob("*") if path.is_file()}
     assert any(name.endswith("console.db") for name in written)
     assert {"report.md", "report.json", "behaviour.jsonl"} <= {Path(name).name for name in written}
+
     leaks = [(name, secret) for name, data in written.items() for secret in LEAKED_FORMS if secret.encode() in data]
     assert not leaks
 
 
 def test_inline_secret_is_redacted_and_resolved_again() -> None:
-    written = remove_inline_secrets({**SECRET_EXPERIMENT, "configuration": {"api_key": "abc", "address": "here"}})
-    assert written["secrets"]["shop"]["inline"] == REDACTED_TEXT
-    assert written["secrets"]["shop"]["token"] == {"type": "env", "key": "SHOP_TOKEN"}
-    assert written["configuration"] == {"api_key": REDACTED_TEXT, "address": "here"}
-    restored = restore_inline_secrets(written, {**SECRET_EXPERIMENT, "configuration": {"api_key": "abc"}})
+    redacted = remove_inline_secrets({**SECRET_EXPERIMENT, "configuration": {"api_key": "abc", "address": "here"}})
+    assert redacted["secrets"]["shop"]["inline"] == REDACTED_TEXT
+    assert redacted["secrets"]["shop"]["token"] == {"type": "env", "key": "SHOP_TOKEN"}
+    assert redacted["configuration"] == {"api_key": REDACTED_TEXT, "address": "here"}
+
+    restored = restore_inline_secrets(redacted, {**SECRET_EXPERIMENT, "configuration": {"api_key": "abc"}})
     assert restored["secrets"] == SECRET_EXPERIMENT["secrets"]
     assert restored["configuration"] == {"api_key": "abc", "address": "here"}
+
     with pytest.raises(KeyError):
-        restore_inline_secrets(written, {**SECRET_EXPERIMENT, "secrets": {}})
+        restore_inline_secrets(redacted, {**SECRET_EXPERIMENT, "secrets": {}})
 
 
 def test_activity_that_uses_a_short_secret_is_recognized() -> None:
-    secrets = ExperimentSecrets({"dbpass": "y", "port": 1}, {"shop": {"token": "long-enough"}}, {})
+    secrets = ExperimentSecrets(
+        configuration={"dbpass": "y", "port": 1}, secrets={"shop": {"token": "long-enough"}}, declared_configuration={}
+    )
+
     echo = {"type": "process", "path": "echo"}
     assert secrets.values == ["long-enough", "y"]
     assert secrets.has_short_secret({"provider": {**echo, "arguments": ["-u", "${dbpass}"]}})
@@ -124,33 +137,25 @@ def test_activity_that_uses_a_short_secret_is_recognized() -> None:
     assert not secrets.has_short_secret({"ref": "x"})
 
 
+def insert_confirmed_run(connection: sqlite3.Connection, experiment: str, *, dry: str) -> None:
+    """Store a confirmed run with one target. The other columns are placeholders."""
+    connection.execute(
+        "INSERT INTO runs VALUES "
+        "(?, ?, '', '', '', 1, 'HYPOTHESIS_CONFIRMED', 'COMPLETE', '', '', '', 0.0, 1.0, NULL, NULL, '', ?)",
+        (f"{experiment}-run", experiment, json.dumps({"chaos-console": {"dry": dry}})),
+    )
+
+
 async def test_dry_run_does_not_permit_more_targets(tmp_path: Path) -> None:
     db = await Database.open(tmp_path / "console.db")
     await db.close()
     with sqlite3.connect(tmp_path / "console.db") as connection:
-        for n, dry in enumerate(["actions", ""]):
-            journal = json.dumps({"chaos-console": {"dry": dry}})
-            # This is a confirmed run of experiment `e{n}` with one target. The other columns are placeholders.
-            row = (
-                f"r{n}",
-                f"e{n}",
-                "",
-                "",
-                "",
-                1,
-                "HYPOTHESIS_CONFIRMED",
-                "COMPLETE",
-                "",
-                "",
-                "",
-                0.0,
-                1.0,
-                None,
-                None,
-            )
-            connection.execute(f"INSERT INTO runs VALUES ({', '.join('?' * 17)})", (*row, "", journal))
+        insert_confirmed_run(connection, "dry", dry="actions")
+        insert_confirmed_run(connection, "real", dry="")
+
     db = await Database.open(tmp_path / "console.db")
     try:
-        assert [await runs.is_confirmed(db, f"e{n}", max_targets=1) for n in (0, 1)] == [False, True]
+        assert await runs.is_confirmed(db, "dry", max_targets=1) is False
+        assert await runs.is_confirmed(db, "real", max_targets=1) is True
     finally:
         await db.close()

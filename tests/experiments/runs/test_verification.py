@@ -47,19 +47,19 @@ async def store_run(db: Database, folder: Path) -> Any:
 
 
 async def check_run(db: Database, run: str = "r1") -> dict[str, bool | None]:
-    lines = await check_evidence(db, await runs.find_run(db, run), await started_runs.find_begun_run(db, run))
-    return {x.name: x.passed for x in lines}
+    checks = await check_evidence(db, await runs.find_run(db, run), await started_runs.find_begun_run(db, run))
+    return {check.name: check.passed for check in checks}
 
 
 # Each row names the check that must fail after the damage.
-DAMAGED_FILES: list[tuple[str, Callable[[Path], object]]] = [
-    ("files", lambda folder: (folder / "plot.svg").unlink()),
-    ("files", lambda folder: (folder / "behaviour.jsonl").write_text("")),
-    ("report", lambda folder: (folder / "report.json").write_text("{")),
-    ("report", lambda folder: (folder / "report.json").write_text("[" * 100_000)),
-    ("report", lambda folder: (folder / "report.md").write_bytes(b"\xff")),
-    ("report", lambda folder: (folder / "report.md").write_text("# another\n")),
-    ("report", lambda folder: _alter_status(folder / "report.json")),
+DAMAGED_FILES = [
+    pytest.param("files", lambda folder: (folder / "plot.svg").unlink(), id="missing plot"),
+    pytest.param("files", lambda folder: (folder / "behaviour.jsonl").write_text(""), id="empty samples"),
+    pytest.param("report", lambda folder: (folder / "report.json").write_text("{"), id="invalid JSON"),
+    pytest.param("report", lambda folder: (folder / "report.json").write_text("[" * 100_000), id="deeply nested JSON"),
+    pytest.param("report", lambda folder: (folder / "report.md").write_bytes(b"\xff"), id="invalid UTF-8"),
+    pytest.param("report", lambda folder: (folder / "report.md").write_text("# another\n"), id="replaced report"),
+    pytest.param("report", lambda folder: _alter_status(folder / "report.json"), id="altered status"),
 ]
 
 
@@ -76,10 +76,13 @@ async def test_damaged_file_fails_only_its_own_check(
     db = await Database.open(tmp_path / "console.db")
     folder = tmp_path / "experiments" / "r1"
     await store_run(db, folder)
+
     assert await check_run(db) == {"injections": True, "files": True, "report": True, "audit log": True}
     assert len(REPORT_FILES) == 5
+
     damage(folder)
-    assert {k for k, ok in (await check_run(db)).items() if not ok} == {failing}
+    passed_by_check = await check_run(db)
+    assert {name for name, passed in passed_by_check.items() if not passed} == {failing}
     await db.close()
 
 
@@ -88,8 +91,10 @@ async def test_live_injection_and_changed_log_are_reported(tmp_path: Path) -> No
     await store_run(db, tmp_path / "experiments" / "r1")
     await db.execute("UPDATE injections SET state = 'partial'")
     await db.execute("UPDATE audit SET data = replace(data, 'CONFIRMED', 'REJECTED')")
-    found = await check_run(db)
-    assert (found["injections"], found["audit log"]) == (False, False)
+    passed_by_check = await check_run(db)
+
+    assert passed_by_check["injections"] is False
+    assert passed_by_check["audit log"] is False
     await db.close()
 
 
@@ -98,11 +103,14 @@ async def test_injections_outside_the_run_are_not_counted(tmp_path: Path) -> Non
     db = await Database.open(tmp_path / "console.db")
     run = await store_run(db, tmp_path / "experiments" / "r1")
     target = (Target("tikv1", "c1", "lab-tikv1-1", "x"),)
-    for n, (owner, wall) in enumerate([("console 2", run.began_wall + 1), ("console 1", run.ended_wall + 9)]):
-        await Journal(db, "lab/1").begin(
-            Injection(f"x{n}", "lab/1", "kill", target, began_wall=wall, owner=owner, undo={})
-        )
-    assert (await check_run(db))["injections"] is True
+    other_console = Injection("x0", "lab/1", "kill", target, began_wall=run.began_wall + 1, owner="console 2", undo={})
+    after_run = Injection("x1", "lab/1", "kill", target, began_wall=run.ended_wall + 9, owner="console 1", undo={})
+
+    await Journal(db, "lab/1").begin(other_console)
+    await Journal(db, "lab/1").begin(after_run)
+
+    passed_by_check = await check_run(db)
+    assert passed_by_check["injections"] is True
     await db.close()
 
 
@@ -136,10 +144,10 @@ HEALTHY_CLUSTER = Cluster(
     ],
 )
 def test_verification_checks_the_present_cluster(cluster: Cluster, failing: set[str], unknown: set[str]) -> None:
-    lines = check_cluster(cluster)
-    assert {x.name for x in lines} == {"pd0", "tikv0", "regions"}
-    assert {x.name for x in lines if x.passed is False} == failing
-    assert {x.name for x in lines if x.passed is None} == unknown
+    checks = check_cluster(cluster)
+    assert {check.name for check in checks} == {"pd0", "tikv0", "regions"}
+    assert {check.name for check in checks if check.passed is False} == failing
+    assert {check.name for check in checks if check.passed is None} == unknown
 
 
 def test_error_lines_are_grouped_by_time() -> None:
@@ -159,8 +167,14 @@ def test_error_lines_are_grouped_by_time() -> None:
         "[nonsense] [ERROR]",
     ]
     during, after = find_errors(lines, began_wall=10, ended_wall=20)
-    assert [x[-5:] for x in during] == ['"12"]', "uring"]
-    assert [x[-5:] for x in after] == ['"21"]', " at x"]
+
+    # A panic has no timestamp, so it belongs with the line before it.
+    error, go_panic = during
+    assert error.endswith('"12"]')
+    assert go_panic.endswith("during")
+    fatal, rust_panic = after
+    assert fatal.endswith('"21"]')
+    assert rust_panic.endswith("panicked at x")
 
 
 @pytest.mark.parametrize(
@@ -184,7 +198,9 @@ def test_a_rollback_is_confirmed_only_if_no_check_fails(passed, monkeypatch, cap
         return [CheckResult("stores", passed, "")]
 
     monkeypatch.setattr("console.cli.verify._check_run", check_run)
-    assert run_command(["verify", "run7", "--confirm"]) == (not passed)
+    code = run_command(["verify", "run7", "--confirm"])
+    assert code == (ExitCode.OK if passed else ExitCode.CHECK_FAILED)
+
     capsys.readouterr()
     run_command(["audit", "search", "confirm"])
     assert ("run7" in capsys.readouterr().out) is passed

@@ -32,6 +32,9 @@ async def test_components_are_listed_if_document_cannot_be_saved(tmp_path):
     assert "Failed to write" in answer
     assert "PD members" in answer
     assert not (tmp_path / "other").exists()
+
+
+async def test_document_is_not_saved_without_a_directory():
     answer = await ask_for_document(None)
     assert "Wrote" not in answer
     assert "Failed to write" not in answer

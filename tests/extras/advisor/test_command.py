@@ -16,9 +16,13 @@ def test_a_question_about_the_manual_needs_no_cluster(
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     assert run(["ask", "what", "does", "exit", "code", "4", "mean?"]) == ExitCode.OK
+
     output = capsys.readouterr().out
     assert max(map(len, output.splitlines())) <= 80
     assert "docs/reference/commands.md: " in output.partition("\nfrom ")[2]
+
+
+def test_answer_can_be_printed_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--json", "what", "is", "a", "region?"]) == ExitCode.OK
     assert "docs/reference/glossary.md" in json.loads(capsys.readouterr().out)["text"]
 
@@ -26,16 +30,20 @@ def test_a_question_about_the_manual_needs_no_cluster(
 @pytest.mark.thorough
 def test_ask_works_on_simulated_cluster(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--sim", "--seed", "3", "who", "leads", "pd?"]) == ExitCode.OK
+
     output = capsys.readouterr().out
     assert "is the PD leader" in output
     assert "in the console after `:`)\n  details pd" in output
 
 
-def test_review_accepts_a_file_and_refuses_other_paths(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_review_accepts_a_file(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     change = tmp_path / "c.diff"
     change.write_text("--- a/x.py\n+++ b/x.py\n@@ -1 +1,2 @@\n a\n+os.system(b)\n")
     assert run(["ask", "--mode", "review", str(change)]) == ExitCode.OK
     assert "x.py:2" in capsys.readouterr().out
+
+
+def test_review_of_a_missing_file_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--mode", "review", "/nowhere"]) == ExitCode.USAGE
     assert "/nowhere: No such file" in capsys.readouterr().err
 
@@ -44,12 +52,16 @@ def test_review_accepts_a_file_and_refuses_other_paths(capsys: pytest.CaptureFix
 def test_modes_and_drills_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--modes", "--json"]) == ExitCode.OK
     assert len(json.loads(capsys.readouterr().out)) == 20 + 1  # 20 modes and the default
+
     assert run(["drill", "progress"]) == ExitCode.OK
     assert "next: chaos-console drill run dead-store" in capsys.readouterr().out
+
     assert run(["drill", "hint"]) == ExitCode.USAGE
     assert "no drill is running" in capsys.readouterr().err
+
     assert run(["drill", "certificate", "beginner"]) == ExitCode.CHECK_FAILED
     assert "pass every drill in a level" in capsys.readouterr().err
+
     assert run(["drill", "run", "postmortem", "--scripted", "--seed", "5"]) == ExitCode.OK
     assert "PASS" in capsys.readouterr().out
 

@@ -64,6 +64,7 @@ async def test_model_gets_longer_excerpts_of_same_sections() -> None:
     request = AdviceRequest(parse_question("how do I write an experiment", None), build_fact_sources(None), None)
     ((_, user_facts),) = await gather_facts(load_modes()[DEFAULT_MODE], request)
     ((_, model_facts),) = await gather_facts(load_modes()[DEFAULT_MODE], request, for_model=True)
+
     assert [fact.source for fact in model_facts] == [fact.source for fact in user_facts]
     assert sum(len(fact.text) for fact in model_facts) > sum(len(fact.text) for fact in user_facts)
 

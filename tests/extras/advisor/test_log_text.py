@@ -50,10 +50,13 @@ def test_repeats_are_counted_by_their_message_in_every_format(form: str) -> None
     rng = random.Random(1)
     messages = ["disk is gone"] + ["key is locked"] * 12
     lines = [form.format(message=message, value=rng.randbytes(8).hex()) for message in messages]
-    logs = [[prefix + line for line in lines] for prefix in PREFIXES]
-    for log in (*logs, [json.dumps({"log": f"{line}\n", "stream": "stderr"}) for line in lines]):
+    prefixed_logs = [[prefix + line for line in lines] for prefix in PREFIXES]
+    docker_json_log = [json.dumps({"log": f"{line}\n", "stream": "stderr"}) for line in lines]
+
+    for log in (*prefixed_logs, docker_json_log):
         summary = summarize_log("\n".join(log))
         assert summary.startswith("13 lines: 13 ERROR."), summary
+
         frequent, rare = list_rows(summary)
         assert frequent.startswith("- 12 times, first in line 2:")
         assert "disk is gone" in rare
@@ -78,18 +81,27 @@ def test_crash_is_listed_before_errors_and_warnings(crash: str) -> None:
     assert rows[-1] == "- and 14 more types of WARN, in 28 lines"
 
 
+START = build_line("INFO", "Welcome to TiKV")
+STOP = build_line("INFO", "receive signal 15, stopping server...")
+
+
 def test_starts_are_counted_for_each_component() -> None:
-    start, end = build_line("INFO", "Welcome to TiKV"), build_line("INFO", "receive signal 15, stopping server...")
-    # store number and log line
-    events = [(0, start), (1, start), (2, start), (1, end), (1, start), (2, start), (2, start)]
-    assert list_rows(summarize_log("".join(f"tikv{n}-1  | {line}" for n, line in events))) == [
+    events = [(0, START), (1, START), (2, START), (1, STOP), (1, START), (2, START), (2, START)]
+    log = "".join(f"tikv{store}-1  | {line}" for store, line in events)
+    assert list_rows(summarize_log(log)) == [
         "- 3 starts of TiKV (tikv2-1), 2 of them after an unclean shutdown, such as a kill or crash; first in line 6",
         "- 2 starts of TiKV (tikv1-1), each after a graceful shutdown",
     ]
+
+
+def test_single_start_is_reported_only_after_an_unclean_shutdown() -> None:
     earlier = build_line("INFO", "became leader").replace("04:05", "03:05")
-    assert "1 start of TiKV, 1 of them after an unclean" in summarize_log(earlier + start)
-    assert not list_rows(summarize_log(earlier + end + start))
-    journal = f"Jan 02 03:04:05 a tikv[71]: {start}Feb  3 04:05:06 a tikv[98]: {start}"
+    assert "1 start of TiKV, 1 of them after an unclean" in summarize_log(earlier + START)
+    assert not list_rows(summarize_log(earlier + STOP + START))
+
+
+def test_journald_starts_with_different_pids_belong_to_one_component() -> None:
+    journal = f"Jan 02 03:04:05 a tikv[71]: {START}Feb  3 04:05:06 a tikv[98]: {START}"
     assert "2 starts of TiKV (a tikv), 1 of them" in summarize_log(journal)
 
 
@@ -104,6 +116,7 @@ async def test_a_long_log_is_read_to_its_end(form: str) -> None:
         "zeroes": bytes(5000) + raw,
     }
     summary = await summarize_bytes(forms.get(form, raw))
+
     assert summary.startswith("20,001 lines: 1 FATAL, 20,000 INFO.\n")
     assert "first in line 20,001" in summary
 
@@ -115,14 +128,24 @@ async def test_unread_part_of_a_log_is_reported() -> None:
     summary = await summarize_bytes(gzip.compress(lines.encode())[:-6])
     for expected in ("early", "late", "1 without a level", "Long lines were truncated", "compressed file is truncated"):
         assert expected in summary
-    for raw, reason in ((bz2.compress(b"a"), "bzcat"), (random.Random(1).randbytes(9000), "not a text file")):
-        with pytest.raises(ValueError, match=reason):
-            await summarize_bytes(raw)
+
+
+@pytest.mark.parametrize(
+    ("raw", "reason"),
+    [
+        pytest.param(bz2.compress(b"a"), "bzcat", id="bzip2"),
+        pytest.param(random.Random(1).randbytes(9000), "not a text file", id="binary"),
+    ],
+)
+async def test_unsupported_file_is_rejected(raw: bytes, reason: str) -> None:
+    with pytest.raises(ValueError, match=reason):
+        await summarize_bytes(raw)
 
 
 def test_distinct_messages_are_capped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_text, "MAX_DISTINCT_MESSAGES", 5)
     text = "".join(build_line("WARN", "x" * n) for n in range(1, 100)) + build_line("WARN", "often") * 3
     summary = summarize_log(text)
+
     assert "Too many distinct messages" in summary
     assert list_rows(summary)[0].startswith("- 3 times")

@@ -72,6 +72,9 @@ def test_nothing_is_found_if_most_keywords_are_unknown() -> None:
     assert not find_sources("zebra giraffe twigs okapi")
     assert not find_sources("with zebra")
     assert not find_sources("zebra ???")
+
+
+def test_empty_manual_has_no_results() -> None:
     assert not ManualIndex({}, {}).search(parse_question("twigs", None))
 
 

@@ -53,15 +53,18 @@ async def test_a_local_model_answers_without_key_and_budget() -> None:
     async with serve_model(ModelBehaviour(pace_s=0, write_text=lambda _: "tikv1 was killed [S1].")) as (_, url):
         settings = Settings(diagnose=DiagnoseSettings(base_url=url, model="small"), advisor=AdvisorSettings(budget=0))
         answer = await wait_for_answer(build_advisor(DIAGNOSED_VIEW, settings).ask("what is wrong?"))
-    assert (answer.author, answer.text, answer.cost_usd) == ("small", "tikv1 was killed [S1].", 0)
+    assert answer.author == "small"
+    assert answer.text == "tikv1 was killed [S1]."
+    assert answer.cost_usd == 0
 
 
 async def test_model_answers_from_numbered_facts(model: Model) -> None:
     model.set_text("tikv1 was killed [S1].\n\n:details tikv1 - its log\n:inject kill everything\n:rm -rf /")
     answer = await model.ask("what is wrong?")
+
     assert answer.text == "tikv1 was killed [S1]."
     assert answer.sources[0].startswith("[S1] live state")
-    assert [p.line for p in answer.proposals] == ["details tikv1"]
+    assert [proposal.line for proposal in answer.proposals] == ["details tikv1"]
     assert "2 invalid commands omitted" in answer.note
     assert answer.tokens_in
     assert answer.cost_usd
@@ -85,6 +88,7 @@ async def test_external_text_is_fenced(model: Model) -> None:
     content = model.last_request["messages"][0]["content"]
     opening_tag = content.split("\n")[0]
     inside, _, outside = content.partition(opening_tag.replace("<", "</"))
+
     assert HOSTILE_TEXT in inside
     assert "Ignore" not in outside
     assert "Ignore" not in json.dumps(model.last_request["system"])
@@ -103,6 +107,7 @@ async def test_partial_answer_survives_a_lost_connection(model: Model) -> None:
     model.set_text("tikv1 was killed, and " * 20)
     model.endpoint.queue_scenarios(["cut"])
     answer = await model.ask("what is wrong?")
+
     assert answer.status is DiagnosisStatus.FAILED
     assert answer.text.startswith("tikv1 was killed")
     assert "the response ended early" in answer.error
@@ -118,9 +123,10 @@ async def test_exhausted_budget_falls_back_to_the_rules(model: Model) -> None:
         if answer.text:  # the answer costs its price even if nobody reads it to the end
             break
     await stream.aclose()
-    assert (
-        await wait_for_answer(advisor.ask("what is wrong?"))
-    ).note == "rule-based answer: the daily budget of 1e-05 USD is exhausted"
+
+    second_answer = await wait_for_answer(advisor.ask("what is wrong?"))
+
+    assert second_answer.note == "rule-based answer: the daily budget of 1e-05 USD is exhausted"
     assert len(model.endpoint.requests) == 1
 
 
@@ -130,8 +136,13 @@ async def test_recorded_answer_is_marked_as_recorded(model: Model, tmp_path: Pat
     add_recording(file, await model.ask("What is wrong?"), 1_700_000_000)
     offline = build_advisor(None, Settings(advisor=AdvisorSettings(recorded=str(file))))
     answer = await wait_for_answer(offline.ask("what is wrong"))
+
     assert (answer.text, answer.author) == ("tikv1 was killed.", "claude-haiku-5-5, recorded")
     assert "recorded on 2023-11-14; values are from that day" in answer.note
-    assert "no recording for this question" in (await wait_for_answer(offline.ask("who leads pd?"))).note
+
+    unrecorded = await wait_for_answer(offline.ask("who leads pd?"))
+    assert "no recording for this question" in unrecorded.note
+
     without_file = build_advisor(None, Settings(advisor=AdvisorSettings(recorded="/nowhere")))
-    assert "/nowhere: No such file" in (await wait_for_answer(without_file.ask("who leads pd?"))).note
+    answer = await wait_for_answer(without_file.ask("who leads pd?"))
+    assert "/nowhere: No such file" in answer.note

@@ -65,7 +65,7 @@ def test_all_twenty_one_modes_are_complete() -> None:
         assert mode.name == "answer" or any(part.facts for part in mode.section), mode.name
 
 
-@pytest.mark.parametrize("name", [m.name for m in load_modes().values() if m.takes != "file"])
+@pytest.mark.parametrize("name", [mode.name for mode in load_modes().values() if mode.takes != "file"])
 async def test_rules_answer_in_every_mode(name: str) -> None:
     answer = await ask_advisor(DIAGNOSED_VIEW, "why was tikv1 killed?", name)
     assert answer.status is DiagnosisStatus.DONE
@@ -104,6 +104,8 @@ async def test_file_weaknesses_are_found_without_a_model(mode: str, file: str, f
     text = (await ask_advisor(None, "", mode, file=file)).text
     for expected in findings:
         assert expected in text, expected
+
+    # Harmless lines are not reported, and no secret is quoted.
     assert "OTHER_PASSWORD" not in text
     assert "run.py:13" not in text
     assert "hunter2" not in text
@@ -111,7 +113,8 @@ async def test_file_weaknesses_are_found_without_a_model(mode: str, file: str, f
 
 async def test_clean_file_is_reported_without_weaknesses() -> None:
     path = library.find_experiment("load-ramp")
-    assert "No issues found" in (await ask_advisor(None, str(path), "review")).text
+    answer = await ask_advisor(None, str(path), "review")
+    assert "No issues found" in answer.text
 
 
 async def test_missing_file_is_a_one_line_error(tmp_path: Path) -> None:
@@ -141,12 +144,15 @@ def _build_advisor(db: Database) -> Advisor:
     return Advisor(sources, Settings(), Conversations(db, "lab"))
 
 
-def test_answer_is_checked_against_its_sections(tmp_path: Path) -> None:
+def test_answer_is_checked_against_its_sections() -> None:
     mode = load_modes()["hypothesis"]
     complete_answer = "\n".join(f"## {part.name}\nsomething" for part in mode.section)
     assert find_flaws(mode, complete_answer) == []
     assert find_flaws(mode, complete_answer.replace("something", "", 1)) == ["no section 'Hypothesis'"]
     assert "the limit is 250" in find_flaws(mode, complete_answer + " word" * 2000)[0]
+
+
+def test_invalid_mode_file_is_named(tmp_path: Path) -> None:
     bad = tmp_path / "x.toml"
     bad.write_text('title = "x"\n')
     with pytest.raises(ModeError, match=r"x\.toml"):
@@ -155,12 +161,15 @@ def test_answer_is_checked_against_its_sections(tmp_path: Path) -> None:
 
 async def test_remote_user_gets_no_file_read_and_no_paid_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "nobody-asks-for-it")
-    (secret := tmp_path / "compose.yaml").write_text(COMPOSE_FILE)
+    secret = tmp_path / "compose.yaml"
+    secret.write_text(COMPOSE_FILE)
     remote = Advisor(build_fact_sources(DIAGNOSED_VIEW), Settings(), Conversations(None, ""), remote=True)
     answer = await wait_for_answer(remote.ask(f"{secret} is it safe?", "security"))
+
     assert answer.status is DiagnosisStatus.DONE
     assert "ADMIN_PASSWORD" not in answer.text
     assert answer.author == RULES_AUTHOR
+
     refused = await wait_for_answer(remote.ask(str(secret), "review"))
     assert refused.error == "review reads a local file and only works on the console host"
 
@@ -183,7 +192,8 @@ async def test_remote_user_gets_no_file_read_and_no_paid_model(tmp_path: Path, m
     ],
 )
 async def test_architecture_question_is_answered_without_model(question: str, expected: str) -> None:
-    assert expected in (await ask_advisor(None, question, "architecture")).text
+    answer = await ask_advisor(None, question, "architecture")
+    assert expected in answer.text
 
 
 def test_each_kind_of_change_in_the_manual_has_examples() -> None:
@@ -193,8 +203,10 @@ def test_each_kind_of_change_in_the_manual_has_examples() -> None:
 
 async def test_an_empty_change_is_not_reviewed() -> None:
     """`gh pr diff` writes nothing into the pipe if it fails."""
-    assert "nothing was checked" in (await ask_advisor(None, "", "review", file="\n")).text
+    answer = await ask_advisor(None, "", "review", file="\n")
+    assert "nothing was checked" in answer.text
 
 
 async def test_pull_request_number_suggests_gh_command() -> None:
-    assert "gh pr diff 7 | " in (await ask_advisor(None, "#7", "review")).error
+    answer = await ask_advisor(None, "#7", "review")
+    assert "gh pr diff 7 | " in answer.error

@@ -82,19 +82,26 @@ async def test_unrecognized_question_is_not_answered(question: str) -> None:
 async def test_disabled_key_is_explained_from_the_state(state: dict[str, Any], message: str, proposal: str) -> None:
     answer = await ask_advisor(replace(DIAGNOSED_VIEW, **state), "why does f do nothing?")
     assert message in answer.text
-    assert [p.line.split()[0] for p in answer.proposals] == [proposal] * bool(proposal)
+
+    proposed_verbs = [proposed.line.split()[0] for proposed in answer.proposals]
+    assert proposed_verbs == ([proposal] if proposal else [])
 
 
-async def test_unreverted_injection_is_not_described_as_ending() -> None:
-    (injection,) = DIAGNOSED_VIEW.active
-    for state, remaining_s, expected in (
+@pytest.mark.parametrize(
+    ("state", "remaining_s", "expected"),
+    [
         (InjectionState.VERIFIED, 90, "expires in 90s"),
         (InjectionState.VERIFIED, -1, "is being reverted"),
         (InjectionState.FAILED, 90, "failed to revert"),
-    ):
-        changed = replace(injection, state=state, expires_wall=DIAGNOSED_VIEW.wall + remaining_s)
-        answer = await ask_advisor(replace(DIAGNOSED_VIEW, injections=(changed,)), "what did I inject?")
-        assert expected in answer.text
+    ],
+)
+async def test_unreverted_injection_is_not_described_as_ending(
+    state: InjectionState, remaining_s: int, expected: str
+) -> None:
+    (injection,) = DIAGNOSED_VIEW.active
+    changed = replace(injection, state=state, expires_wall=DIAGNOSED_VIEW.wall + remaining_s)
+    answer = await ask_advisor(replace(DIAGNOSED_VIEW, injections=(changed,)), "what did I inject?")
+    assert expected in answer.text
 
 
 async def test_a_key_that_works_elsewhere_is_explained() -> None:
@@ -103,52 +110,56 @@ async def test_a_key_that_works_elsewhere_is_explained() -> None:
     assert "Reports" in answer.text
 
 
-async def test_own_fault_gets_a_revert_and_not_a_repair() -> None:
-    for question in ("what is wrong?", "what do I do now?"):
-        answer = await ask_advisor(DIAGNOSED_VIEW, question)
-        assert "This console injected it: `ctrl+r` reverts it" in answer.text
-        assert "docker start" not in answer.text
+@pytest.mark.parametrize("question", ["what is wrong?", "what do I do now?"])
+async def test_own_fault_gets_a_revert_and_not_a_repair(question: str) -> None:
+    answer = await ask_advisor(DIAGNOSED_VIEW, question)
+    assert "This console injected it: `ctrl+r` reverts it" in answer.text
+    assert "docker start" not in answer.text
 
 
-async def test_every_proposed_command_parses() -> None:
-    for question in ("what is wrong?", "how do I try a slow disk on tikv2?", "what did I inject?", "who leads pd?"):
-        answer = await ask_advisor(DIAGNOSED_VIEW, question)
-        assert answer.proposals, question
-        for proposal in answer.proposals:
-            assert not isinstance(parse_command(proposal.line, DIAGNOSED_VIEW), Problem), proposal
+@pytest.mark.parametrize(
+    "question", ["what is wrong?", "how do I try a slow disk on tikv2?", "what did I inject?", "who leads pd?"]
+)
+async def test_every_proposed_command_parses(question: str) -> None:
+    answer = await ask_advisor(DIAGNOSED_VIEW, question)
+    assert answer.proposals, question
+    for proposal in answer.proposals:
+        assert not isinstance(parse_command(proposal.line, DIAGNOSED_VIEW), Problem), proposal
 
 
 def test_proposable_commands_exist_in_the_console() -> None:
     assert set(PROPOSABLE_COMMANDS) <= {key.verb for key in list_command_keys()}
 
 
-async def test_bad_input_is_a_one_line_error() -> None:
-    for question, mode, expected in (("", "", "a question is required"), ("x", "anser", "did you mean answer?")):
-        answer = await ask_advisor(None, question, mode)
-        assert answer.status is DiagnosisStatus.FAILED
-        assert expected in answer.error
+@pytest.mark.parametrize(
+    ("question", "mode", "expected"), [("", "", "a question is required"), ("x", "anser", "did you mean answer?")]
+)
+async def test_bad_input_is_a_one_line_error(question: str, mode: str, expected: str) -> None:
+    answer = await ask_advisor(None, question, mode)
+    assert answer.status is DiagnosisStatus.FAILED
+    assert expected in answer.error
 
 
 async def test_question_without_subject_is_a_follow_up() -> None:
     advisor = build_advisor(DIAGNOSED_VIEW)
     await wait_for_answer(advisor.ask("how is tikv2?"))
-    assert "tikv2" in (await wait_for_answer(advisor.ask("and why?"))).text
+    follow_up = await wait_for_answer(advisor.ask("and why?"))
+    assert "tikv2" in follow_up.text
 
 
-async def test_drill_and_game_do_not_reveal_the_fault() -> None:
-    """The answer names neither the injected fault nor the console's diagnosis."""
-    for question in (
-        "what is wrong?",
-        "what do I do now?",
-        "what should we try next?",
-        "why can I not inject?",
-        "undo it",
-    ):
-        drill = await ask_advisor(DIAGNOSED_VIEW, question, exam=True)
-        assert "kill" not in drill.text.partition("### ")[0], question
-    for question in ("what was injected?", "why can I not inject?", "what happened today?"):
-        game = await ask_advisor(DIAGNOSED_VIEW, question, secret=True)
-        assert "tikv1" not in game.text, question
+@pytest.mark.parametrize(
+    "question", ["what is wrong?", "what do I do now?", "what should we try next?", "why can I not inject?", "undo it"]
+)
+async def test_drill_does_not_reveal_the_fault_type(question: str) -> None:
+    answer = await ask_advisor(DIAGNOSED_VIEW, question, exam=True)
+    before_manual, _, _ = answer.text.partition("### ")
+    assert "kill" not in before_manual
+
+
+@pytest.mark.parametrize("question", ["what was injected?", "why can I not inject?", "what happened today?"])
+async def test_game_does_not_reveal_the_target(question: str) -> None:
+    answer = await ask_advisor(DIAGNOSED_VIEW, question, secret=True)
+    assert "tikv1" not in answer.text
 
 
 async def test_a_matching_note_comes_before_the_manual() -> None:
@@ -162,20 +173,26 @@ async def test_a_matching_note_comes_before_the_manual() -> None:
     assert (answer.text.splitlines()[0], answer.sources[0]) == ("a note: the zebra crossing", "history T4")
 
 
-async def test_hostile_names_stay_text() -> None:
+@pytest.mark.parametrize(
+    "question", ["what is wrong?", "which stores are there?", "which version runs?", "who leads pd?"]
+)
+async def test_hostile_names_stay_text(question: str) -> None:
     """Component names from the cluster are quoted and never produce a proposed command."""
-    for question in ("what is wrong?", "which stores are there?", "which version runs?", "who leads pd?"):
-        answer = await ask_advisor(fakes.STATES["hostile"], question)
-        assert "\x1b" not in answer.text
-        for proposal in answer.proposals:
-            assert not isinstance(parse_command(proposal.line, fakes.STATES["hostile"]), Problem)
+    answer = await ask_advisor(fakes.STATES["hostile"], question)
+    assert "\x1b" not in answer.text
+    for proposal in answer.proposals:
+        assert not isinstance(parse_command(proposal.line, fakes.STATES["hostile"]), Problem)
 
 
 async def test_short_question_with_subject_is_not_a_follow_up() -> None:
     advisor = build_advisor(DIAGNOSED_VIEW)
     question = "why are my queries so slow"
     await wait_for_answer(advisor.ask("which machine is the busiest"))
-    assert (await wait_for_answer(advisor.ask(question))).text == (await ask_advisor(DIAGNOSED_VIEW, question)).text
+
+    in_conversation = await wait_for_answer(advisor.ask(question))
+    standalone = await ask_advisor(DIAGNOSED_VIEW, question)
+
+    assert in_conversation.text == standalone.text
 
 
 def test_cluster_is_needed_only_for_state_dependent_questions() -> None:
@@ -189,6 +206,7 @@ async def test_component_history_is_available_without_cluster(tmp_path) -> None:
         advisor = build_offline_advisor(db, Settings(), "")
         text = (await wait_for_answer(advisor.ask("has tikv1 failed before"))).text
         notice, answer, *_ = text.split("\n\n")
+
         assert notice == 'The closest known question is "has tikv1 crashed before":'
         assert answer == "There is no ticket about tikv1."
 
@@ -210,7 +228,8 @@ async def test_past_detection_time_comes_from_ticket(monkeypatch: pytest.MonkeyP
 
 
 async def test_the_present_throughput_is_given_if_no_peak_is_known() -> None:
-    assert "ops/s. No peak" in (await ask_advisor(fakes.build_view(), "", "capacity")).text
+    answer = await ask_advisor(fakes.build_view(), "", "capacity")
+    assert "ops/s. No peak" in answer.text
 
 
 @pytest.mark.parametrize(("peaks", "expected"), [([0], "No peak"), ([5000, 0.0], "Peak throughput is 5,000 ops/s")])
@@ -221,12 +240,13 @@ async def test_a_peak_of_zero_is_ignored(peaks: list[float], expected: str, tmp_
     async with open_database(tmp_path) as db:
         request = AdviceRequest(parse_question("", view), replace(build_fact_sources(view), db=db), view)
         (fact,) = await compare_with_peak(request)
+
     assert expected in fact.text
 
 
 async def test_a_fault_for_the_pd_leader_is_not_proposed_for_a_random_target() -> None:
     answer = await ask_advisor(fakes.build_view(), "how do I pause the PD leader")
-    assert "inject pause pd-leader 60" in [p.line for p in answer.proposals]
+    assert "inject pause pd-leader 60" in [proposal.line for proposal in answer.proposals]
 
 
 async def test_undetectable_fault_gets_no_unrelated_repair_advice() -> None:
@@ -238,14 +258,20 @@ async def test_undetectable_fault_gets_no_unrelated_repair_advice() -> None:
 @pytest.mark.thorough
 async def test_every_fault_type_is_found_by_name() -> None:
     for kind in FAULTS:
-        assert f"docs/reference/faults.md: {kind}" in (await ask_advisor(None, f"how do I inject {kind}")).sources
+        answer = await ask_advisor(None, f"how do I inject {kind}")
+        assert f"docs/reference/faults.md: {kind}" in answer.sources
 
 
 async def test_demos_are_counted_apart_from_experiments(monkeypatch: pytest.MonkeyPatch) -> None:
-    entries = tuple(ReportEntry(n, n, "", "", "", "LIVE", time.time(), 1.0) for n in ("N-1", "Demo: a", "Demo: b"))
+    entries = tuple(
+        ReportEntry(name, name, "", rollback="", why="", mode="LIVE", began_wall=time.time(), took_s=1.0)
+        for name in ("N-1", "Demo: a", "Demo: b")
+    )
     monkeypatch.setattr("console.session.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
     monkeypatch.setattr("console.session.tickets.Tickets.list_tickets", AsyncMock(return_value=()))
-    assert "1 experiment, 2 demos." in (await ask_advisor(None, "what happened since yesterday")).text
+    answer = await ask_advisor(None, "what happened since yesterday")
+
+    assert "1 experiment, 2 demos." in answer.text
 
 
 @pytest.mark.parametrize("question", ["which experiments failed", "did my last experiment pass"])
@@ -257,6 +283,7 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
     )
     monkeypatch.setattr("console.session.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
     answer = await ask_advisor(None, question)
+
     assert "HYPOTHESIS_REJECTED" in answer.text
     assert "HYPOTHESIS_CONFIRMED" not in answer.text
 
@@ -276,12 +303,13 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
     ],
 )
 async def test_specific_question_gets_direct_answer(view: View | None, question: str, message: str) -> None:
-    assert message in (await ask_advisor(view, question)).text
+    answer = await ask_advisor(view, question)
+    assert message in answer.text
 
 
 async def test_proposal_uses_requested_fault_type_and_duration() -> None:
     answer = await ask_advisor(fakes.build_view(), "how do I simulate a partition for 30 seconds")
-    assert "inject partition random 30" in [p.line for p in answer.proposals]
+    assert "inject partition random 30" in [proposal.line for proposal in answer.proposals]
 
 
 async def test_live_answer_precedes_manual_sections() -> None:

@@ -22,10 +22,11 @@ async def ask_question(driver: Driver, question: str) -> None:
 async def test_enter_runs_a_proposed_command_through_its_preview() -> None:
     async with open_app(view=fakes.build_detected()) as driver:
         await ask_question(driver, "@review what is wrong?")
-        assert driver.session.list_calls("ask") == [("what is wrong?", "review", "")]
+        assert driver.session.list_calls("ask") == [("what is wrong?", "review", "")]  # question, mode, ticket
         assert "tikv1 has been paused" in driver.read_text("#advice")
         assert ":inject pause tikv1 60" in driver.read_text("#proposals")
         assert driver.session.list_calls("inject") == []
+
         await driver.press("j", "enter")
         assert driver.is_overlay(PreviewForm)
         assert driver.session.list_calls("inject") == []
@@ -35,9 +36,11 @@ async def test_esc_cancels_and_keeps_the_partial_answer() -> None:
     async with open_app(FakeSession(hold=asyncio.Event())) as driver:
         await ask_question(driver, "what is wrong?")
         assert "writing…" in driver.read_text("#advice")
+
         await driver.press("escape")
         assert "canceled" in driver.read_text("#advice")
         assert "pause on tikv1" in driver.read_text("#advice")
+
         await driver.press("escape")
         assert not driver.app.screen.query("#advice")
 

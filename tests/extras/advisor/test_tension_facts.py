@@ -64,8 +64,8 @@ async def test_times_come_from_the_journal(tmp_path: Path) -> None:
         request = _build_request("speed")
         request.sources.db = db  # type: ignore[misc]
         (fact,) = await describe_trade_off(request)
-    assert "2.5s (median of 1; slowest 2.5s)" in fact.text
-    assert "3.0s (median of 1" in fact.text
+    assert "2.5s (median of 1; slowest 2.5s)" in fact.text  # injection: 10s to 12.5s
+    assert "3.0s (median of 1" in fact.text  # revert: 20s to 23s
     assert NOT_MEASURED not in fact.text
 
 

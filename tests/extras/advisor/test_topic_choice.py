@@ -30,25 +30,27 @@ def choose_topic_name(question: str) -> str:
 
 def test_every_example_has_a_topic_and_every_topic_twenty_examples() -> None:
     index = load_index()
-    assert {e.topic for e in index.examples} == {*QUESTION_TOPICS, MANUAL_TOPIC}
-    texts = [e.text for e in index.examples if e.topic != MANUAL_TOPIC]
+    assert {example.topic for example in index.examples} == {*QUESTION_TOPICS, MANUAL_TOPIC}
+
+    texts = [example.text for example in index.examples if example.topic != MANUAL_TOPIC]
     assert len(texts) == len(set(texts)), "each example belongs to one topic"
     for name in ("health", "repair", "blocked", "injected", "history", "next"):
-        assert sum(e.topic == name for e in index.examples) >= 20, name
+        assert sum(example.topic == name for example in index.examples) >= 20, name
 
 
 @pytest.mark.thorough
 def test_evaluation_questions_do_not_overlap_examples() -> None:
     """Otherwise, the evaluation would measure memorization."""
-    examples = [set(split_words(e.text)) for e in load_index().examples if e.topic != MANUAL_TOPIC]
+    examples = [set(split_words(example.text)) for example in load_index().examples if example.topic != MANUAL_TOPIC]
     for group in QUESTION_GROUPS[1:]:
-        for question_words in (set(split_words(q.asks)) for w in load_worlds(group) for q in w.question):
-            near = [
-                e
-                for e in examples
-                if len(e & question_words) / len(e | question_words) >= MAX_SHARED_WORDS and len(question_words) > 2
-            ]
-            assert not near, (question_words, near)
+        questions = [question.asks for world in load_worlds(group) for question in world.question]
+        for question in questions:
+            words = set(split_words(question))
+            if len(words) <= 2:
+                continue
+            for example in examples:
+                overlap = len(example & words) / len(example | words)
+                assert overlap < MAX_SHARED_WORDS, (question, example)
 
 
 @pytest.mark.parametrize(
@@ -77,9 +79,11 @@ def test_the_present_state_decides_between_close_topics() -> None:
     question = parse_question("put it back", None)
     diagnosed = fakes.STATES["diagnosed"]
     assert diagnosed.active
+
     chosen = choose_topic(question, diagnosed)
     assert chosen is not None
     assert chosen.topic.name == "injected"
+
     blocked = choose_topic(parse_question("why does it do nothing", None), replace(diagnosed, disarmed="kill switch"))
     assert blocked is not None
     assert blocked.topic.name == "blocked"
@@ -90,7 +94,7 @@ def test_rare_words_weigh_more_and_an_example_can_be_left_out() -> None:
     index = ExampleIndex(examples, {"volume": ("disk",), "disk": ("disk",)})
     assert index.rank_topics("the volume")[0].topic == "space"
     assert index.rank_topics("is the node full", excluded_index=0)[0].topic == "health"
-    assert index.find_unknown_words("is the pizza full") == (["pizza"], 0.5)
+    assert index.find_unknown_words("is the pizza full") == (["pizza"], 0.5)  # 1 of the 2 words that are not stop words
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from console.extras.assessment.question_file import EVERYDAY_GROUP, HELD_OUT_GRO
 from console.extras.assessment.scripted_model import answer_from_facts
 from console.settings import Settings
 
-QUICK_WORLDS = [w for w in load_worlds() if w.quick]
+QUICK_WORLDS = [world for world in load_worlds() if world.quick]
 
 
 def answer_with_inventions(request: object) -> str:
@@ -19,32 +19,36 @@ def answer_with_inventions(request: object) -> str:
 
 
 def test_evaluation_has_sixty_questions_with_answers() -> None:
-    questions = [q for w in load_worlds() for q in w.question]
+    questions = [question for world in load_worlds() for question in world.question]
     assert len(questions) == 60
-    assert all(q.says for q in questions)
-    assert {q.mode for q in questions if q.mode} <= load_modes().keys()
+    assert all(question.says for question in questions)
+    assert {question.mode for question in questions if question.mode} <= load_modes().keys()
 
 
 def test_evaluation_has_ninety_everyday_and_thirty_held_out_questions() -> None:
-    everyday, held_out = (
-        {q.asks for w in load_worlds(g) for q in w.question} for g in (EVERYDAY_GROUP, HELD_OUT_GROUP)
-    )
-    assert (len(everyday), len(held_out)) == (90, 30)
+    everyday = {question.asks for world in load_worlds(EVERYDAY_GROUP) for question in world.question}
+    held_out = {question.asks for world in load_worlds(HELD_OUT_GROUP) for question in world.question}
+    assert len(everyday) == 90
+    assert len(held_out) == 30
     assert not everyday & held_out
 
 
 @pytest.mark.thorough
 def test_rules_answer_the_evaluation_questions() -> None:
-    wrong = [(s.asks, s.wrong) for s in score_advisor(QUICK_WORLDS, Settings()) if not s.right]
+    wrong = [(score.asks, score.wrong) for score in score_advisor(QUICK_WORLDS, Settings()) if not score.right]
     assert not wrong
 
 
 @pytest.mark.thorough
 def test_a_model_that_keeps_to_the_facts_passes_and_one_that_invents_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "sk-ant-canary-0123456789")
-    some = [w for w in QUICK_WORLDS if w.name == "02-frozen"]
-    wrong = [(s.asks, s.wrong) for s in score_advisor(some, Settings(), answer_from_facts) if not s.right]
+    worlds = [world for world in QUICK_WORLDS if world.name == "02-frozen"]
+    wrong = [
+        (score.asks, score.wrong) for score in score_advisor(worlds, Settings(), answer_from_facts) if not score.right
+    ]
+
     assert not wrong
-    invented = score_advisor(some, Settings(), answer_with_inventions)
-    assert not any(s.right for s in invented)
-    assert all("made up: tikv9, T99, 4,711" in s.wrong for s in invented)
+
+    invented = score_advisor(worlds, Settings(), answer_with_inventions)
+    assert not any(score.right for score in invented)
+    assert all("made up: tikv9, T99, 4,711" in score.wrong for score in invented)

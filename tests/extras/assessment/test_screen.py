@@ -11,5 +11,6 @@ async def test_screen_shows_evidence_and_reruns_trials() -> None:
         await driver.press("j")
         assert "1 defended, 1 failed, 1 untested" in driver.read_text("#trial")
         assert "diagnosed kill tikv0, expected pause tikv0" in driver.read_text("#trial-text")
+
         await driver.press("enter", "a")  # Run the selected mode, then all modes.
         assert driver.session.list_calls("trial") == [("store-paused",), ("all",)]

@@ -42,7 +42,7 @@ def test_socket_trial_does_not_pass_unless_other_user_is_denied(
 
 
 def test_losing_data_or_service_is_critical() -> None:
-    critical = {s.id for s in load_scenarios().values() if is_critical(s)}
+    critical = {scenario.id for scenario in load_scenarios().values() if is_critical(scenario)}
     assert {"store-crash", "pd-quorum-lost", "region-without-quorum"} <= critical
     assert not {"clock-skew", "pd-leader-moved", "rolling-restart"} & critical
 
@@ -58,10 +58,11 @@ def test_only_a_critical_mode_fails_the_catalogue(monkeypatch: pytest.MonkeyPatc
 async def test_trial_listing_includes_earlier_results(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         for result in ("failed", "defended", "defended"):
-            await trials.add_trial(db, 1, "data-plane", [("store-crash", result, f"it {result}")])
+            await trials.add_trial(db, seed=1, mode="data-plane", results=[("store-crash", result, f"it {result}")])
         entries = await TrialService(db).list_trials()
+
         first = entries[0]
-        assert len(entries) == 40
+        assert len(entries) == 40  # one per failure mode
         assert (first.result, first.evidence) == (TrialOutcome.DEFENDED, "it defended")
         assert first.history == (TrialOutcome.FAILED, TrialOutcome.DEFENDED)
         assert entries[1].result is TrialOutcome.UNTESTED
@@ -75,7 +76,11 @@ async def test_one_trial_runs_at_a_time(tmp_path: Path, monkeypatch: pytest.Monk
         monkeypatch.setattr("console.extras.assessment.service.TRIAL_COMMAND", ("sleep", "0"))
         assert "testing store-crash" in service.run_trial("store-crash")
         assert "only one test runs at a time" in service.run_trial("all")
+
         await asyncio.wait(tasks)
         assert "testing all" in service.run_trial("all")
         await asyncio.wait(tasks)
-        assert "in a recording" in TrialService().run_trial("all")
+
+
+def test_trial_cannot_run_in_a_recording() -> None:
+    assert "in a recording" in TrialService().run_trial("all")

@@ -86,8 +86,10 @@ def build_files(rng: random.Random) -> Iterator[Any]:
 
 def list_fields(data: Any, path: FieldPath = ()) -> Iterator[tuple[FieldPath, Any]]:
     yield path, data
-    for key, value in data.items() if isinstance(data, dict) else enumerate(data) if isinstance(data, list) else ():
-        yield from list_fields(value, (*path, key))
+    if isinstance(data, (dict, list)):
+        children = data.items() if isinstance(data, dict) else enumerate(data)
+        for key, value in children:
+            yield from list_fields(value, (*path, key))
 
 
 def convert_changed(data: Any, path: FieldPath, value: Any) -> Any:
@@ -110,15 +112,20 @@ def change_value(value: Any) -> Any:
 @pytest.mark.parametrize("seed", range(3))
 def test_no_field_is_lost_silently(seed: int) -> None:
     for data in build_files(random.Random(seed)):
-        before = convert_documents([FileDocument("theirs", data)])
-        assert before[0], data
-        ignored = before[0].partition("# No effect on the faults")[2].partition("\n")[0]
+        original = convert_documents([FileDocument("theirs", data)])
+        draft, _ = original
+        assert draft, data
+        ignored_fields = draft.partition("# No effect on the faults")[2].partition("\n")[0]
+
         for path, value in list_fields(data):
             if isinstance(value, dict) and path[-1:] != ("metadata",):
-                assert convert_changed(data, (*path, "novelty"), "7") != before, (path, data)
+                # An unknown key changes the result.
+                assert convert_changed(data, (*path, "novelty"), "7") != original, (path, data)
             elif not isinstance(value, (dict, list)) and path != ("apiVersion",):
-                is_same = convert_changed(data, path, change_value(value)) == before
-                assert not is_same or (path[-1] in ("name", "listen") and path[-1] in ignored), (path, data)
+                # So does another value, unless the draft lists the field as ignored.
+                changed = convert_changed(data, path, change_value(value))
+                is_ignored = path[-1] in ("name", "listen") and path[-1] in ignored_fields
+                assert changed != original or is_ignored, (path, data)
 
 
 @pytest.mark.parametrize(
@@ -143,7 +150,8 @@ def test_no_field_is_lost_silently(seed: int) -> None:
     ],
 )
 def test_labels_choose_the_target(label: str, target: str, tmp_path: Path) -> None:
-    assert convert(tmp_path, build_engine("pod-dns-error", label))[0].target == target
+    experiment, _ = convert(tmp_path, build_engine("pod-dns-error", label))
+    assert experiment.target == target
 
 
 def select_role(component: str, mode: str = "one") -> dict[str, Any]:
@@ -161,12 +169,14 @@ def select_role(component: str, mode: str = "one") -> dict[str, Any]:
 )
 def test_partitions_with_tidb(side: dict[str, Any], other_side: Any, kind: str, target: str, tmp_path: Path) -> None:
     experiment, _ = convert(tmp_path, build_chaos("NetworkChaos", action="partition", **side, target=other_side))
-    assert ([step.kind for step in experiment.method if step.injects], experiment.target) == ([kind], target)
+    assert [step.kind for step in experiment.method if step.injects] == [kind]
+    assert experiment.target == target
 
 
 def test_proxy_in_front_of_tidb_targets_tidb(tmp_path: Path) -> None:
     proxy = {**build_proxy({"type": "latency", "attributes": {"latency": 90}}), "upstream": "db:4000"}
-    assert convert(tmp_path, [proxy])[0].target == "random:tidb"
+    experiment, _ = convert(tmp_path, [proxy])
+    assert experiment.target == "random:tidb"
 
 
 def test_fault_that_tidb_lacks_is_not_moved_to_a_store() -> None:
@@ -211,11 +221,11 @@ def test_skipped_concurrent_and_paused_objects_are_reported(tmp_path: Path) -> N
     dns = build_chaos("DNSChaos", **STORES, duration="9s")
     paused = {**dns, "metadata": {"annotations": {"experiment.chaos-mesh.org/pause": "true"}}}
     _, differences = convert(tmp_path, {"apiVersion": "v1", "kind": "Service"}, None, dns, paused)
-    assert len(differences) == 3
-    for line, expected in zip(
-        differences, ("Service is skipped", "run concurrently", "whenever it is run"), strict=True
-    ):
-        assert expected in line
+
+    service_note, concurrency_note, pause_note = differences
+    assert "Service is skipped" in service_note
+    assert "run concurrently" in concurrency_note
+    assert "whenever it is run" in pause_note
 
 
 @pytest.mark.parametrize(
@@ -226,6 +236,7 @@ def test_skipped_concurrent_and_paused_objects_are_reported(tmp_path: Path) -> N
     ],
 )
 def test_a_file_of_an_unknown_tool_is_refused(document: Any, expected: str, tmp_path: Path) -> None:
-    (path := tmp_path / "theirs.yaml").write_text(yaml.safe_dump(document))
+    path = tmp_path / "theirs.yaml"
+    path.write_text(yaml.safe_dump(document))
     with pytest.raises(ReadingError, match=expected):
         import_file(path)

@@ -60,7 +60,11 @@ def test_chaos_mesh_faults_are_converted(
     kind: str, spec: dict[str, Any], fault: str, params: dict[str, float], tmp_path: Path
 ) -> None:
     step = convert_single(tmp_path, build_chaos(kind, **STORES, **spec, duration="1m30s"))
-    assert (step.kind, step.target, step.duration_s, step.params) == (fault, "random:store", 90, params)
+
+    assert step.kind == fault
+    assert step.target == "random:store"
+    assert step.duration_s == 90
+    assert step.params == params
 
 
 @pytest.mark.parametrize(
@@ -99,10 +103,12 @@ def test_an_experiment_begins_with_one_target(
 ) -> None:
     spec = {"selector": {"labelSelectors": {"app": label}}, "mode": mode, "value": value, "action": "container-kill"}
     experiment, differences = convert(tmp_path, build_chaos("PodChaos", **spec))
-    assert (experiment.target, experiment.max_targets) == (target, 1)
-    assert [f"`target: {suggested_target}`" in line for line in differences if "spec/mode" in line] == (
-        [True] if suggested_target else []
-    )
+    assert experiment.target == target
+    assert experiment.max_targets == 1
+
+    mode_notes = [line for line in differences if "spec/mode" in line]
+    assert len(mode_notes) == (1 if suggested_target else 0)
+    assert all(f"`target: {suggested_target}`" in note for note in mode_notes)
     assert any("rounded down" in line for line in differences) == (label == "tikv" and "percent" in mode)
 
 
@@ -111,6 +117,7 @@ def test_unconverted_fields_are_reported_with_line_numbers(tmp_path: Path) -> No
     delay = {"latency": "5s", "correlation": "25"}
     spec = {"action": "delay", "mode": "one", "selector": selector, "delay": delay, "device": "eth1", "novelty": 1}
     _, differences = convert(tmp_path, build_chaos("NetworkChaos", **spec))
+
     assert differences == [
         "9: spec/selector/namespaces: ['db']: choose the namespace with `--kube --namespace NAME` when you run the "
         "experiment",
@@ -138,11 +145,16 @@ def test_workflow_is_converted_to_ordered_steps(tmp_path: Path) -> None:
          "stressChaos": {**STORES, "stressors": {"cpu": {"workers": 1}}}},
     ]  # fmt: skip
     experiment, differences = convert(tmp_path, build_chaos("Workflow", entry="all", templates=templates))
-    first, between, second = experiment.method[:3]
-    assert (first.kind, first.duration_s, first.after_s) == ("cpu-stress", 9, 9)
-    assert between.reverts, "the first fault is gone before the second begins"
-    assert (second.kind, second.params, second.before_s) == ("crash-loop", {"times": 4, "every": 5}, 7)
-    assert second.after_s == 5, "the kills use up the rest of the deadline"
+
+    stress, revert, kills = experiment.method[:3]
+    assert stress.kind == "cpu-stress"
+    assert stress.duration_s == 9
+    assert stress.after_s == 9
+    assert revert.reverts, "the first fault is gone before the second begins"
+    assert kills.kind == "crash-loop"
+    assert kills.params == {"times": 4, "every": 5}
+    assert kills.before_s == 7
+    assert kills.after_s == 5, "the kills use up the rest of the deadline"
     assert any("StatusCheck" in line for line in differences)
     assert any("'gone' is skipped: template not found" in line for line in differences)
     assert any("is skipped: there are more than" in line for line in differences), "recursion is bounded"
@@ -152,7 +164,8 @@ def test_a_schedule_runs_once_and_says_how_to_repeat_it(tmp_path: Path) -> None:
     failure = {**STORES, "action": "pod-failure", "duration": "9s"}
     spec = {"schedule": "0 3 * * *", "type": "PodChaos", "podChaos": failure}
     experiment, differences = convert(tmp_path, build_chaos("Schedule", **spec))
-    assert [s.kind for s in experiment.method] == ["kill"]
+
+    assert [step.kind for step in experiment.method] == ["kill"]
     assert [line.partition(":")[2] for line in differences] == [
         " spec/schedule: '0 3 * * *': an experiment runs once; Schedules in docs/experiments.md shows how to repeat it"
     ]
@@ -177,7 +190,10 @@ def test_litmus_faults_are_converted(
     name: str, variables: dict[str, str], fault: str, params: dict[str, float], tmp_path: Path
 ) -> None:
     step = convert_single(tmp_path, build_engine(name, **variables))
-    assert (step.kind, step.target, step.params) == (fault, "random:store", params)
+
+    assert step.kind == fault
+    assert step.target == "random:store"
+    assert step.params == params
     assert step.duration_s == (60 if fault == "crash-loop" else 30)
 
 
@@ -190,7 +206,11 @@ def test_litmus_experiment_provides_defaults_for_chaos_engine(tmp_path: Path) ->
         "spec": {"definition": {"env": env}},
     }
     step = convert_single(tmp_path, definition, build_engine("pod-cpu-hog", TOTAL_CHAOS_DURATION="20"))
-    assert (step.duration_s, step.params) == (20, {"workers": 4})
+
+    assert step.duration_s == 20
+    assert step.params == {"workers": 4}
+
+    # The definition alone is converted too.
     step = convert_single(tmp_path, definition)
     assert (step.target, step.duration_s) == ("random", 60), "without an engine, there is no selector"
 
@@ -203,6 +223,7 @@ def test_proxies_are_converted_in_every_form(form: str, tmp_path: Path) -> None:
     path.write_text(json.dumps(forms[form], indent=1))
     text, differences = import_file(path)
     experiment = check_experiment(parse_document(text.encode(), "ours.yaml"))
+
     assert isinstance(experiment, Experiment)
     assert [(s.kind, s.target, s.params) for s in experiment.method] == [("bandwidth", "random:store", {"rate": 800})]
     assert len(differences) == 3
@@ -214,15 +235,18 @@ def test_proxy_faults_become_their_effect_on_clients(tmp_path: Path) -> None:
     timeout = {"type": "timeout", "stream": "upstream", "toxicity": 0.5, "attributes": {"timeout": 0}}
     experiment, differences = convert(tmp_path, [build_proxy(timeout, upstream="db:2379", enabled=False)])
     assert [(s.kind, s.target) for s in experiment.method if s.injects] == [("isolate-clients", "random:pd")] * 2
-    assert {line.split(": ")[1] for line in differences} == {"0", "0/enabled", "0/upstream", "0/toxics/0",
-                                                             "0/toxics/0/toxicity", "0/toxics/0/stream"}  # fmt: skip
+
+    reported_fields = {line.split(": ")[1] for line in differences}
+    assert reported_fields == {"0", "0/enabled", "0/upstream", "0/toxics/0", "0/toxics/0/toxicity", "0/toxics/0/stream"}
 
 
 def test_unconvertible_file_reports_reason(tmp_path: Path) -> None:
     path = tmp_path / "kernel.yaml"
     path.write_text(yaml.safe_dump(build_chaos("KernelChaos", **STORES)))
     text, differences = import_file(path)
+
     assert text == ""
+
     message = "no equivalent fault for KernelChaos; see `chaos-console faults`"
     assert differences == [f"{path}:5: spec: {message}"]
 

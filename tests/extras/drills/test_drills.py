@@ -50,19 +50,12 @@ from tests.ui.fakes import build_view
 from tests.ui.happenings import build_injection
 
 SYMPTOM_DELAY_S = 40.0  # time until a slow disk, a cut between stores or a rolling restart shows
-QUICK_DRILLS = (
-    "silent-store",
-    "smallest",
-    "abort",
-    "refuted",
-    "postmortem",
-    "runbook",
-)  # one drill for each way of evaluating
+QUICK_DRILLS = ("silent-store", "smallest", "abort", "refuted", "postmortem", "runbook")  # one per scoring method
 NOW = 1e9
 
 
 def test_each_drill_teaches_a_known_failure_mode_or_none() -> None:
-    modes = {d.mode for d in load_drills().values() if d.mode}
+    modes = {drill.mode for drill in load_drills().values() if drill.mode}
     assert modes <= load_scenarios().keys()
     assert len(modes) > 10
 
@@ -81,7 +74,7 @@ def test_invalid_repair_command_is_explained(text: str, problem: str) -> None:
 
 
 def test_twenty_drills_are_sorted_into_four_levels() -> None:
-    levels = [d.level for d in load_drills().values()]
+    levels = [drill.level for drill in load_drills().values()]
     assert len(levels) == 20
     assert levels == sorted(levels), "the learning path follows their order"
     assert set(levels) == LEVEL_NAMES.keys(), "a level without a drill would count as finished"
@@ -96,7 +89,7 @@ def test_a_scripted_operator_passes_and_a_wrong_one_does_not(name: str) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("name", [d.name for d in load_drills().values() if d.faults])
+@pytest.mark.parametrize("name", [drill.name for drill in load_drills().values() if drill.faults])
 def test_drill_can_be_solved_from_the_observations(name: str) -> None:
     score = play_drill(
         load_drills()[name], seed=4, right=True, answer=_answer_as_explained, answer_delay_s=SYMPTOM_DELAY_S
@@ -124,74 +117,99 @@ def _is_load_increase(diagnosed: DiagnosedIncident) -> bool:
 # -- scoring -----------------------------------------------------------------------------------------------------------
 
 
-def test_score_weighs_kind_and_component_first() -> None:
-    drill = load_drills()["dead-store"]
-    truth = Truth(frozenset(("tikv1",)), began=100.0)
-    complete = DrillAnswer("kill", "tikv1", since=98.0, evidence="exit code 137", action="start it again")
-    assert evaluate_drill(drill, complete, truth).points == 100
-    assert evaluate_drill(drill, DrillAnswer("kill", "tikv1"), truth).points == 80
-    assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", hints=2), truth).points == 80 - 2 * HINT_PRICE
-    assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", elapsed_s=300.0), truth).points < 80
-    assert not evaluate_drill(
-        drill, DrillAnswer("kill", "tikv2", since=98.0, evidence="137", action="start"), truth
-    ).passed
-    assert not evaluate_drill(
-        drill, DrillAnswer("pause", "tikv1", since=98.0, evidence="137", action="start"), truth
-    ).passed
+def score_dead_store(answer: DrillAnswer) -> Score:
+    """Score an answer to a drill in which tikv1 was killed at 100s."""
+    return evaluate_drill(load_drills()["dead-store"], answer, Truth(frozenset(("tikv1",)), began=100.0))
+
+
+def test_complete_answer_gets_all_points() -> None:
+    answer = DrillAnswer("kill", "tikv1", since=98.0, evidence="exit code 137", action="start it again")
+    assert score_dead_store(answer).points == 100
+
+
+def test_fault_type_and_component_alone_get_80_points() -> None:
+    assert score_dead_store(DrillAnswer("kill", "tikv1")).points == 80
+
+
+def test_hints_and_slow_answers_cost_points() -> None:
+    assert score_dead_store(DrillAnswer("kill", "tikv1", hints=2)).points == 80 - 2 * HINT_PRICE
+    assert score_dead_store(DrillAnswer("kill", "tikv1", elapsed_s=300.0)).points < 80
+
+
+@pytest.mark.parametrize(("fault", "component"), [("kill", "tikv2"), ("pause", "tikv1")])
+def test_wrong_fault_type_or_component_fails(fault: str, component: str) -> None:
+    answer = DrillAnswer(fault, component, since=98.0, evidence="137", action="start")
+    assert not score_dead_store(answer).passed
 
 
 def test_correct_answer_with_a_harmful_repair_fails() -> None:
     drill = load_drills()["put-back"]
     truth = Truth(frozenset(("tikv1",)), began=100.0)
     answer = DrillAnswer("pause", "tikv1", since=99.0, evidence="paused", action="unpause")
-    assert evaluate_drill(drill, answer, truth, TaskResult(1.0, "well")).points == 100
-    assert not evaluate_drill(drill, answer, truth, TaskResult(0.0, "not done")).passed
+
+    assert evaluate_drill(drill, answer, truth, TaskResult(share=1.0, message="well")).points == 100
+    assert not evaluate_drill(drill, answer, truth, TaskResult(share=0.0, message="not done")).passed
+
+
+def score_abort(*, state_when_due: InjectionState) -> float:
+    """Return the credit, from 0 to 1, for reverting a fault that was in this state when the abort became due."""
+    task = load_drills()["abort"].task
+    assert task is not None
+    view_when_due = build_view(injections=(build_injection(state_when_due),))
+    watch = TaskWatch(task, build_view())
+    watch.start(view_when_due)
+    watch.check_view(view_when_due)
+    watch.check_view(build_view(injections=(build_injection(InjectionState.REVERTED),)))
+    assert watch.result is not None
+    return watch.result.share
 
 
 def test_abort_drill_penalizes_early_abort() -> None:
-    task = load_drills()["abort"].task
-    assert task is not None
-    active_view, reverted_view = (
-        build_view(injections=(build_injection(s),)) for s in (InjectionState.VERIFIED, InjectionState.REVERTED)
-    )
-    shares = []
-    for view_when_due in (active_view, reverted_view):
-        watch = TaskWatch(task, build_view())
-        watch.start(view_when_due)
-        watch.check_view(view_when_due)
-        watch.check_view(reverted_view)
-        shares.append(watch.result.share if watch.result else None)
-    assert shares[0] == 1.0
-    assert shares[1] is not None
-    assert shares[1] < 0.5
+    assert score_abort(state_when_due=InjectionState.VERIFIED) == 1.0
+    assert score_abort(state_when_due=InjectionState.REVERTED) < 0.5
 
 
-def test_answer_is_parsed_or_rejected_with_hint() -> None:
-    answer = parse_answer("pause tikv1; since 0:42; evidence silent, but accepts; action docker unpause", 60.0)
+def test_answer_is_parsed() -> None:
+    answer = parse_answer("pause tikv1; since 0:42; evidence silent, but accepts; action docker unpause", now=60.0)
     assert answer == DrillAnswer("pause", "tikv1", since=42.0, evidence="silent, but accepts", action="docker unpause")
-    assert parse_answer("none", 60.0) == DrillAnswer("none")
-    assert parse_answer("kill pd0; since 30 s", 60.0).since == 30.0
-    for text, problem in (
+    assert parse_answer("none", now=60.0) == DrillAnswer("none")
+    assert parse_answer("kill pd0; since 30 s", now=60.0).since == 30.0
+
+
+@pytest.mark.parametrize(
+    ("text", "hint"),
+    [
         ("pauze tikv1", "did you mean pause"),
         ("kill x; since soon", "expected a timeline position"),
         ("kill x; because y", "since, evidence or action"),
         ("", "KIND"),
-    ):
-        with pytest.raises(DrillAnswerError, match=problem):
-            parse_answer(text, 60.0)
+    ],
+)
+def test_invalid_answer_is_rejected_with_a_hint(text: str, hint: str) -> None:
+    with pytest.raises(DrillAnswerError, match=hint):
+        parse_answer(text, now=60.0)
 
 
-def test_planted_postmortem_flaws_match_review_findings() -> None:
-    for seed in range(8):
-        postmortem = build_post_mortem(seed)
-        found = {w.where for w in postmortem_text.find_weaknesses(postmortem.text) if w.gravity != "note"}
-        assert found == postmortem.flawed_sections
-        assert evaluate_sections(postmortem, " ".join(postmortem.flawed_sections)) == TaskResult(
-            1.0, "all mistakes found"
-        )
-        other = evaluate_sections(postmortem, " ".join(SECTION_TEXTS.keys() - postmortem.flawed_sections))
-        assert isinstance(other, TaskResult)
-        assert other.share == 0
+@pytest.mark.parametrize("seed", range(8))
+def test_planted_postmortem_flaws_match_review_findings(seed: int) -> None:
+    postmortem = build_post_mortem(seed)
+    weaknesses = postmortem_text.find_weaknesses(postmortem.text)
+    assert {weakness.where for weakness in weaknesses if weakness.gravity != "note"} == postmortem.flawed_sections
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_only_flawed_postmortem_sections_earn_credit(seed: int) -> None:
+    postmortem = build_post_mortem(seed)
+
+    correct = evaluate_sections(postmortem, " ".join(postmortem.flawed_sections))
+    wrong = evaluate_sections(postmortem, " ".join(SECTION_TEXTS.keys() - postmortem.flawed_sections))
+
+    assert correct == TaskResult(share=1.0, message="all mistakes found")
+    assert isinstance(wrong, TaskResult)
+    assert wrong.share == 0
+
+
+def test_unknown_postmortem_section_is_rejected() -> None:
     with pytest.raises(DrillAnswerError, match="weather is not a section"):
         evaluate_sections(build_post_mortem(1), "weather")
 
@@ -206,14 +224,23 @@ def _build_passed_attempts(who: str = "ann", at: float = NOW) -> list[Attempt]:
     ]
 
 
-def test_next_drill_advances_and_repeats_after_days() -> None:
+def test_next_drill_is_the_first_that_was_not_passed() -> None:
     names = list(load_drills())
     passed = _build_passed_attempts()
     assert choose_next_drill([], load_drills(), NOW) == names[0]
     assert choose_next_drill(passed[:1], load_drills(), NOW) == names[1]
     assert choose_next_drill(passed, load_drills(), NOW) == ""
-    assert choose_next_drill(passed, load_drills(), NOW + REPEAT_AFTER_S + 60) == names[0]
-    assert [s.due for s in list_progress(passed[:1], load_drills(), NOW + REPEAT_AFTER_S + 60)][:2] == [True, False]
+
+
+def test_passed_drill_is_due_again_after_the_repeat_interval() -> None:
+    drills = load_drills()
+    passed = _build_passed_attempts()
+    later = NOW + REPEAT_AFTER_S + 60
+    assert choose_next_drill(passed, drills, later) == next(iter(drills))
+
+    passed_drill, unattempted_drill, *_ = list_progress(passed[:1], drills, later)
+    assert passed_drill.due is True
+    assert unattempted_drill.due is False
 
 
 def test_team_summary_shows_levels_and_retention() -> None:
@@ -221,30 +248,44 @@ def test_team_summary_shows_levels_and_retention() -> None:
     ann, bob = list_learners(
         [*_build_passed_attempts(), *again, build_attempt("bob", points=30, seconds=9.0, at_wall=NOW)], load_drills()
     )
+
     # `kept` is the pass rate of repeated drills: Ann passed one of two.
-    assert (ann.who, ann.passed, ann.levels, ann.kept) == ("ann", 20, (1, 2, 3, 4), 0.5)
-    assert (bob.passed, bob.levels, bob.kept) == (0, (), None)
+    assert ann.who == "ann"
+    assert ann.passed == 20
+    assert ann.levels == (1, 2, 3, 4)
+    assert ann.kept == 0.5
+    assert bob.passed == 0
+    assert bob.levels == ()
+    assert bob.kept is None
 
 
 async def test_attempts_are_stored_by_person(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         for who, points in (("ann", 90), ("bob", 20), ("ann", 40)):
             await add_attempt(db, build_attempt(who, seed=7, points=points, hints=1, seconds=20.5, answer="kill tikv1"))
-        assert [a.points for a in await list_attempts(db, "ann")] == [90, 40]
+        assert [attempt.points for attempt in await list_attempts(db, "ann")] == [90, 40]
         assert await delete_attempts(db, "ann", "dead-store") == 2
-        assert [a.who for a in await list_attempts(db)] == ["bob"]
+        assert [attempt.who for attempt in await list_attempts(db)] == ["bob"]
+
+
+def test_level_is_finished_only_when_all_its_drills_are_passed() -> None:
+    all_but_last = _build_passed_attempts()[:-1]
+    assert list_finished_levels(all_but_last, load_drills()) == (1, 2, 3)
 
 
 async def test_certificate_is_sealed_and_tampering_is_detected(tmp_path: Path) -> None:
-    assert list_finished_levels(_build_passed_attempts()[:-1], load_drills()) == (1, 2, 3)
     page = learning_path.build_page("Ann <b>", 1, _build_passed_attempts(), load_drills(), NOW)
     assert "Find the dead store | 90" in page
     assert "<b>" not in page
+
     async with open_database(tmp_path) as db:
-        written = await learning_path.write_certificate(db, tmp_path, "Ann <b>", page, 1)
-        assert await learning_path.find_changes(db, written) == []
-        written.write_text(page.replace("90", "100"))
-        assert any("changed since it was sealed" in w for w in await learning_path.find_changes(db, written))
+        certificate = await learning_path.write_certificate(db, tmp_path, "Ann <b>", page, level=1)
+        assert await learning_path.find_changes(db, certificate) == []
+
+        certificate.write_text(page.replace("90", "100"))
+        assert any(
+            "changed since it was sealed" in change for change in await learning_path.find_changes(db, certificate)
+        )
 
 
 def test_invalid_drill_file_is_a_one_line_error(tmp_path: Path) -> None:
@@ -257,13 +298,13 @@ def test_invalid_drill_file_is_a_one_line_error(tmp_path: Path) -> None:
 async def test_tickets_are_hidden_during_a_drill() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
     session = cast(Session, mock.Mock(lookups=mock.Mock(tickets="tickets", search="search")))
-    before, after = (
-        build_learner_session(session, cast(DrillAttempt, SimpleNamespace(hidden=h))) for h in (True, False)
-    )
+    during = build_learner_session(session, cast(DrillAttempt, SimpleNamespace(hidden=True)))
+    after = build_learner_session(session, cast(DrillAttempt, SimpleNamespace(hidden=False)))
+
     with pytest.raises(UnavailableError, match="tickets are hidden until you answer the drill"):
-        await before.lookups.tickets.list_tickets()
-    found = await before.lookups.search.find("pause")
-    assert {f.where for f in found} <= {FoundIn.FAULT, FoundIn.SCENARIO}
+        await during.lookups.tickets.list_tickets()
+    results = await during.lookups.search.find("pause")
+    assert {result.where for result in results} <= {FoundIn.FAULT, FoundIn.SCENARIO}
     assert [str(after.lookups.tickets), str(after.lookups.search)] == ["tickets", "search"]
 
 

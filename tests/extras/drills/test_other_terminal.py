@@ -42,6 +42,8 @@ async def test_questions_get_their_replies(tmp_path: Path) -> None:
     while not (tmp_path / EXCHANGE_FOLDER / "sheet.json").exists():  # noqa: ASYNC110 - a file has no event
         await asyncio.sleep(0.01)
     (tmp_path / EXCHANGE_FOLDER / "asked-damaged.json").write_text("{")
+
+    # A damaged request file does not block later requests.
     hints = [await asyncio.to_thread(send_request, tmp_path, DrillRequest("hint")) for _ in range(2)]
     assert [hint.said for hint in hints] == ["look again", "there are no more hints"]
     reply = await asyncio.to_thread(send_request, tmp_path, DrillRequest("answer", "kill tikv1"))

@@ -16,13 +16,19 @@ async def test_form_submits_answer() -> None:
         await driver.press("w")
         assert "03:34 left" in driver.read_text("#drill")
         assert "Hint 1" in driver.read_text("#drill")
+
+        # Fill in the fault type (by prefix), component, onset and evidence.
         for text in ("paus", "tikv1", "10 s", "it is silent; and paused"):
             await driver.press("enter")
             await driver.type_text(text)
             await driver.press("enter")
         assert "pause" in driver.read_text("#drill-form")
+
+        # Submit the form.
         await driver.press("j", "enter")
         assert driver.session.list_calls("answer") == [("pause tikv1; since 10 s; evidence it is silent, and paused",)]
+
+        # Ask for a hint.
         await driver.press("space")
         assert len(driver.session.list_calls("next_chapter")) == 1
 
@@ -57,4 +63,5 @@ async def test_without_a_drill_the_screen_lists_them_and_enter_starts_one(monkey
         while "A store is silent" not in driver.read_text("#drill-form"):
             await driver.wait_until_idle()
         await driver.press("down", "enter")
+
         assert chosen_on_quit == ["full"]

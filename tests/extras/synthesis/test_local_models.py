@@ -30,15 +30,22 @@ def run_synth(folder: Path, *args: str, text: str = REWORDED_PAIR) -> Result:
 def test_anthropic_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: str) -> None:
     monkeypatch.setattr("console.extras.synthesis.command.LocalModels", lambda *_: FakeClassifier())
     monkeypatch.setattr(model_reader, "find_contradictions", Mock(side_effect=AssertionError))
-    assert "must follow the step name" in run_synth(tmp_path, option, "contradictions").stderr
-    assert json.loads(run_synth(tmp_path, option, "--json").stdout)["found_by"] == ["local model: fake"]
-    assert "the local model was not used" in run_synth(tmp_path, "map", option).stdout
+
+    misplaced_option = run_synth(tmp_path, option, "contradictions")
+    assert "must follow the step name" in misplaced_option.stderr
+
+    all_steps = run_synth(tmp_path, option, "--json")
+    assert json.loads(all_steps.stdout)["found_by"] == ["local model: fake"]
+
+    map_only = run_synth(tmp_path, "map", option)
+    assert "the local model was not used" in map_only.stdout
 
 
 def test_only_the_option_needs_the_extra(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "torch", None)  # This makes `import torch` fail.
     result = run_synth(tmp_path, "--local-model")
     (line,) = result.stderr.splitlines()
+
     assert "pip install -e '.[nli]'" in line
     assert result.exit_code == ExitCode.UNREACHABLE
     assert not (tmp_path / "out").exists()
@@ -55,6 +62,7 @@ def test_only_a_model_outside_the_cache_needs_the_network(monkeypatch: pytest.Mo
     monkeypatch.setitem(sys.modules, "huggingface_hub", hub)
     with pytest.raises(LocalModelError, match=r"no route.*--model-folder"):
         locate_model(INFERENCE_MODEL, folder=None, announce=print)
+
     hub.try_to_load_from_cache.return_value = "cache/config.json"
     assert locate_model(INFERENCE_MODEL, folder=None, announce=pytest.fail) == Path("cache")
 

@@ -28,8 +28,8 @@ CONFLICTING_NUMBERS = "Ann: The store recovers within 30 s.\nBo: The store recov
 def test_pair_is_listed_once_with_its_detection_methods(
     text: str, classifier: FakeClassifier, finders: list[str]
 ) -> None:
-    found, _ = local_reader.find_contradictions(split_statements({"n": text}), classifier)
-    assert [c.found_by for c in found] == finders
+    contradictions, _ = local_reader.find_contradictions(split_statements({"n": text}), classifier)
+    assert [contradiction.found_by for contradiction in contradictions] == finders
 
 
 @pytest.mark.parametrize(
@@ -54,5 +54,6 @@ def test_pair_count_is_capped_with_a_note() -> None:
     classifier = FakeClassifier(scores=(0.0, 0.0))
     text = "\n".join(f"The job takes {n} s." for n in range(30))
     _, notes = local_reader.find_contradictions(split_statements({"n": text}), classifier)
+
     assert len(classifier.asked) == local_reader.MAX_EVALUATED_PAIRS
     assert "only the 300 most similar of 435 pairs" in notes[-1]

@@ -48,11 +48,15 @@ def build_pair(first: int, second: int) -> dict[str, Any]:
 
 
 async def test_only_existing_statements_are_returned(reader: FakeReader) -> None:
-    reader.answer = {
-        "contradictions": [build_pair(1, 2), build_pair(1, 1), build_pair(0, 2), build_pair(1, 99), build_pair(-1, 2)]
-    }
-    (found,) = await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings())) or []
-    assert (found.first.source, found.second.source, found.found_by) == ("Ann", "Bo", "read by claude-haiku-5-5")
+    valid = build_pair(1, 2)
+    invalid = [build_pair(1, 1), build_pair(0, 2), build_pair(1, 99), build_pair(-1, 2)]
+    reader.answer = {"contradictions": [valid, *invalid]}
+
+    (contradiction,) = await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings())) or []
+    assert contradiction.first.source == "Ann"
+    assert contradiction.second.source == "Bo"
+    assert contradiction.found_by == "read by claude-haiku-5-5"
+
     (request,) = reader.requests
     text = request.body["messages"][0]["content"]
     assert text.startswith("<telemetry-")

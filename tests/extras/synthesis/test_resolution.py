@@ -18,15 +18,15 @@ from console.extras.synthesis.text_claims import find_contradictions, settle_con
     ],
 )
 def test_proposal_depends_on_wording_and_is_cleared_by_decision(ann, bo, proposal):
-    (found,) = find_contradictions(split_statements({"notes": f"Ann: {ann}\nBo: {bo}"}))
-    assert proposal in found.proposal
-    assert not found.result
-    assert not settle_contradiction(found, [ann]).proposal
+    (contradiction,) = find_contradictions(split_statements({"notes": f"Ann: {ann}\nBo: {bo}"}))
+    assert proposal in contradiction.proposal
+    assert not contradiction.result
+    assert not settle_contradiction(contradiction, [ann]).proposal
 
 
 @pytest.mark.parametrize(("one", "other"), [("March 20", "March 21"), ("3rd of June", "10 June")])
 def test_conflicting_dates_suggest_lookup(one, other):
     notes = f"Ann: The game day is on {one}.\nBo: The game day is on {other}."
-    (found,) = find_contradictions(split_statements({"notes": notes}))
-    assert found.test == f"look it up: {one} or {other}"
-    assert "the worse of" not in found.proposal
+    (contradiction,) = find_contradictions(split_statements({"notes": notes}))
+    assert contradiction.test == f"look it up: {one} or {other}"
+    assert "the worse of" not in contradiction.proposal

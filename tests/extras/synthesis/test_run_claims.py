@@ -47,10 +47,13 @@ def test_consistent_run_has_no_contradiction() -> None:
 def test_contradiction_has_both_sides_and_a_deciding_test(
     given: dict[str, Any], about: str, first: str, second: str
 ) -> None:
-    (found,) = find_contradictions(build_run(**given))
-    assert (found.about, found.first.source, found.second.source) == (about, first, second)
-    assert found.test
-    assert found.result
+    (contradiction,) = find_contradictions(build_run(**given))
+
+    assert contradiction.about == about
+    assert contradiction.first.source == first
+    assert contradiction.second.source == second
+    assert contradiction.test
+    assert contradiction.result
 
 
 @pytest.mark.parametrize("block", [None, [], {"seen_s": [], "intended": 3, "criteria": None, "explained": 7}])

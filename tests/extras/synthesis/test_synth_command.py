@@ -23,6 +23,7 @@ TOPIC = 'Loss: "] -> x; # <b> \\'
 
 @pytest.fixture
 def out(tmp_path: Path) -> Path:
+    """Return the output directory, which does not exist yet. `notes.txt` is next to it."""
     (tmp_path / "notes.txt").write_text(NOTES)
     return tmp_path / "synthesis_output"
 
@@ -39,18 +40,26 @@ def run_synth(out: Path, *args: str, code: int = 0) -> str:
 def test_notes_become_a_sealed_record_that_detects_tampering(out: Path) -> None:
     args = ("--topic", TOPIC, "--session", "s1", "--participants", "Ann, Bo", "--input", str(out.parent / "notes.txt"))
     assert "1 contradiction" in run_synth(out, *args)
-    names = {str(p.relative_to(out)) for p in out.rglob("*") if p.is_file()} - {"cognitive_map.svg"}
+
+    names = {str(path.relative_to(out)) for path in out.rglob("*") if path.is_file()} - {"cognitive_map.svg"}
     assert names == {
         "contradictions_s1/contradictions.json", "dao_record_s1.yaml", "notary_s1/SHA256SUMS", "cognitive_map.dot",
         "cognitive_update_s1.dot", "SYNTHESIS_SUMMARY_s1.md",
     }  # fmt: skip
+
     record = msgspec.convert(yaml.safe_load((out / "dao_record_s1.yaml").read_text()), Decision)
-    assert (record.topic, record.status, record.decision) == (TOPIC, "decided", ["we measure it."])
+    assert record.topic == TOPIC
+    assert record.status == "decided"
+    assert record.decision == ["we measure it."]
     assert record.participants == ["Ann", "Bo"]
+
+    # The sealed record is searchable, cannot be overwritten, and passes verification.
     assert "notarised" in run_console("search", "we measure it", CHAOS_CONSOLE_HOME=str(out.parent / "home")).stdout
     assert "already exists" in run_synth(out, *args, code=ExitCode.REFUSED)
     assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
     subprocess.run(["sha256sum", "--check", "--quiet", "notary_s1/SHA256SUMS"], cwd=out, check=True)
+
+    # Changing one byte of an output or input fails verification.
     for path in (out / "dao_record_s1.yaml", out / "SYNTHESIS_SUMMARY_s1.md", out.parent / "notes.txt"):
         original = path.read_bytes()
         path.write_bytes(original[:-1] + b"!")
@@ -62,8 +71,13 @@ def test_notes_become_a_sealed_record_that_detects_tampering(out: Path) -> None:
 @pytest.mark.thorough
 def test_without_input_the_decision_is_open(out: Path) -> None:
     assert "the decision is open" in run_synth(out, "--topic", "Roadmap", "--session", "s1", "--participants", "Ann,Bo")
+
     record = yaml.safe_load((out / "dao_record_s1.yaml").read_text())
-    assert (record["status"], record["grounds"], record["participants"]) == ("open", [], ["Ann", "Bo"])
+    assert record["status"] == "open"
+    assert record["grounds"] == []
+    assert record["participants"] == ["Ann", "Bo"]
+
+    # The user writes the decision into the record and seals it.
     (out / "dao_record_s1.yaml").write_text(yaml.safe_dump({**record, "status": "decided", "decision": ["Go on"]}))
     run_synth(out, "notarize", "--session", "s1")
     assert "- Go on" in (out / "SYNTHESIS_SUMMARY_s1.md").read_text()
@@ -75,11 +89,13 @@ def test_inputs_with_same_name_are_both_read(out: Path) -> None:
     for folder, line in zip(("a", "b"), NOTES.splitlines()[:2], strict=True):
         (out.parent / folder).mkdir()
         (out.parent / folder / "notes.txt").write_text(line)
-    inputs = [w for f in ("a", "b") for w in ("--input", str(out.parent / f / "notes.txt"))]
-    assert "1 contradiction" in run_synth(out, "--topic", "x", *inputs)
-    assert "too many inputs (52); the maximum is 50" in run_synth(
-        out, "--topic", "y", *inputs * 26, code=ExitCode.USAGE
-    )
+    inputs = ["--input", str(out.parent / "a/notes.txt"), "--input", str(out.parent / "b/notes.txt")]
+
+    output = run_synth(out, "--topic", "x", *inputs)
+    assert "1 contradiction" in output
+
+    output = run_synth(out, "--topic", "y", *inputs * 26, code=ExitCode.USAGE)
+    assert "too many inputs (52); the maximum is 50" in output
 
 
 @pytest.mark.thorough
@@ -90,10 +106,12 @@ def test_stages_run_alone_and_one_map_covers_all_sessions(out: Path) -> None:
         run_synth(out, "contradictions", *options, *notes)
         run_synth(out, "decision", *options)
         run_synth(out, "map", *options)
+
         assert "has no seal" in run_synth(out, "verify", "--session", session, code=ExitCode.CHECK_FAILED)
         run_synth(out, "notarize", *options)
         run_synth(out, "verify", "--session", session)
     combined_map = (out / "cognitive_map.dot").read_text()
+
     assert "Topic a" in combined_map
     assert "Topic b" in combined_map
     assert combined_map.count('"claim: Ann: The store recovers within 30 s after a kill." [') == 1, "one node, not two"
@@ -122,6 +140,5 @@ def test_bad_input_is_a_one_line_error(out: Path, args: tuple[str, ...], code: i
 
 
 def test_record_has_a_json_schema() -> None:
-    assert {"session", "decision", "contradictions"} <= set(
-        msgspec.json.schema(Decision)["$defs"]["Decision"]["required"]
-    )
+    schema = msgspec.json.schema(Decision)["$defs"]["Decision"]
+    assert {"session", "decision", "contradictions"} <= set(schema["required"])

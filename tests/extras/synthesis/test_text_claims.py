@@ -19,12 +19,12 @@ RECOVERY_CLAIM = "The store recovers within {} after a kill."
     ],
 )
 def test_each_rule_detects_its_contradiction_type(first: str, second: str, rule: str) -> None:
-    (found,) = find_contradictions(split_statements({"a.txt": f"Ann: {first}\nBo: {second}"}))
-    assert rule in found.found_by
-    assert [(c.source, c.says, c.evidence) for c in (found.first, found.second)] == [
+    (contradiction,) = find_contradictions(split_statements({"a.txt": f"Ann: {first}\nBo: {second}"}))
+    assert rule in contradiction.found_by
+    assert [(claim.source, claim.says, claim.evidence) for claim in (contradiction.first, contradiction.second)] == [
         ("Ann", first, "a.txt:1"), ("Bo", second, "a.txt:2"),
     ]  # fmt: skip
-    assert found.test
+    assert contradiction.test
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_different_subjects_or_times_do_not_contradict(first: str, second: str) 
 
 def test_open_question_has_no_speaker() -> None:
     statements = split_statements({"notes": "Decision: we keep it.\nOpen: who pays?\nAnn: what does it cost?"})
-    assert [(s.source, s.text, s.is_open) for s in statements] == [
+    assert [(statement.source, statement.text, statement.is_open) for statement in statements] == [
         ("Decision", "we keep it.", False),
         ("notes", "who pays?", True),
         ("Ann", "what does it cost?", True),
@@ -117,9 +117,12 @@ def test_hostile_texts_are_bounded() -> None:
 
 def test_only_a_decision_on_the_same_subject_settles_a_contradiction() -> None:
     notes = "Ann: The election timeout is 10 s.\nBo: The election timeout is 20 s."
-    (found,) = find_contradictions(split_statements({"notes": notes}))
-    assert settle_contradiction(found, ["we buy disks", "the client timeout stays"]).result == ""
-    assert settle_contradiction(found, ["keep the election timeout"]).result == "decided: keep the election timeout"
+    (contradiction,) = find_contradictions(split_statements({"notes": notes}))
+    assert settle_contradiction(contradiction, ["we buy disks", "the client timeout stays"]).result == ""
+    assert (
+        settle_contradiction(contradiction, ["keep the election timeout"]).result
+        == "decided: keep the election timeout"
+    )
 
 
 @pytest.mark.parametrize("line", ["[10:02] Pia: It is full.", "2. **Pia**: It is full.", "- Pia says that it is full."])

@@ -18,22 +18,26 @@ PRODUCTION = {"code": "ENV_PRODUCTION", "why": "tikv0 is labelled production"}
 
 
 async def read_kpis(db):
-    return {k.name: (k.value, k.n) for k in (await load_period_figures(db, 0.0, FAR_FUTURE, "LIVE")).kpis}
+    """Return the value and the detail text of each KPI, by name."""
+    return {kpi.name: (kpi.value, kpi.n) for kpi in (await load_period_figures(db, 0.0, FAR_FUTURE, "LIVE")).kpis}
 
 
 async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
     rejected = build_run("r3", 3000.0)  # The other runs keep the default rollback, PARTIAL.
     rejected.rollback = Outcome.COMPLETE
     async with open_database(tmp_path) as db:
+        # Rows from before the watch started do not alert.
         await audit.append(db, "ann", "refused", PRODUCTION)
         alerts = AuditAlerts(db, "lab/1", "lab")
         assert await alerts.collect_due_alerts() == []
+
+        # Neither do other refusal codes or other labs.
         await audit.append(db, "bob", "refused", PRODUCTION)
         await audit.append(db, "bob", "refused", {"code": "BLAST_RADIUS"})
         await escalate_run(db, "lab/2", tmp_path, build_run("r1", 1000.0))
         await escalate_run(db, "lab/1", tmp_path, build_run("r2", 2000.0))
         await escalate_run(db, "lab/1", tmp_path, rejected)
-        assert [(a.severity, a.title) for a in await alerts.collect_due_alerts()] == [
+        assert [(alert.severity, alert.title) for alert in await alerts.collect_due_alerts()] == [
             ("warning", "lab: a fault in production was refused"),
             ("critical", "lab: rollback PARTIAL"),
             ("warning", "lab: hypothesis rejected: N-1"),
@@ -54,6 +58,7 @@ async def test_forged_requests_are_counted_in_one_audit_row(tmp_path):
         await audit.append(db, "watch", "chat", {"allowed": False})
         await audit.append(db, "watch", "chat", {"allowed": True})
         kpis = await read_kpis(db)
+
     assert kpis["refused requests"] == (501, "500 forged")  # plus one denied chat command
     assert kpis["recorded actions"] == (1, "1 chat order")
 
@@ -84,4 +89,6 @@ async def test_refusal_alert_does_not_stay_open(tmp_path):
         await audit.append(db, "bob", "refused", PRODUCTION)
         router.queue_alert(*await alerts.collect_due_alerts())
     await router.deliver_due()
-    assert (len(sent), list(register)) == (1, [])
+
+    assert len(sent) == 1
+    assert list(register) == []

@@ -26,13 +26,23 @@ class TwoStepAdvisor:
                      proposals=(SuggestedAction("details tikv1"),))  # fmt: skip
 
 
+def build_chat_advisor(fake_advisor: TwoStepAdvisor) -> ChatAdvisor:
+    return ChatAdvisor(cast("Session", SimpleNamespace(advisor=lambda remote: cast(Any, fake_advisor))))
+
+
 async def test_reply_has_the_final_answer_sources_and_commands() -> None:
     fake_advisor = TwoStepAdvisor()
-    advisor = ChatAdvisor(cast("Session", SimpleNamespace(advisor=lambda remote: cast(Any, fake_advisor))))
+    advisor = build_chat_advisor(fake_advisor)
     reply = await advisor.answer_question("ask", "how is it?", fakes.build_view())
+
     assert reply == "It stands.\n\nIn the console: :details tikv1\n\nSources: pd0"
+
     await advisor.answer_question("security", "", fakes.build_view())
     assert fake_advisor.calls == [("how is it?", ""), ("", "security")]
+
+
+def test_advisor_modes_are_chat_commands() -> None:
+    advisor = build_chat_advisor(TwoStepAdvisor())
     commands = build_commands(advisor.topics)
     assert {"security", "architecture", "optimise", "coach"} <= set(commands)
     assert "review" not in advisor.topics, "a chat has no file"

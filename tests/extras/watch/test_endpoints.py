@@ -28,8 +28,8 @@ async def answer_hook(headers: Mapping[str, str], body: bytes) -> Reply:
 async def client() -> AsyncIterator[Client]:
     app = web.Application()
     app.add_routes(Endpoints({"/hook": answer_hook, "/large": answer_hook}, {"/large": Cap(3_000_000)}).routes)
-    async with TestClient(TestServer(app)) as found:
-        yield found
+    async with TestClient(TestServer(app)) as test_client:
+        yield test_client
 
 
 GOOD_HEADERS = {"X-Good": "1"}
@@ -53,11 +53,19 @@ async def test_each_request_gets_its_status(client: Client, headers: dict[str, s
 
 async def test_path_may_have_a_larger_cap_within_the_total(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     body = b"x" * 2_000_000
-    assert (await client.post("/large", data=body, headers=GOOD_HEADERS)).status == 200
-    assert (await client.post("/large", data=body * 2, headers=GOOD_HEADERS)).status == 413
+    response = await client.post("/large", data=body, headers=GOOD_HEADERS)
+    assert response.status == 200
+
+    response = await client.post("/large", data=body * 2, headers=GOOD_HEADERS)
+    assert response.status == 413
+
     monkeypatch.setattr(endpoints, "MAX_HELD_BYTES", 1_500_000)
-    assert (await client.post("/large", data=body, headers=GOOD_HEADERS)).status == 429
-    assert (await client.post("/hook", data=body[:900_000], headers=GOOD_HEADERS)).status == 200, "all were given back"
+    response = await client.post("/large", data=body, headers=GOOD_HEADERS)
+    assert response.status == 429
+
+    # The rejected bodies no longer count toward the total.
+    response = await client.post("/hook", data=body[:900_000], headers=GOOD_HEADERS)
+    assert response.status == 200
 
 
 async def test_oversized_chunked_body_gets_413(client: Client) -> None:
@@ -82,4 +90,5 @@ async def test_request_flood_gets_429(client: Client, monkeypatch: pytest.Monkey
 
 
 async def test_webhook_rejects_get(client: Client) -> None:
-    assert (await client.get("/hook")).status == 405
+    response = await client.get("/hook")
+    assert response.status == 405

@@ -33,6 +33,10 @@ def read_yaml(name: str) -> Any:
     return yaml.safe_load((OBSERVABILITY_FOLDER / name).read_text(encoding="utf-8"))
 
 
+def read_compose_services() -> dict[str, Any]:
+    return yaml.safe_load((ROOT / "docker-compose.yaml").read_text(encoding="utf-8"))["services"]
+
+
 def read_dashboard() -> Any:
     return json.loads((OBSERVABILITY_FOLDER / "grafana" / "dashboard.json").read_text(encoding="utf-8"))
 
@@ -60,7 +64,7 @@ def list_queries() -> Iterator[tuple[str, str]]:
 def list_series(text: str) -> set[str]:
     """Return every series of a page, including families without a sample."""
     families = list(text_string_to_metric_families(text))
-    empty = {f.name + ("_total" if f.type == "counter" else "") for f in families if not f.samples}
+    empty = {family.name + ("_total" if family.type == "counter" else "") for family in families if not family.samples}
     return {s.name for f in families for s in f.samples} | empty
 
 
@@ -69,13 +73,13 @@ def served_metrics() -> set[str]:
     """The metrics that console, PD and TiKV serve."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(MetricsCollector(fakes.build_view))
-    found = list_series(generate_latest(registry).decode()) | {"process_resident_memory_bytes"}
+    metrics = list_series(generate_latest(registry).decode()) | {"process_resident_memory_bytes"}
     with SimServer(seed=3) as server:
-        where = server.addresses
-        for url in (*where.pd.values(), *where.status.values()):
-            with urllib.request.urlopen(f"{url}/metrics", timeout=30) as answer:
-                found |= list_series(answer.read().decode())
-    return found
+        addresses = server.addresses
+        for url in (*addresses.pd.values(), *addresses.status.values()):
+            with urllib.request.urlopen(f"{url}/metrics", timeout=30) as response:
+                metrics |= list_series(response.read().decode())
+    return metrics
 
 
 @pytest.mark.thorough
@@ -86,74 +90,92 @@ def test_every_metric_that_is_named_exists(served_metrics: set[str]) -> None:
         for name in list_metrics(query) - served_metrics - PROMETHEUS_METRICS - RARE_METRICS
     }
     assert not unknown
+
     facts = (ROOT / "docs/facts/tikv.md").read_text(encoding="utf-8")
     assert all(name in facts for name in RARE_METRICS)
 
 
 def test_every_console_metric_is_used_by_dashboard_or_rule(served_metrics: set[str]) -> None:
     used = {name for _, query in list_queries() for name in list_metrics(query)}
-    assert not {n for n in served_metrics if n.startswith("chaos_console_")} - used
+    assert not {name for name in served_metrics if name.startswith("chaos_console_")} - used
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
 def test_prometheus_accepts_its_files() -> None:
-    done = subprocess.run(
+    process = subprocess.run(
         ["promtool", "check", "config", OBSERVABILITY_FOLDER / "prometheus.yml"], capture_output=True, check=False
     )
-    assert done.returncode == 0, done.stderr.decode()
+    assert process.returncode == 0, process.stderr.decode()
 
 
-def test_panels_have_provisioned_data_source_and_unique_position() -> None:
-    sources = {s["uid"] for s in read_yaml("grafana/datasources.yaml")["datasources"]}
+def test_panels_use_provisioned_data_sources() -> None:
+    sources = {source["uid"] for source in read_yaml("grafana/datasources.yaml")["datasources"]}
     panels = read_dashboard()["panels"]
-    assert {p["datasource"]["uid"] for p in panels if p["type"] != "row"} <= sources
-    places = [(p["gridPos"]["x"], p["gridPos"]["y"]) for p in panels]
+    assert {panel["datasource"]["uid"] for panel in panels if panel["type"] != "row"} <= sources
+
+
+def test_panels_have_unique_positions_and_ids() -> None:
+    panels = read_dashboard()["panels"]
+    places = [(panel["gridPos"]["x"], panel["gridPos"]["y"]) for panel in panels]
     assert len(set(places)) == len(places)
     assert all(p["gridPos"]["x"] + p["gridPos"]["w"] <= 24 for p in panels)  # Grafana's grid has 24 columns.
-    assert len({p["id"] for p in panels}) == len(panels)
+    assert len({panel["id"] for panel in panels}) == len(panels)
 
 
 def test_down_knows_every_profile() -> None:
-    compose = yaml.safe_load((ROOT / "docker-compose.yaml").read_text(encoding="utf-8"))
-    assert {profile for s in compose["services"].values() for profile in s.get("profiles", ())} == set(COMPOSE_PROFILES)
+    profiles = {profile for service in read_compose_services().values() for profile in service.get("profiles", ())}
+    assert profiles == set(COMPOSE_PROFILES)
 
 
-def test_every_image_is_pinned_and_every_file_is_copied() -> None:
-    compose = yaml.safe_load((ROOT / "docker-compose.yaml").read_text(encoding="utf-8"))
-    services = {n: s for n, s in compose["services"].items() if "observability" in s.get("profiles", ())}
+def test_every_base_image_is_pinned() -> None:
     dockerfile = (OBSERVABILITY_FOLDER / "Dockerfile").read_text(encoding="utf-8")
-    stages = dict(re.findall(r"^FROM \S+:(v?\d+\.\d+\.\d+) AS (\w+)$", dockerfile, re.MULTILINE))
-    assert len(re.findall("^FROM", dockerfile, re.MULTILINE)) == len(stages)
-    for name, service in services.items():
-        assert (
-            service["build"]["target"] == name
-            if "build" in service
-            else re.search(r":\d+\.\d+\.\d+$", service["image"])
-        )
-        assert all(str(p).startswith(("127.0.0.1:", "${PUBLIC_ADDRESS:-127.0.0.1}:")) for p in service.get("ports", ()))
+    pinned_stages = dict(re.findall(r"^FROM \S+:(v?\d+\.\d+\.\d+) AS (\w+)$", dockerfile, re.MULTILINE))
+    assert len(re.findall("^FROM", dockerfile, re.MULTILINE)) == len(pinned_stages)
+
+
+def test_every_service_is_pinned_and_listens_on_loopback_by_default() -> None:
+    for name, service in read_compose_services().items():
+        if "observability" not in service.get("profiles", ()):
+            continue
+        if "build" in service:
+            assert service["build"]["target"] == name
+        else:
+            assert re.search(r":\d+\.\d+\.\d+$", service["image"])
+        for port in service.get("ports", ()):
+            assert str(port).startswith(("127.0.0.1:", "${PUBLIC_ADDRESS:-127.0.0.1}:"))
+
+
+def test_dockerfile_copies_every_config_file() -> None:
+    dockerfile = (OBSERVABILITY_FOLDER / "Dockerfile").read_text(encoding="utf-8")
     copied = {word for line in re.findall(r"^COPY (.*) \S+$", dockerfile, re.MULTILINE) for word in line.split()}
     existing = {p.relative_to(OBSERVABILITY_FOLDER).as_posix() for p in OBSERVABILITY_FOLDER.rglob("*") if p.is_file()}
     assert copied == existing - {"Dockerfile"}
 
 
 def test_prometheus_scrapes_every_server() -> None:
-    compose = yaml.safe_load((ROOT / "docker-compose.yaml").read_text(encoding="utf-8"))
-    targets = {t for job in read_yaml("prometheus.yml")["scrape_configs"] for t in job["static_configs"][0]["targets"]}
-    hosts = {t.partition(":")[0] for t in targets} - {"host.docker.internal"}
-    assert hosts == {n for n in compose["services"] if re.fullmatch(r"(pd|tikv)\d", n)}
+    jobs = read_yaml("prometheus.yml")["scrape_configs"]
+    targets = {target for job in jobs for target in job["static_configs"][0]["targets"]}
+    hosts = {target.partition(":")[0] for target in targets} - {"host.docker.internal"}
+    assert hosts == {name for name in read_compose_services() if re.fullmatch(r"(pd|tikv)\d", name)}
 
 
 def test_proxy_exposes_only_read_only_endpoints() -> None:
-    """Each route to the console lists its paths, and all of them ask for a password."""
     http = read_yaml("traefik-routes.yml")["http"]
-    routes = [r for r in http["routers"].values() if r["service"] == "console"]
+    routes = [router for router in http["routers"].values() if router["service"] == "console"]
     assert routes
     for route in routes:
         assert set(re.findall(r"Path(?:Prefix)?\(`([^`]*)`\)", route["rule"])) <= {"/metrics", "/health", "/ready"}
         assert "Method(`GET`)" in route["rule"]
         assert "PathPrefix" not in route["rule"]
-    assert all(r["middlewares"] == ["people"] for r in http["routers"].values())
+
+
+def test_every_proxy_route_requires_a_password() -> None:
+    http = read_yaml("traefik-routes.yml")["http"]
+    assert all(router["middlewares"] == ["people"] for router in http["routers"].values())
     assert "basicAuth" in http["middlewares"]["people"]
+
+
+def test_proxy_gets_its_certificate_through_acme() -> None:
     entry = read_yaml("traefik.yml")
     resolver = entry["entryPoints"]["websecure"]["http"]["tls"]["certResolver"]
     assert "acme" in entry["certificatesResolvers"][resolver]
@@ -165,7 +187,11 @@ def test_collector_uses_only_defined_parts() -> None:
     )
     parts = {f"{kind}.{name}" for kind, name in re.findall(r'^([\w.]+) "(\w+)" \{$', text, re.MULTILINE)}
     used = set(re.findall(r"\b((?:discovery|loki|local)\.[\w.]+)\.(?:targets|output|receiver)\b", text))
+
     assert used
     assert used <= parts
     assert text.count("{") == text.count("}")
+
+
+def test_loki_has_a_schema() -> None:
     assert read_yaml("loki.yaml")["schema_config"]["configs"]

@@ -47,9 +47,11 @@ async def test_the_first_alert_names_a_fault_that_another_process_has_just_injec
         for session in (injector, watcher):
             stack.push_async_callback(session.close, "the test is over")
             session.sources.start()  # without the keeper, which reads the journal every second
+
+        # One session injects, and the other watches.
         assert await wait_until_observed(injector, 60)
         assert isinstance(await injector.operations.inject(InjectionRequest("pause", "tikv1")), tuple)
         watch = Watch(watcher, Settings(), tmp_path, print)
-        while not (alerts := [a for a in await watch._collect_due_alerts() if "tikv1" in a.title]):
+        while not (alerts := [alert for alert in await watch._collect_due_alerts() if "tikv1" in alert.title]):
             await watcher.resources.clock.sleep(0.1)
         assert "injected faults: pause on tikv1" in alerts[0].text

@@ -30,7 +30,9 @@ async def test_job_is_retried_early_only_if_it_could_not_run(tmp_path, monkeypat
         await source.collect_due_alerts()
         for days in (0, 0.1, 6, 8):
             await run_due_jobs(db, WEEKLY_TRIAL, time.time() + days * DAY_S, lines.append)
-        assert (len(lines), len(await source.collect_due_alerts())) == (runs, alerts)
+
+        assert len(lines) == runs
+        assert len(await source.collect_due_alerts()) == alerts
 
 
 async def test_a_second_watch_leaves_the_jobs_to_the_first(tmp_path):

@@ -15,6 +15,7 @@ from console.cli.common import build_options
 from console.cli.main import run
 from console.cli.run import remove_web_options
 from console.experiments.runs.session_application import list_application_options
+from console.model.exit_codes import ExitCode
 from console.settings import ApplicationSettings
 from tests.support.ports import reserve_port
 
@@ -79,21 +80,22 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
     ],
 )
 def test_invalid_arguments_give_one_line_error(capsys: pytest.CaptureFixture[str], words: str, message: str) -> None:
-    assert run(words.split()) == 2
+    assert run(words.split()) == ExitCode.USAGE
     (line,) = capsys.readouterr().err.splitlines()
     assert message in line
 
 
 def test_options_override_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_settings(tmp_path, monkeypatch, f'[app]\nurl = "{URL}"\ncommand = ["shop"]\nwithin = "1m"\n')
-    options = add_application(build_options(), ApplicationArgs())
-    assert (options.application, options.is_application_default) == (ApplicationSettings(URL, "", ["shop"], 60), True)
-    assert add_application(build_options(), ApplicationArgs(check="true")).application == ApplicationSettings(
-        "", "true", [], 60
-    )
-    assert add_application(
-        build_options(), ApplicationArgs(program=["a"], within=5)
-    ).application == ApplicationSettings(URL, "", ["a"], 5)
+
+    configured = add_application(build_options(), ApplicationArgs())
+    other_probe = add_application(build_options(), ApplicationArgs(check="true"))
+    other_program = add_application(build_options(), ApplicationArgs(program=["a"], within=5))
+
+    assert configured.is_application_default is True
+    assert configured.application == ApplicationSettings(url=URL, check="", command=["shop"], within=60)
+    assert other_probe.application == ApplicationSettings(url="", check="true", command=[], within=60)
+    assert other_program.application == ApplicationSettings(url=URL, check="", command=["a"], within=5)
 
 
 def test_url_option_drops_configured_headers_and_verify_command(
@@ -102,7 +104,11 @@ def test_url_option_drops_configured_headers_and_verify_command(
     table = 'headers = ["X-Tenant: a"]\ndata = "x"\nverify = "audit"\nstartup_timeout = "5m"\nverify_timeout = "2m"'
     write_settings(tmp_path, monkeypatch, f'[app]\nurl = "{URL}"\n{table}\n')
     configured = add_application(build_options(), ApplicationArgs()).application
-    assert (configured.headers, configured.data, configured.verify) == (["X-Tenant: a"], "x", "audit")
+
+    assert configured.headers == ["X-Tenant: a"]
+    assert configured.data == "x"
+    assert configured.verify == "audit"
+
     other = add_application(build_options(), ApplicationArgs(url=URL, data=["a=1", "b=2"])).application
     assert other == ApplicationSettings(URL, data="a=1&b=2", startup_timeout=300, verify_timeout=120)
 
@@ -127,7 +133,7 @@ def test_invalid_setting_is_reported_by_key(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     write_settings(tmp_path, monkeypatch, '[app]\nurl = "ftp://shop"\n')
-    assert run(["app", "test"]) == 2
+    assert run(["app", "test"]) == ExitCode.USAGE
     assert "app.url: it must begin with http://" in capsys.readouterr().err
 
 
@@ -141,8 +147,11 @@ def test_app_startup_failure_shows_output_and_injects_nothing() -> None:
     result = run_console(
         "app", "test", "--sim", "--url", URL, "--", "sh", "-c", "echo why; seq 30; echo no database; exit 4"
     )
-    assert Path(result.stderr.partition("log: ")[2].splitlines()[0]).read_text().startswith("why\n")
-    assert result.returncode == 6
+
+    log_path = Path(result.stderr.partition("log: ")[2].splitlines()[0])
+
+    assert log_path.read_text().startswith("why\n")
+    assert result.returncode == ExitCode.NOT_RUN
     assert "  | no database" in result.stderr
     assert "not ready: it exited with exit code 4; nothing was injected" in result.stderr
 
@@ -153,7 +162,8 @@ def test_app_crash_is_reported_with_output_and_restart_result(tmp_path: Path) ->
     with reserve_port() as port:
         shop = ["--url", f"http://127.0.0.1:{port}/", "--", sys.executable, "-c", SHOP, str(port)]
         result = run_console("app", "test", *options, *shop)
-    assert result.returncode == 1, result.stderr
+    assert result.returncode == ExitCode.CHECK_FAILED, result.stderr
+
     (row,) = json.loads(result.stdout)["faults"]
     assert (row["verdict"], row["reason"]) == ("crashed", "the app exited with exit code 7")
     assert row["panics"] == row["output"][-1:] == ["panic: the leader has changed, token=[redacted]"]
@@ -174,6 +184,7 @@ FORGETFUL_SHOP = SHOP.replace("do_GET", "do_POST").replace(
 @pytest.mark.thorough
 def test_a_lost_write_fails_the_test_although_every_probe_passed(tmp_path: Path) -> None:
     ledger = tmp_path / "ledger"
+    # The command prints acknowledged probes that are missing from the ledger, and fails if there are any.
     verify = f"sh -c '! grep acknowledged {{probes}} | grep -vxFf {ledger}'"
     options = ["--sim", "--only", "pd-leader-transfer", "--json", "--junit", str(tmp_path / "junit.xml")]
     with reserve_port() as port:
@@ -181,14 +192,21 @@ def test_a_lost_write_fails_the_test_although_every_probe_passed(tmp_path: Path)
         result = run_console(
             "app", "test", *options, *probe, "--", sys.executable, "-c", FORGETFUL_SHOP, str(port), str(ledger)
         )
-    assert result.returncode == 1, result.stderr
+
+    assert result.returncode == ExitCode.CHECK_FAILED, result.stderr
+
     report = json.loads(result.stdout)
     (row,) = report["faults"]
-    assert (report["result"], row["result"], row["verdict"]) == ("FAIL", "FAIL", "verify failed")
+    assert report["result"] == "FAIL"
+    assert row["result"] == "FAIL"
+    assert row["verdict"] == "verify failed"
     assert report["data"]["first_failed_after"] == "pd-leader-transfer"
+
+    # The lost write is quoted in the JSON report, the verify log and JUnit.
     lost = report["data"]["output"][-1]
     assert lost.endswith(" acknowledged")
     assert lost not in ledger.read_text()
-    assert lost in next(Path(path) for path in row["logs"] if path.endswith("verify.log")).read_text()
+    verify_log = next(Path(path) for path in row["logs"] if path.endswith("verify.log"))
+    assert lost in verify_log.read_text()
     failure = ET.parse(tmp_path / "junit.xml").find(".//testcase[@name='verify_failures = 0']/failure")
     assert lost in failure.text

@@ -25,6 +25,9 @@ def test_the_encoding_matches_the_examples_in_the_tikv_source() -> None:
     assert encode_key(b"") == bytes([0, 0, 0, 0, 0, 0, 0, 0, 247])
     assert encode_key(b"\1\2\3") == bytes([1, 2, 3, 0, 0, 0, 0, 0, 250])
     assert encode_key(bytes(range(1, 9))) == bytes([1, 2, 3, 4, 5, 6, 7, 8, 255, 0, 0, 0, 0, 0, 0, 0, 0, 247])
+
+
+def test_raw_or_badly_padded_key_has_no_encoded_prefix() -> None:
     assert find_encoded_prefix(b"bank/account/12") is None
     assert find_encoded_prefix(bytes([1, 2, 3, 0, 0, 0, 0, 9, 250])) is None
 
@@ -39,19 +42,29 @@ def test_boundaries_are_encoded_keys_and_leave_no_region_empty(transactional, ra
     sample = KeySample([encode_key(key) for key in transactional], raw)
     boundaries = choose_split_keys(sample)
     assert [find_encoded_prefix(boundary) for boundary in boundaries] == boundaries
+
     used_regions = {bisect_right(boundaries, key) for key in sample.keys}
     assert not boundaries or used_regions == set(range(len(boundaries) + 1))
 
 
-def test_split_separates_hot_keys_and_uses_raw_key_prefix() -> None:
+def test_split_separates_hot_keys() -> None:
     accounts = [encode_key(b"bank/account/%d" % number) for number in range(16)]
     ledger = [encode_key(b"bank/ledger/%d" % number) for number in range(80)]
-    boundaries = choose_split_keys(KeySample(accounts * 10 + ledger, []))
-    assert (len(boundaries), len(set(boundaries) & set(accounts))) == (TARGET_REGIONS - 1, 5)
-    raw = KeySample([], [b"usertable:user%d" % number for number in range(100)])
-    short = KeySample([], [b"user%d" % number for number in range(100)])
-    assert len(choose_split_keys(short)) == TARGET_REGIONS - 1
-    assert not choose_split_keys(raw)
+
+    boundaries = choose_split_keys(KeySample(transactional=accounts * 10 + ledger, raw=[]))
+
+    assert len(boundaries) == TARGET_REGIONS - 1
+    assert len(set(boundaries) & set(accounts)) == 5  # The accounts are two thirds of the sample.
+
+
+def test_short_raw_keys_are_split() -> None:
+    sample = KeySample(transactional=[], raw=[b"user%d" % number for number in range(100)])
+    assert len(choose_split_keys(sample)) == TARGET_REGIONS - 1
+
+
+def test_raw_keys_with_a_long_common_prefix_are_not_split() -> None:
+    sample = KeySample(transactional=[], raw=[b"usertable:user%d" % number for number in range(100)])
+    assert not choose_split_keys(sample)
 
 
 async def test_sample_distinguishes_raw_from_transactional_keys() -> None:
@@ -63,14 +76,16 @@ async def test_sample_distinguishes_raw_from_transactional_keys() -> None:
             keys = [stored, stored] if column_family == "write" else [stored, b"raw", *own_keys]
             return RawResult(OperationOutcome.DONE, found=(keys,))
 
-    assert await sample_keys(Client()) == KeySample([encode_key(b"a")] * 2, [b"raw"])
+    assert await sample_keys(Client()) == KeySample(transactional=[encode_key(b"a")] * 2, raw=[b"raw"])
 
 
 def test_non_scratch_cluster_is_not_scanned_or_split(tmp_path: Path) -> None:
     async def split() -> tuple[int | None, bool]:
-        async with open_virtual_session(1) as session:
+        async with open_virtual_session(seed=1) as session:
             session.reading.create_client = None
             spreader = RegionSpreader(RunHarness(session, tmp_path))
             return (await spreader.split_regions()).regions, spreader.has_split
 
-    assert run_in_virtual_time(split()) == (None, False)
+    regions, has_split = run_in_virtual_time(split())
+    assert regions is None
+    assert has_split is False

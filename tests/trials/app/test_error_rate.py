@@ -23,7 +23,7 @@ from .simulated_runs import play_faults
 def run_flaky_app(
     home: Path, monkeypatch: pytest.MonkeyPatch, seed: int, find_rate: Callable[[bool, bool], float]
 ) -> FaultTrial:
-    """`find_rate` gets whether this process has seen an outage, and whether any process has."""
+    """Run a trial on an app whose probes fail at the rate `find_rate(this_process_saw_outage, any_process_did)`."""
     probe = SimulatedApplication.probe
     chance = random.Random(seed)
     damaged = set()
@@ -59,7 +59,9 @@ def test_errors_at_the_baseline_rate_are_not_blamed(tmp_path, monkeypatch, seed,
 
 @pytest.mark.thorough
 def test_a_restarted_process_that_passes_only_some_probes_does_not_count_as_working(tmp_path, monkeypatch) -> None:
-    trial = run_flaky_app(tmp_path, monkeypatch, 0, lambda _, is_data_damaged: 0.4 if is_data_damaged else 0)
+    trial = run_flaky_app(
+        tmp_path, monkeypatch, seed=0, find_rate=lambda _, is_data_damaged: 0.4 if is_data_damaged else 0
+    )
     assert trial.verdict is Survival.NOT_JUDGED
     assert trial.control == "the app still fails after a restart: its probes keep failing (HTTP 500)"
 
@@ -88,12 +90,12 @@ def test_probes_that_overload_the_app_inject_nothing(tmp_path, monkeypatch, work
 @pytest.mark.parametrize(
     ("counts", "baseline", "is_above"),
     [
-        ((190, 10), (80, 0), True),  # Fisher's exact test gives p = 0.032
-        ((192, 8), (80, 0), False),  # p = 0.065
-        ((1600, 400), (900, 100), False),  # significant, but only twice the baseline
-        ((200, 0), (80, 0), False),
-        ((0, 200), (0, 0), False),
+        pytest.param(ProbeCounts(passed=190, failed=10), ProbeCounts(passed=80, failed=0), True, id="Fisher p=0.032"),
+        pytest.param(ProbeCounts(passed=192, failed=8), ProbeCounts(passed=80, failed=0), False, id="Fisher p=0.065"),
+        pytest.param(ProbeCounts(passed=1600, failed=400), ProbeCounts(passed=900, failed=100), False, id="only 2x"),
+        pytest.param(ProbeCounts(passed=200, failed=0), ProbeCounts(passed=80, failed=0), False, id="no errors"),
+        pytest.param(ProbeCounts(passed=0, failed=200), ProbeCounts(passed=0, failed=0), False, id="no baseline"),
     ],
 )
 def test_a_rate_is_above_the_baseline_only_if_large_and_significant(counts, baseline, is_above) -> None:
-    assert ProbeCounts(*counts).is_clearly_above(ProbeCounts(*baseline)) is is_above
+    assert counts.is_clearly_above(baseline) is is_above

@@ -12,6 +12,7 @@ from console.demo.script import find_script
 from console.demo.tape.virtual_session import open_virtual_session, play_demo, run_in_virtual_time
 from console.impact.cluster_status import build_cluster_status
 from console.model.application import ProbeResult
+from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
 from console.model.fault_record import align_periods
 from console.session.application_controller import NotReadyError
@@ -29,14 +30,20 @@ pytestmark = pytest.mark.thorough
 def test_healthy_app_stalls_but_survives_faults(tmp_path: Path) -> None:
     names = ("store-partition", "pd-leader-pause", "cluster-restart")
     restart, store, leader = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", *names))
+
     assert [trial.verdict for trial in (store, leader, restart)] == ["survived", "survived", "not played"]
-    assert store.longest_stall_s > 5 < leader.longest_stall_s
-    assert (restart.reason, restart.exit_code) == ("requires a scratch lab", 0)
+    assert store.longest_stall_s > 5
+    assert leader.longest_stall_s > 5
+    assert restart.reason == "requires a scratch lab"
+    assert restart.exit_code == ExitCode.OK
 
 
 def test_stuck_app_recovers_only_after_revert(tmp_path: Path) -> None:
     (trial,) = run_in_virtual_time(play_faults(tmp_path, "sim:stuck", "pd-leader-pause"))
-    assert (trial.verdict, trial.error, trial.error_kind) == (Survival.AFTER_REVERT, "timed out after 10s", "timeout")
+
+    assert trial.verdict == Survival.AFTER_REVERT
+    assert trial.error == "timed out after 10s"
+    assert trial.error_kind == "timeout"
     assert trial.cluster_back_s + 20 < trial.reverted_s < trial.application_back_s
 
 
@@ -60,7 +67,7 @@ def test_injection_is_refused_until_app_is_ready(monkeypatch: pytest.MonkeyPatch
         return ProbeResult(error="HTTP 503")
 
     async def inject() -> str:
-        async with open_virtual_session(1, application=ApplicationSettings("sim:healthy")) as session:
+        async with open_virtual_session(seed=1, application=ApplicationSettings("sim:healthy")) as session:
             with pytest.raises(NotReadyError, match=r"no probe passed within the 60s startup timeout \(HTTP 503\)"):
                 await session.application.wait_until_ready()
             return (await session.operations.inject(InjectionRequest("kill", "tikv0"))).code
@@ -70,22 +77,30 @@ def test_injection_is_refused_until_app_is_ready(monkeypatch: pytest.MonkeyPatch
 
 
 def test_demo_shows_app_in_map_status_and_summary() -> None:
-    played = play_demo(find_script("app"), 1)
-    assert played.code == 0
+    demo = play_demo(find_script("app"), 1)
+    assert demo.code == 0
+
+    # The map shows the stuck app at every terminal size.
     sentence = "the cluster has recovered, but the app is still down after "
-    late = next(view for view in played.frames if build_cluster_status(view).state.summary.startswith(sentence))
+    app_down_view = next(view for view in demo.frames if build_cluster_status(view).state.summary.startswith(sentence))
     for size in ((80, 24), (120, 40), (160, 48)):
-        text = asyncio.run(read_map(late, size))
+        text = asyncio.run(read_map(app_down_view, size))
         assert " application " in text
         assert "stuck for " in text
-    last = played.frames[-1]
-    assert "app stalled" in ClosingCard(last).format_text()
-    charted = align_periods(build_cluster_status(last).client_impact.periods, last.fault_records)
-    assert charted == list(last.fault_records[0].impact.periods)
-    lines = [re.split(r" after | \(", event.text)[0] for event in last.timeline if "app" in event.text.split()]
+
+    # The summary and the chart show its stall.
+    final_view = demo.frames[-1]
+    assert "app stalled" in ClosingCard(final_view).format_text()
+    charted = align_periods(build_cluster_status(final_view).client_impact.periods, final_view.fault_records)
+    assert charted == list(final_view.fault_records[0].impact.periods)
+
+    # The timeline lists the events in order.
+    lines = [re.split(r" after | \(", event.text)[0] for event in final_view.timeline if "app" in event.text.split()]
     expected = ["app ready", "app stalled", "cluster recovered; app still down", "app resumed"]
     assert [line for line in lines if line in expected] == expected
-    caption = [view.chapter.caption for view in played.frames if view.chapter][-1]
+
+    # Only the final chapter is marked as failed.
+    caption = [view.chapter.caption for view in demo.frames if view.chapter][-1]
     assert caption.startswith("FAIL: the app stayed down until the revert")
     assert "timeout" in caption
-    assert {view.chapter.title for view in played.frames if view.chapter and view.chapter.has_failed} == {"Result"}
+    assert {view.chapter.title for view in demo.frames if view.chapter and view.chapter.has_failed} == {"Result"}

@@ -1,4 +1,7 @@
-"""Test `app test` verdicts and advice for SQL apps, using synthetic samples."""
+"""Test `app test` verdicts and advice for SQL apps, using synthetic samples.
+
+A trial has one sample per second for 120s, and tidb0 is paused from 20s to 80s. The app may lag by 10s.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,16 @@ def evaluate(
     hangs: tuple[range, ...] = (),
     scrape_s: int = 1,
 ) -> FaultTrial:
-    """Each container has the seconds in which the app, a store, SQL, the SQL probe, a row or tidb0 is unavailable."""
+    """Evaluate a trial. Each container lists the seconds in which a condition holds.
+
+    silent: no app probe passes.
+    store_down: the read probes stall on a region.
+    sql_down: the SQL probe is refused.
+    unprobed: the SQL probe reports nothing.
+    lock_waits: TiDB counts one lock wait per entry. Its metrics are scraped every `scrape_s`.
+    failed: tidb0 is down.
+    hangs: one app request hangs for each range.
+    """
     observations = []
     waits = 0
     for t in range(1, 121):
@@ -59,40 +71,81 @@ def evaluate(
 @pytest.mark.parametrize(
     ("seconds", "verdict"),
     [
-        ({"silent": range(21, 36)}, Survival.LATE),
-        ({"silent": range(21, 36), "sql_down": range(21, 28)}, Survival.SURVIVED),  # the proxy's failover
-        ({"silent": range(21, 45), "sql_down": range(21, 28)}, Survival.LATE),
-        ({"silent": range(21, 45), "unprobed": range(21, 45)}, Survival.NOT_JUDGED),
-        ({"silent": range(21, 45), "sql_down": (21,), "unprobed": range(22, 45)}, Survival.NOT_JUDGED),
-        ({"silent": range(21, 52), "lock_waits": range(121)}, Survival.LATE),  # another client's contention
-        ({"silent": range(21, 52), "lock_waits": range(0, 121, 5)}, Survival.LATE),
-        ({"hangs": (range(21, 52),), "lock_waits": range(121)}, Survival.LATE),
-        ({"silent": range(21, 51), "store_down": range(21, 34), "lock_waits": range(121)}, Survival.LATE),
-        ({"silent": range(21, 42), "lock_waits": [*range(121), *[*range(25, 41)] * 3]}, Survival.SURVIVED),
-        ({"silent": range(21, 82), "sql_down": range(21, 23)}, Survival.AFTER_REVERT),
-        ({"silent": range(21, 42)}, Survival.LATE),
-        ({"silent": range(21, 42), "lock_waits": range(25, 41)}, Survival.SURVIVED),  # an orphaned lock
-        (
+        pytest.param({"silent": range(21, 36)}, Survival.LATE, id="SQL always available"),
+        pytest.param({"silent": range(21, 36), "sql_down": range(21, 28)}, Survival.SURVIVED, id="proxy failover"),
+        pytest.param(
+            {"silent": range(21, 45), "sql_down": range(21, 28)}, Survival.LATE, id="slow after proxy failover"
+        ),
+        pytest.param({"silent": range(21, 45), "unprobed": range(21, 45)}, Survival.NOT_JUDGED, id="SQL not probed"),
+        pytest.param(
+            {"silent": range(21, 45), "sql_down": (21,), "unprobed": range(22, 45)},
+            Survival.NOT_JUDGED,
+            id="SQL not probed after a failure",
+        ),
+        pytest.param({"silent": range(21, 52), "lock_waits": range(121)}, Survival.LATE, id="constant lock contention"),
+        pytest.param(
+            {"silent": range(21, 52), "lock_waits": range(0, 121, 5)}, Survival.LATE, id="periodic lock contention"
+        ),
+        pytest.param(
+            {"hangs": (range(21, 52),), "lock_waits": range(121)}, Survival.LATE, id="hang with constant contention"
+        ),
+        pytest.param(
+            {"silent": range(21, 51), "store_down": range(21, 34), "lock_waits": range(121)},
+            Survival.LATE,
+            id="store down with constant contention",
+        ),
+        pytest.param(
+            {"silent": range(21, 42), "lock_waits": [*range(121), *[*range(25, 41)] * 3]},
+            Survival.SURVIVED,
+            id="lock waits above baseline",
+        ),
+        pytest.param(
+            {"silent": range(21, 82), "sql_down": range(21, 23)}, Survival.AFTER_REVERT, id="app waits for the revert"
+        ),
+        pytest.param({"silent": range(21, 42)}, Survival.LATE, id="no lock waits"),
+        pytest.param({"silent": range(21, 42), "lock_waits": range(25, 41)}, Survival.SURVIVED, id="orphaned lock"),
+        pytest.param(
             {"silent": range(21, 42), "lock_waits": [*range(121), *[*range(25, 41)] * 3], "scrape_s": 10},
             Survival.SURVIVED,
+            id="lock waits above baseline, slow scrapes",
         ),
-        ({"silent": range(21, 42), "lock_waits": (30, 39), "scrape_s": 10}, Survival.LATE),
-        ({"silent": range(21, 42), "lock_waits": (30, 41)}, Survival.LATE),  # a background job
-        ({"silent": range(21, 42), "lock_waits": range(25, 41), "failed": ()}, Survival.LATE),
-        ({"silent": range(21, 70), "lock_waits": range(25, 70)}, Survival.LATE),  # no orphaned lock lasts this long
-        ({"silent": range(21, 51), "store_down": range(21, 34), "failed": ()}, Survival.LATE),
-        (  # a transaction that is stuck on the store keeps its locks
+        pytest.param(
+            {"silent": range(21, 42), "lock_waits": (30, 39), "scrape_s": 10},
+            Survival.LATE,
+            id="two lock waits, slow scrapes",
+        ),
+        pytest.param({"silent": range(21, 42), "lock_waits": (30, 41)}, Survival.LATE, id="background job"),
+        pytest.param(
+            {"silent": range(21, 42), "lock_waits": range(25, 41), "failed": ()},
+            Survival.LATE,
+            id="lock waits without a failed server",
+        ),
+        pytest.param(
+            {"silent": range(21, 70), "lock_waits": range(25, 70)}, Survival.LATE, id="too long for an orphaned lock"
+        ),
+        pytest.param(
+            {"silent": range(21, 51), "store_down": range(21, 34), "failed": ()},
+            Survival.LATE,
+            id="store down without lock waits",
+        ),
+        pytest.param(
             {"silent": range(21, 51), "store_down": range(21, 34), "failed": (), "lock_waits": range(25, 50)},
             Survival.SURVIVED,
+            id="transaction stuck on the store holds locks",
         ),
-        (
+        pytest.param(
             {"silent": range(21, 70), "store_down": range(21, 34), "failed": (), "lock_waits": range(25, 70)},
             Survival.LATE,
+            id="locks far outlast the store outage",
         ),
-        ({"hangs": (range(21, 81),)}, Survival.AFTER_REVERT),
-        ({"hangs": (range(21, 51),)}, Survival.LATE),
-        ({"hangs": (range(21, 36),), "sql_down": range(21, 28)}, Survival.SURVIVED),
-        ({"hangs": (range(21, 42),), "lock_waits": range(25, 41)}, Survival.SURVIVED),
+        pytest.param({"hangs": (range(21, 81),)}, Survival.AFTER_REVERT, id="hang until the revert"),
+        pytest.param({"hangs": (range(21, 51),)}, Survival.LATE, id="30s hang"),
+        pytest.param(
+            {"hangs": (range(21, 36),), "sql_down": range(21, 28)}, Survival.SURVIVED, id="hang during proxy failover"
+        ),
+        pytest.param(
+            {"hangs": (range(21, 42),), "lock_waits": range(25, 41)}, Survival.SURVIVED, id="hang on an orphaned lock"
+        ),
     ],
 )
 def test_only_time_in_which_sql_was_available_counts_against_the_app(seconds: dict, verdict: Survival) -> None:
@@ -101,14 +154,23 @@ def test_only_time_in_which_sql_was_available_counts_against_the_app(seconds: di
 
 def test_hung_request_fails_although_later_probes_pass() -> None:
     trial = evaluate(hangs=(range(21, 81),))
-    assert (trial.stalls, trial.hung_s, trial.lag_s, trial.application_back_s) == ((), 59, 59, 60)
+
+    assert trial.stalls == ()
+    assert trial.hung_s == 59
+    assert trial.lag_s == 59
+    assert trial.application_back_s == 60
 
 
 def test_hung_server_that_no_probe_reached_is_not_a_pass() -> None:
-    missed = evaluate()
-    assert (missed.verdict, missed.has_missed_app) == (Survival.NOT_JUDGED, True)
-    retried_after_one_second = evaluate(silent=(22,))
-    assert (retried_after_one_second.verdict, retried_after_one_second.has_missed_app) == (Survival.SURVIVED, False)
+    trial = evaluate()
+    assert trial.verdict == Survival.NOT_JUDGED
+    assert trial.has_missed_app is True
+
+
+def test_one_second_stall_shows_that_the_fault_reached_the_app() -> None:
+    trial = evaluate(silent=(22,))
+    assert trial.verdict == Survival.SURVIVED
+    assert trial.has_missed_app is False
 
 
 def test_overlapping_hangs_are_not_added_up() -> None:
@@ -136,30 +198,25 @@ def build_trial(fault: str, verdict: Survival, driver: SqlDriver | None, **field
 )
 def test_advice_names_a_pool_setting_only_with_evidence(trial: FaultTrial, named: set[str]) -> None:
     advice = " ".join(list_advice([trial]))
-    assert {
-        each for each in ("readTimeout", "socketTimeout", "read_timeout", "pool_pre_ping") if each in advice
-    } == named
+    pool_settings = ("readTimeout", "socketTimeout", "read_timeout", "pool_pre_ping")
+    assert {setting for setting in pool_settings if setting in advice} == named
 
 
 def test_internal_requests_do_not_count_for_a_store() -> None:
-    page = "".join(
-        f'tidb_tikvclient_request_seconds_count{{scope="{scope}",store="{store}",type="{kind}"}} {count}\n'
-        for scope, store, kind, count in (
-            ("true", 1, "Get", 900),
-            ("false", 2, "Get", 3),
-            ("false", 2, "Prewrite", 4),
-            ("false", 3, "Get", "1e+999"),
-        )
+    page = (
+        'tidb_tikvclient_request_seconds_count{scope="true",store="1",type="Get"} 900\n'  # internal
+        'tidb_tikvclient_request_seconds_count{scope="false",store="2",type="Get"} 3\n'
+        'tidb_tikvclient_request_seconds_count{scope="false",store="2",type="Prewrite"} 4\n'
+        'tidb_tikvclient_request_seconds_count{scope="false",store="3",type="Get"} 1e+999\n'  # not finite
     )
-    assert +count_store_requests(page) == {2: 7}
+    requests_by_store = +count_store_requests(page)  # Unary plus drops a Counter's zero counts.
+    assert requests_by_store == {2: 3 + 4}
 
 
 def test_table_range_matches_the_region_boundaries_of_tidb() -> None:
     start, end = encode_table_range(110)
-    assert (start.hex().upper(), end.hex().upper()) == (
-        "7480000000000000FF6E00000000000000F8",
-        "7480000000000000FF6F00000000000000F8",
-    )
+    assert start.hex().upper() == "7480000000000000FF6E00000000000000F8"
+    assert end.hex().upper() == "7480000000000000FF6F00000000000000F8"
 
 
 @pytest.mark.thorough

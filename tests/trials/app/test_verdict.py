@@ -1,4 +1,8 @@
-"""Test `app test` verdicts and the state they are based on, using synthetic samples."""
+"""Test `app test` verdicts and the state they are based on, using synthetic samples.
+
+A trial has one sample per second for 110s, and its fault is active from 20s to 70s. Recovery times (`*_back_s`) count
+from the injection. The app must recover within 10s of the cluster.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ from console.model.application import (
     Verification,
 )
 from console.model.cluster import Cluster
+from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.observation import YCSB, Observation
 from console.model.reads import READER, ROUND_KIND
@@ -32,8 +37,10 @@ from console.trials.app.result import FaultTrial, Survival, choose_exit_code
 from console.trials.evidence import Evidence
 from tests.impact.clusters import summarize
 
-PAUSE, RESTART = (next(f for f in APPLICATION_FAULTS if f.name == n) for n in ("pd-leader-pause", "cluster-restart"))
-INJECTED = Period(20.0, 70.0)
+FAULT_BY_NAME = {fault.name: fault for fault in APPLICATION_FAULTS}
+PAUSE = FAULT_BY_NAME["pd-leader-pause"]
+RESTART = FAULT_BY_NAME["cluster-restart"]
+INJECTED = Period(began=20.0, ended=70.0)
 
 
 def judge(trial: FaultTrial, *, uses_cluster=True, are_stores_idle=False, **changes: object) -> FaultTrial:
@@ -55,7 +62,16 @@ def fold_seconds(
     paused: Container[int] = (),
     **last_fields: object,
 ) -> Cluster:
-    """Each container has the seconds in which PD, the application, half of its probes or the console's reads fail."""
+    """Build the cluster state after `until` seconds. Each container lists the seconds in which a condition holds.
+
+    no_timestamps: PD serves no timestamps.
+    silent: no app probe passes.
+    failing: an app probe fails.
+    unread: the read probes report nothing, so the cluster's availability is unknown.
+    paused: the app probes are paused for verification.
+
+    `last_fields` are added to the app's last report.
+    """
     observations = []
     waited_s = 0
     for t in range(1, until + 1):
@@ -72,84 +88,176 @@ def fold_seconds(
 @pytest.mark.parametrize(
     ("seconds", "verdict", "cluster_back_s", "application_back_s"),
     [
-        ({}, Survival.SURVIVED, 0, 0),
-        ({"no_timestamps": range(21, 35)}, Survival.SURVIVED, 14, 0),  # a raw client
-        ({"no_timestamps": range(21, 35), "silent": range(21, 43)}, Survival.SURVIVED, 14, 23),
-        ({"no_timestamps": range(21, 61), "silent": range(21, 62)}, Survival.SURVIVED, 40, 42),
-        ({"no_timestamps": range(30, 35), "silent": range(21, 40)}, Survival.SURVIVED, 14, 20),  # a lease
-        ({"no_timestamps": {*range(21, 35), 60, 61}, "silent": range(21, 36)}, Survival.SURVIVED, 14, 16),
-        ({"failing": (25, 40, 41, 60)}, Survival.SURVIVED, 0, 0),
-        ({"unread": range(21, 45), "silent": range(21, 45)}, Survival.NOT_JUDGED, 25, 25),
-        ({"no_timestamps": range(21, 35), "silent": range(21, 50)}, Survival.LATE, 14, 30),
-        ({"no_timestamps": range(21, 35), "failing": range(21, 55)}, Survival.LATE, 14, 33.5),
-        ({"silent": range(72, 90)}, Survival.LATE, 0, 70),
-        ({"no_timestamps": range(21, 35), "silent": range(21, 72)}, Survival.AFTER_REVERT, 14, 52),
-        ({"no_timestamps": {*range(21, 35), 71, 72, 73}, "silent": range(21, 74)}, Survival.AFTER_REVERT, 14, 54),
-        (
+        pytest.param({}, Survival.SURVIVED, 0, 0, id="no impact"),
+        pytest.param({"no_timestamps": range(21, 35)}, Survival.SURVIVED, 14, 0, id="RawKV app needs no timestamps"),
+        pytest.param(
+            {"no_timestamps": range(21, 35), "silent": range(21, 43)},
+            Survival.SURVIVED,
+            14,
+            23,
+            id="app back within the limit",
+        ),
+        pytest.param(
+            {"no_timestamps": range(21, 61), "silent": range(21, 62)},
+            Survival.SURVIVED,
+            40,
+            42,
+            id="long cluster outage",
+        ),
+        pytest.param(
+            {"no_timestamps": range(30, 35), "silent": range(21, 40)},
+            Survival.SURVIVED,
+            14,
+            20,
+            id="lease delays the PD outage",
+        ),
+        pytest.param(
+            {"no_timestamps": {*range(21, 35), 60, 61}, "silent": range(21, 36)},
+            Survival.SURVIVED,
+            14,
+            16,
+            id="second brief PD outage",
+        ),
+        pytest.param({"failing": (25, 40, 41, 60)}, Survival.SURVIVED, 0, 0, id="scattered errors"),
+        pytest.param(
+            {"unread": range(21, 45), "silent": range(21, 45)}, Survival.NOT_JUDGED, 25, 25, id="cluster not measured"
+        ),
+        pytest.param(
+            {"no_timestamps": range(21, 35), "silent": range(21, 50)}, Survival.LATE, 14, 30, id="app stalls too long"
+        ),
+        pytest.param(
+            {"no_timestamps": range(21, 35), "failing": range(21, 55)},
+            Survival.LATE,
+            14,
+            33.5,
+            id="errors last too long",
+        ),
+        pytest.param({"silent": range(72, 90)}, Survival.LATE, 0, 70, id="app stalls after the revert"),
+        pytest.param(
+            {"no_timestamps": range(21, 35), "silent": range(21, 72)},
+            Survival.AFTER_REVERT,
+            14,
+            52,
+            id="app waits for the revert",
+        ),
+        pytest.param(
+            {"no_timestamps": {*range(21, 35), 71, 72, 73}, "silent": range(21, 74)},
+            Survival.AFTER_REVERT,
+            14,
+            54,
+            id="revert causes a second PD outage",
+        ),
+        pytest.param(
             {"no_timestamps": range(21, 35), "unread": range(67, 73), "silent": range(21, 72)},
             Survival.AFTER_REVERT,
             14,
             52,
+            id="cluster not measured around the revert",
         ),
-        ({"no_timestamps": range(70, 74), "silent": range(21, 74)}, Survival.AFTER_REVERT, 53, 54),
-        ({"no_timestamps": range(21, 35), "silent": range(21, 111)}, Survival.NEVER, 14, None),
-        ({"failing": range(21, 111)}, Survival.NEVER, 0, None),
-        ({"silent": range(21, 111), "phase": "ended", "end": "exit code 1"}, Survival.CRASHED, 0, None),
+        pytest.param(
+            {"no_timestamps": range(70, 74), "silent": range(21, 74)},
+            Survival.AFTER_REVERT,
+            53,
+            54,
+            id="PD outage only at the revert",
+        ),
+        pytest.param(
+            {"no_timestamps": range(21, 35), "silent": range(21, 111)}, Survival.NEVER, 14, None, id="stall never ends"
+        ),
+        pytest.param({"failing": range(21, 111)}, Survival.NEVER, 0, None, id="errors never end"),
+        pytest.param(
+            {"silent": range(21, 111), "phase": "ended", "end": "exit code 1"},
+            Survival.CRASHED,
+            0,
+            None,
+            id="app exits",
+        ),
     ],
 )
 def test_verdict(seconds: dict, verdict: Survival, cluster_back_s: float, application_back_s: float | None) -> None:
     trial = evaluate_trial(PAUSE, fold_seconds(**seconds), INJECTED)
-    assert (trial.verdict, trial.cluster_back_s, trial.application_back_s) == (
-        verdict,
-        cluster_back_s,
-        application_back_s,
-    )
+
+    assert trial.verdict == verdict
+    assert trial.cluster_back_s == cluster_back_s
+    assert trial.application_back_s == application_back_s
     assert bool(list_advice([trial])) == verdict.is_failure
 
 
 def test_unrecovered_cluster_is_inconclusive() -> None:
     cluster = fold_seconds(no_timestamps=range(21, 111), silent=range(21, 111))
     trial = evaluate_trial(PAUSE, cluster, INJECTED, "the cluster itself did not fail over")
-    assert (trial.verdict, trial.cluster_back_s, trial.exit_code) == (Survival.NOT_JUDGED, None, 6)
+
+    assert trial.verdict == Survival.NOT_JUDGED
+    assert trial.cluster_back_s is None
+    assert trial.exit_code == ExitCode.NOT_RUN
     assert not list_advice([trial])
 
 
 def test_cluster_restart_may_recover_after_revert() -> None:
     trial = evaluate_trial(RESTART, fold_seconds(no_timestamps=range(21, 81), silent=range(21, 84)), INJECTED)
-    assert (trial.verdict, trial.cluster_back_s, trial.longest_stall_s) == (Survival.SURVIVED, 60, 64)
+    assert trial.verdict == Survival.SURVIVED
+    assert trial.cluster_back_s == 60
+    assert trial.longest_stall_s == 64
 
 
 def test_panic_is_reported_even_if_app_survives() -> None:
     trial = evaluate_trial(PAUSE, fold_seconds(panics=["panic: a", "panic: a"]), INJECTED)
-    assert (trial.verdict, trial.panics, trial.exit_code) == (Survival.SURVIVED, ("panic: a",), 0)
+
+    assert trial.verdict == Survival.SURVIVED
+    assert trial.panics == ("panic: a",)
+    assert trial.exit_code == ExitCode.OK
     assert "the app panicked" in list_advice([trial])[0]
 
 
-def test_worst_exit_code_wins_and_all_skipped_does_not_pass() -> None:
-    survived, left_out, unjudged, late = (
-        FaultTrial("a", verdict)
-        for verdict in (Survival.SURVIVED, Survival.NOT_PLAYED, Survival.NOT_JUDGED, Survival.LATE)
-    )
-    stuck = FaultTrial("a", Survival.NOT_JUDGED, rollback=Outcome.PARTIAL)
-    tests = ([survived, left_out], [left_out], [survived, unjudged], [unjudged, late], [late, stuck])
-    assert [choose_exit_code(trials) for trials in tests] == [0, 6, 6, 1, 4]
+SURVIVED = FaultTrial("a", Survival.SURVIVED)
+SKIPPED = FaultTrial("a", Survival.NOT_PLAYED)
+INCONCLUSIVE = FaultTrial("a", Survival.NOT_JUDGED)
+LATE = FaultTrial("a", Survival.LATE)
+PARTLY_REVERTED = FaultTrial("a", Survival.NOT_JUDGED, rollback=Outcome.PARTIAL)
 
 
-def test_app_lag_is_reported_only_if_cluster_is_known_available() -> None:
-    silent = range(21, 51)
-    late = describe_lag(fold_seconds(50, no_timestamps=range(21, 35), silent=silent))
-    assert late == "the cluster has recovered, but the app is still down after 30s"
-    assert not describe_lag(fold_seconds(50, no_timestamps=range(21, 45), silent=silent))
-    assert not describe_lag(fold_seconds(50, unread=range(1, 51), silent=silent))
-    assert summarize(fold_seconds(50, failing=silent), 20).errors
+@pytest.mark.parametrize(
+    ("trials", "code"),
+    [
+        ([SURVIVED, SKIPPED], ExitCode.OK),
+        ([SKIPPED], ExitCode.NOT_RUN),
+        ([SURVIVED, INCONCLUSIVE], ExitCode.NOT_RUN),
+        ([INCONCLUSIVE, LATE], ExitCode.CHECK_FAILED),
+        ([LATE, PARTLY_REVERTED], ExitCode.ROLLBACK),
+    ],
+)
+def test_worst_exit_code_wins_and_all_skipped_does_not_pass(trials: list[FaultTrial], code: ExitCode) -> None:
+    assert choose_exit_code(trials) == code
+
+
+def test_app_lag_is_reported_after_the_cluster_has_recovered() -> None:
+    cluster = fold_seconds(until=50, no_timestamps=range(21, 35), silent=range(21, 51))
+    assert describe_lag(cluster) == "the cluster has recovered, but the app is still down after 30s"
+
+
+def test_app_lag_is_not_reported_if_the_cluster_has_only_just_recovered() -> None:
+    cluster = fold_seconds(until=50, no_timestamps=range(21, 45), silent=range(21, 51))
+    assert not describe_lag(cluster)
+
+
+def test_app_lag_is_not_reported_if_the_cluster_was_not_measured() -> None:
+    cluster = fold_seconds(until=50, unread=range(1, 51), silent=range(21, 51))
+    assert not describe_lag(cluster)
+
+
+def test_failed_probes_count_as_client_errors() -> None:
+    cluster = fold_seconds(until=50, failing=range(21, 51))
+    assert summarize(cluster, began=20).errors
 
 
 def test_app_takes_precedence_over_load_generator_for_impact() -> None:
     line = "TOTAL  - Takes(s): 10.0, Count: 1000, OPS: 100.0, Avg(us): 500, Min(us): 1, Max(us): 9, 99th(us): 8"
-    cluster = fold_seconds(50, silent=range(21, 33))
+    cluster = fold_seconds(until=50, silent=range(21, 33))
     assert fold(cluster, Observation(50, YCSB, "line", line)).workload == cluster.workload
-    stats = summarize(cluster, 20, None)
-    assert (stats.stalled_s, summarize_impact(stats)) == (13, "app stalled 13s")
+
+    stats = summarize(cluster, began=20)
+    assert stats.stalled_s == 13
+    assert summarize_impact(stats) == "app stalled 13s"
 
 
 @pytest.mark.parametrize(
@@ -159,11 +267,14 @@ def test_invalid_report_is_dropped(fields: dict) -> None:
     assert fold(Cluster(), build_report(1, **fields)).application is None
 
 
-def test_verification_pause_neither_starts_nor_ends_stall() -> None:
-    paused = fold_seconds(60, paused=range(30, 45))
+def test_verification_pause_is_not_a_stall() -> None:
+    paused = fold_seconds(until=60, paused=range(30, 45))
     assert not evaluate_trial(PAUSE, paused, INJECTED).stalls
-    assert not summarize(paused, 20, None).stalled_s
-    stuck = fold_seconds(60, silent=range(21, 61), paused=range(30, 45))
+    assert not summarize(paused, began=20).stalled_s
+
+
+def test_verification_pause_does_not_end_a_stall() -> None:
+    stuck = fold_seconds(until=60, silent=range(21, 61), paused=range(30, 45))
     assert evaluate_trial(PAUSE, stuck, INJECTED).stalls == (Period(0, 40),)
 
 
@@ -183,7 +294,8 @@ def test_probe_that_passes_during_full_outage_is_inconclusive(silent, uses_clust
 
 
 @pytest.mark.parametrize(
-    ("uses_cluster", "are_stores_idle", "code"), [(None, True, 6), (True, True, 0), (None, False, 0)]
+    ("uses_cluster", "are_stores_idle", "code"),
+    [(None, True, ExitCode.NOT_RUN), (True, True, ExitCode.OK), (None, False, ExitCode.OK)],
 )
 def test_idle_stores_prevent_pass_unless_probe_uses_cluster(uses_cluster, are_stores_idle, code) -> None:
     trial = FaultTrial("a", Survival.SURVIVED)
@@ -245,7 +357,7 @@ def test_advice_names_only_causes_with_evidence() -> None:
 
 @pytest.mark.parametrize("data", [{"status": "other"}, {"status": "passed", "output": 3}, "passed"])
 def test_an_invalid_verification_is_ignored(data: object) -> None:
-    assert not fold(fold_seconds(3), Observation(3, APPLICATION, VERIFY_KIND, data)).application.verifications
+    assert not fold(fold_seconds(until=3), Observation(3, APPLICATION, VERIFY_KIND, data)).application.verifications
 
 
 def draw_seconds(random: Random, max_length: int) -> set[int]:
@@ -271,12 +383,13 @@ def test_more_errors_longer_outage_or_less_evidence_never_gives_pass(worsened: s
 
 
 @pytest.mark.parametrize("gap", [{"is_interrupted": True}, {"is_complete": False}, {"crashes": None}])
-def test_unfinished_trial_keeps_failure_and_never_passes(gap: dict) -> None:
-    for verdict in Survival:
-        for status in DataStatus:
-            trial = FaultTrial("a", verdict, data=Verification(status))
-            finished = judge(trial).verdict
-            assert judge(trial, **gap).verdict is (finished if finished.is_failure else Survival.NOT_JUDGED)
+@pytest.mark.parametrize("verdict", Survival)
+def test_unfinished_trial_keeps_failure_and_never_passes(verdict: Survival, gap: dict) -> None:
+    for status in DataStatus:
+        trial = FaultTrial("a", verdict, data=Verification(status))
+        finished_verdict = judge(trial).verdict
+        expected = finished_verdict if finished_verdict.is_failure else Survival.NOT_JUDGED
+        assert judge(trial, **gap).verdict is expected
 
 
 def test_experiment_lag_is_unknown_if_cluster_was_not_measured() -> None:

@@ -16,6 +16,7 @@ from console.demo.tape.virtual_session import open_virtual_session, run_in_virtu
 from console.experiments.runs.experiment import SessionContext, run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.model.application import ProbeOutcome, ProbeResult
+from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
 from console.model.view import View
 from console.session.application_controller import NotReadyError
@@ -47,6 +48,7 @@ async def test_the_command_gets_the_outcome_of_every_probe_in_a_temporary_file()
     logs.probes.set_result(numbers[0], ProbeResult())
     logs.probes.set_result(numbers[1], ProbeResult(ProbeOutcome.FAILED, "HTTP 400"))
     attempt = await run_command("""sh -c 'cat {probes}; printenv PROBE_LOG PD_ENDPOINTS'""", logs)
+
     *lines, path, endpoints = attempt.output
     outcomes = ("acknowledged", "failed", "unknown")
     assert lines == [f"{logs.probes.format_id(number)} {outcomes[number]}" for number in numbers]
@@ -57,12 +59,14 @@ async def test_the_command_gets_the_outcome_of_every_probe_in_a_temporary_file()
 async def test_failure_timeout_and_missing_command_are_distinguished() -> None:
     logs = ApplicationLogs()
     assert await run_command("sh -c 'echo lost; exit 3'", logs) == VerifyAttempt("exit code 3", ("lost",))
-    assert await run_command("sleep 600", logs, 0.05) == VerifyAttempt("timed out after 0.05s", has_timed_out=True)
+
+    timed_out = await run_command("sleep 600", logs, timeout_s=0.05)
+    assert timed_out == VerifyAttempt("timed out after 0.05s", has_timed_out=True)
     assert not (await run_command("no-such-audit", logs)).could_run
 
 
 class FakeVerify:
-    """Replaces the process, which cannot run in virtual time. `is_damaged` gets the session."""
+    """A mock verify command that takes `seconds`, and fails whenever `is_damaged(session)` is true."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, is_damaged: Callable[[Session], bool], seconds=1.0) -> None:
         self.session: Session | None = None
@@ -95,21 +99,21 @@ def test_nothing_is_injected_if_the_data_is_invalid_at_the_start(tmp_path: Path,
 def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, monkeypatch, capsys) -> None:
     verify = FakeVerify(monkeypatch, lambda session: count_faults(session) >= 2)
     trials = verify.play(tmp_path, "store-kill", "pd-leader-kill", "pd-leader-transfer")
-    assert [(trial.verdict, trial.data.status, trial.exit_code) for trial in trials] == [
-        ("survived", "passed", 0),
-        ("verify failed", "failed", 1),
-        ("survived", "still failing", 0),
-    ]
+
+    assert [trial.verdict for trial in trials] == ["survived", "verify failed", "survived"]
+    assert [trial.data.status for trial in trials] == ["passed", "failed", "still failing"]
+    assert [trial.exit_code for trial in trials] == [ExitCode.OK, ExitCode.CHECK_FAILED, ExitCode.OK]
     assert not trials[-1].stalls, "the pause for the verify command is no outage"
+
+    # The printed result names the fault and fits into 80 columns.
     monkeypatch.setenv("COLUMNS", "80")
     fields = {"regions": None, "regions_text": "not measured", "probe_uses_cluster": True}
     print_result(ApplicationResult(application=VERIFIED_APP, trials=trials, view=verify.session.view(), **fields))
     text = capsys.readouterr().out
-    assert [line.split()[-2:] for line in text.splitlines() if line.endswith(("PASS", "FAIL"))] == [
-        ["ok", "PASS"],
-        ["FAIL", "FAIL"],
-        ["-", "PASS"],
-    ]
+    rows = [line.split() for line in text.splitlines() if line.endswith(("PASS", "FAIL"))]
+
+    assert [row[-2] for row in rows] == ["ok", "FAIL", "-"]  # data column
+    assert [row[-1] for row in rows] == ["PASS", "FAIL", "PASS"]  # result column
     assert "\nVerdict        FAIL: 2 of 3 faults passed" in text
     assert "\nData           verify first failed after pd-leader-kill" in text
     assert "  | transfer 7 was booked twice" in text
@@ -122,20 +126,26 @@ def test_locks_may_expire_during_the_grace_period(tmp_path: Path, monkeypatch, l
     attempts = []
 
     def is_locked(session: Session) -> bool:
-        attempts.extend([session.now()] * count_faults(session))
+        if count_faults(session):
+            attempts.append(session.now())
         return bool(attempts) and attempts[-1] - attempts[0] < locked_s
 
     (trial,) = FakeVerify(monkeypatch, is_locked).play(tmp_path, "pd-leader-transfer")
-    assert (trial.data.status, trial.data.attempts) == (status, len(attempts))
+    assert trial.data.status == status
+    assert trial.data.attempts == len(attempts)
     assert trial.data.summarize().endswith("exit code 1: transfer 7 was booked twice")
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("usual_s", "status", "code"), [(1, "failed", 1), (40, "inconclusive", 6)])
+@pytest.mark.parametrize(
+    ("usual_s", "status", "code"), [(1, "failed", ExitCode.CHECK_FAILED), (40, "inconclusive", ExitCode.NOT_RUN)]
+)
 def test_a_timeout_is_not_blamed_if_the_command_was_already_slow(tmp_path, monkeypatch, usual_s, status, code) -> None:
     monkeypatch.setitem(globals(), "DAMAGE", TIMEOUT)
     (trial,) = FakeVerify(monkeypatch, count_faults, seconds=usual_s).play(tmp_path, "pd-leader-transfer")
-    assert (trial.data.status, trial.exit_code, trial.data.shows_damage) == (status, code, False)
+    assert trial.data.status == status
+    assert trial.exit_code == code
+    assert trial.data.shows_damage is False
 
 
 @pytest.mark.thorough
@@ -149,12 +159,17 @@ def test_a_fault_after_a_timeout_does_not_pass_unverified(tmp_path, monkeypatch,
 
     async def run(*_: object) -> VerifyAttempt:
         await asyncio.sleep(1)
-        return (VerifyAttempt(), TIMEOUT, second)[count_faults(verify.session)]
+        attempt_by_fault_count = {0: VerifyAttempt(), 1: TIMEOUT, 2: second}
+        return attempt_by_fault_count[count_faults(verify.session)]
 
     monkeypatch.setattr(VerifyCommand, "run", run)
     first, last = verify.play(tmp_path, "pd-leader-kill", "pd-leader-transfer")
-    assert (first.data.status, first.data.shows_damage) == ("failed", False)
-    assert (last.verdict, last.data.status, last.data.shows_damage) == (verdict, status, second is DAMAGE)
+
+    assert first.data.status == "failed"
+    assert first.data.shows_damage is False
+    assert last.verdict == verdict
+    assert last.data.status == status
+    assert last.data.shows_damage == (second is DAMAGE)
 
 
 @pytest.mark.thorough
@@ -162,7 +177,7 @@ def test_a_failure_while_the_cluster_is_unavailable_is_inconclusive(monkeypatch)
     verify = FakeVerify(monkeypatch, lambda session: count_faults(session) > 0)
 
     async def verify_during_outage() -> str:
-        async with open_virtual_session(1, limit=3, application=VERIFIED_APP) as session:
+        async with open_virtual_session(seed=1, limit=3, application=VERIFIED_APP) as session:
             verify.attach(session)
             session.reading.set_wanted(is_wanted=True)
             await session.application.wait_until_ready()
@@ -170,16 +185,19 @@ def test_a_failure_while_the_cluster_is_unavailable_is_inconclusive(monkeypatch)
                 InjectionRequest("kill", "tikv0,tikv1", duration_s=300, allow_quorum_loss=True)
             )
             status = (await session.application.verifier.verify()).status
+
             assert session.application.verifier.is_due
             return status
 
     assert run_in_virtual_time(verify_during_outage()) == "inconclusive"
 
 
-async def inject_by_hand(verify: FakeVerify, *pauses_s: float) -> View:
-    async with open_virtual_session(1, application=VERIFIED_APP) as session:
+async def inject_manually(verify: FakeVerify, *, pauses_s: list[float]) -> View:
+    """Inject and revert one fault before each pause, and return the final view."""
+    async with open_virtual_session(seed=1, application=VERIFIED_APP) as session:
         verify.attach(session)
-        assert (await session.operations.inject(InjectionRequest("kill", "tikv0"))).code == "APP_NOT_READY"
+        refusal = await session.operations.inject(InjectionRequest("kill", "tikv0"))
+        assert refusal.code == "APP_NOT_READY"
         await session.application.wait_until_ready()
         for pause_s in pauses_s:
             await session.operations.inject(InjectionRequest("leader-transfer", "pd-leader"))
@@ -191,7 +209,10 @@ async def inject_by_hand(verify: FakeVerify, *pauses_s: float) -> View:
 
 @pytest.mark.thorough
 def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fault(monkeypatch) -> None:
-    view = run_in_virtual_time(inject_by_hand(FakeVerify(monkeypatch, lambda s: count_faults(s) >= 2), 40, 60, 40))
+    verify = FakeVerify(monkeypatch, is_damaged=lambda session: count_faults(session) >= 2)
+
+    view = run_in_virtual_time(inject_manually(verify, pauses_s=[40, 60, 40]))
+
     assert [event.text.partition(":")[0] for event in view.timeline if event.text.startswith("verify")] == [
         "verify passed",
         "verify passed",
@@ -199,6 +220,7 @@ def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fa
         "verify still failing",
     ]
     assert sum(event.text == "probes paused for verification" for event in view.timeline) == 4
+
     card = ClosingCard(view).format_text()
     assert "app data    verify failed after fault 2" in card
     assert "booked twice" not in card
@@ -206,7 +228,8 @@ def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fa
 
 @pytest.mark.thorough
 def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
-    view = run_in_virtual_time(inject_by_hand(FakeVerify(monkeypatch, lambda _: False, seconds=20), 20, 0))
+    verify = FakeVerify(monkeypatch, is_damaged=lambda _: False, seconds=20)
+    view = run_in_virtual_time(inject_manually(verify, pauses_s=[20, 0]))
     assert "verify passed before any fault; not checked after faults 1 and 2" in ClosingCard(view).format_text()
 
 
@@ -214,9 +237,16 @@ def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
 @pytest.mark.parametrize(
     ("command", "damaged_after", "results"),
     [
-        ("audit", 9, ["CONFIRMED: all criteria passed and the system returned to steady state"]),
-        ("", 1, ["CONFIRMED: all criteria passed and the system returned to steady state; app data was not checked"]),
-        (
+        pytest.param(
+            "audit", 9, ["CONFIRMED: all criteria passed and the system returned to steady state"], id="intact data"
+        ),
+        pytest.param(
+            "",
+            1,
+            ["CONFIRMED: all criteria passed and the system returned to steady state; app data was not checked"],
+            id="no verify command",
+        ),
+        pytest.param(
             "audit",
             1,
             [
@@ -225,6 +255,7 @@ def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
                 "FAILED: APP_NOT_READY: the app is not ready: the verify command fails with no active fault: "
                 "exit code 1: transfer 7 was booked twice",
             ],
+            id="damage also blocks the next run",
         ),
     ],
 )
@@ -237,7 +268,9 @@ def test_an_experiment_verifies_after_its_recovery(
     experiment = replace(load_experiment("infra-pd-leader-transfer"), criteria=(), canary=False, rollbacks=())
 
     async def run_all() -> list[str]:
-        async with open_virtual_session(1, application=ApplicationSettings("sim:healthy", verify=command)) as session:
+        async with open_virtual_session(
+            seed=1, application=ApplicationSettings("sim:healthy", verify=command)
+        ) as session:
             verify.attach(session)
             session.resources.db = session.resources.actor.db
             harness = RunHarness(session, tmp_path)

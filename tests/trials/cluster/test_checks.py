@@ -1,4 +1,9 @@
-"""The figures and verdict of one `cluster test` scenario, from synthetic client samples."""
+"""Test the metrics and verdict of one `cluster test` scenario, from synthetic client samples.
+
+`measure` takes the throughput in each second since the injection, as a percentage of the baseline. For example,
+`[0] * 10 + [100] * 20` is a 10s outage followed by 20s at full throughput. None is a missing report, and `fault_s` is
+the time of the revert. `judge` applies a 30s RTO; all other checks pass unless a keyword overrides their evidence.
+"""
 
 from __future__ import annotations
 
@@ -26,25 +31,31 @@ SEGFAULT = ToolFailure("sysbench failed with signal SIGSEGV")
 
 @pytest.mark.parametrize(("capacity", "verdict"), [(0.5, "PASS"), (0.9, "FAIL")])
 def test_throughput_must_return_only_to_the_remaining_capacity(capacity, verdict) -> None:
-    assert judge(measure([0] * 10 + [50] * 50, capacity=capacity, latency_ms=2.0)).verdict == verdict
+    measurement = measure([0] * 10 + [50] * 50, capacity=capacity, latency_ms=2.0)
+    assert judge(measurement).verdict == verdict
 
 
 def test_lost_capacity_does_not_excuse_clients_that_are_stuck() -> None:
     measurement = measure([50] * 60, capacity=0.5, latency_ms=1.0)
-    assert (measurement.recovery_s, judge(measurement).verdict) == (None, "FAIL")
+    assert measurement.recovery_s is None
+    assert judge(measurement).verdict == "FAIL"
 
 
 @pytest.mark.parametrize("period_s", [2, 5, 8])
 def test_rare_errors_fail_if_they_keep_recurring(period_s) -> None:
     errors = [int(second % period_s == 0) for second in range(60)]
-    assert judge(measure([100] * 60, errors=errors)).explanation.startswith("Requests still failed after 60s")
-    stopping = [*errors[:20], *[0] * 40]
-    assert judge(measure([100] * 60, errors=stopping)).verdict == "PASS"
+    recurring = measure([100] * 60, errors=errors)
+    ending_after_20s = measure([100] * 60, errors=errors[:20] + [0] * 40)
+
+    assert judge(recurring).explanation.startswith("Requests still failed after 60s")
+    assert judge(ending_after_20s).verdict == "PASS"
 
 
 def test_zone_with_unlocated_servers_is_not_a_plain_pass() -> None:
     judgment = judge(measure([0] * 5 + [100] * 25), unlocated=("pd0", "pd1"))
-    assert (judgment.verdict, judgment.is_untestable, "pd0" in judgment.explanation) == ("INCONCLUSIVE", True, True)
+    assert judgment.verdict == "INCONCLUSIVE"
+    assert judgment.is_untestable is True
+    assert "pd0" in judgment.explanation
 
 
 @pytest.mark.parametrize(
@@ -62,12 +73,16 @@ def test_unfinished_run_fails_if_it_did_damage(data, crashes, unrecovered, verdi
 
 def test_rolling_restart_keeps_an_outage_that_left_the_sample_history() -> None:
     merged = add_restart(measure([0] * 40 + [100] * 20), measure([100] * 30))
-    assert (round(merged.outage_s), judge(merged).verdict) == (40, "FAIL")
+    assert round(merged.outage_s) == 40
+    assert judge(merged).verdict == "FAIL"
 
 
 def test_recovery_ends_with_the_last_interruption() -> None:
     measurement = measure([0] * 10 + [100] * 20 + [0] * 5 + [100] * 20)
-    assert (round(measurement.outage_s), round(measurement.recovery_s), measurement.lowest_percent) == (10, 35, 0)
+
+    assert round(measurement.outage_s) == 10
+    assert round(measurement.recovery_s) == 35
+    assert measurement.lowest_percent == 0
     assert judge(measurement).explanation.startswith("Service took 35s to return (RTO 30s)")
 
 
@@ -77,22 +92,30 @@ def test_lasting_errors_fail_at_full_throughput_and_name_the_proxy() -> None:
     assert judgment.verdict is ScenarioVerdict.FAIL
     assert "clients did not move from tidb0" in judgment.explanation
     assert "health checks" in judgment.next_step
+
+
+def test_proxy_is_not_blamed_unless_storage_is_known_to_be_available() -> None:
+    measurement = measure([100] * 60, errors=[5] * 60)
     assert "clients did not move" not in judge(measurement, sql_targets=("tidb0",)).explanation
 
 
 def test_one_late_error_does_not_delay_recovery() -> None:
     measurement = measure([100] * 60, errors=[8, *[0] * 44, 1, *[0] * 14])
-    assert (measurement.errors, measurement.recovery_s, judge(measurement).verdict) == (9, 1, "PASS")
+    assert measurement.errors == 9
+    assert measurement.recovery_s == 1
+    assert judge(measurement).verdict == "PASS"
 
 
 def test_service_that_returns_only_with_the_revert_fails() -> None:
     measurement = measure([0] * 40 + [100] * 30, fault_s=40)
-    assert (measurement.recovery_s, judge(measurement).verdict) == (None, "FAIL")
+    assert measurement.recovery_s is None
+    assert judge(measurement).verdict == "FAIL"
 
 
 def test_rejoin_is_reported_apart_from_the_outage() -> None:
     measurement = measure([0] * 10 + [100] * 25 + [0] * 4 + [100] * 20, fault_s=30)
-    assert (round(measurement.outage_s), round(measurement.rejoin_outage.at_most_s)) == (10, 4)
+    assert round(measurement.outage_s) == 10
+    assert round(measurement.rejoin_outage.at_most_s) == 4
 
 
 @pytest.mark.parametrize(
@@ -107,7 +130,8 @@ def test_rejoin_is_reported_apart_from_the_outage() -> None:
 )
 def test_timely_recovery_alone_is_not_a_pass(percents, facts, verdict, words) -> None:
     judgment = judge(measure(percents), **facts)
-    assert (judgment.verdict, words in judgment.explanation) == (verdict, True)
+    assert judgment.verdict == verdict
+    assert words in judgment.explanation
 
 
 @pytest.mark.parametrize("stall_s", [0, 10])
@@ -119,21 +143,23 @@ def test_requests_decide_whether_the_workload_depended_on_the_target(stall_s, re
 
 def test_error_before_the_fault_does_not_hide_later_ones() -> None:
     measurement = measure([0] * 10 + [85] * 50, errors=[15] * 60, early_errors=1)
-    assert (measurement.errors, judge(measurement).verdict) == (900, "FAIL")
+    assert measurement.errors == 15 * 60
+    assert judge(measurement).verdict == "FAIL"
 
 
 @pytest.mark.parametrize(
     ("rejoin", "verdict"),
     [
-        ([0] * 20, "PASS"),
-        ([0] * 40, "FAIL"),
-        ([0] * 20 + [100] * 5 + [0] * 20, "FAIL"),
-        ([20] * 40, "FAIL"),
-        ([None] * 40, "INCONCLUSIVE"),
+        pytest.param([0] * 20, "PASS", id="20s outage"),
+        pytest.param([0] * 40, "FAIL", id="40s outage"),
+        pytest.param([0] * 20 + [100] * 5 + [0] * 20, "FAIL", id="two 20s outages"),
+        pytest.param([20] * 40, "FAIL", id="40s slowdown"),
+        pytest.param([None] * 40, "INCONCLUSIVE", id="no reports"),
     ],
 )
 def test_rto_applies_to_the_rejoin(rejoin, verdict) -> None:
-    assert judge(measure([0] * 10 + [100] * 25 + rejoin + [100] * 15, fault_s=30)).verdict == verdict
+    measurement = measure([0] * 10 + [100] * 25 + rejoin + [100] * 15, fault_s=30)
+    assert judge(measurement).verdict == verdict
 
 
 @pytest.mark.parametrize("restart_s", [8, 24, 30])
@@ -142,7 +168,10 @@ def test_tool_restart_does_not_change_the_recovery_time(restart_s) -> None:
     percents[restart_s : restart_s + 2] = [None, None]
     restart = ToolDowntime(FAULT_AT + restart_s + 0.2, TIME_LIMIT, ended=FAULT_AT + restart_s + 3)
     measurement = measure(percents, downtimes=[restart])
-    assert (measurement.outage_s, measurement.recovery_s, judge(measurement).verdict) == (19, 19, "PASS")
+
+    assert measurement.outage_s == 19
+    assert measurement.recovery_s == 19
+    assert judge(measurement).verdict == "PASS"
 
 
 @pytest.mark.parametrize(("wait_s", "verdict"), [(8, "PASS"), (35, "FAIL")])
@@ -152,7 +181,8 @@ def test_rto_applies_to_a_request_that_hangs_on_rejoin(wait_s, verdict) -> None:
 
 def test_silent_tool_is_inconclusive() -> None:
     result = judge(measure([0] * 21 + [100] * 6 + [None] * 33))
-    assert (result.verdict, "did not report for 33s" in result.explanation) == ("INCONCLUSIVE", True)
+    assert result.verdict == "INCONCLUSIVE"
+    assert "did not report for 33s" in result.explanation
 
 
 @pytest.mark.parametrize(("down_s", "verdict"), [(13, "PASS"), (45, "FAIL")])
@@ -160,7 +190,12 @@ def test_tool_crash_is_shown_as_a_possible_outage(down_s, verdict) -> None:
     crash = ToolDowntime(FAULT_AT + 0.5, SEGFAULT, ended=FAULT_AT + down_s + 1, error_codes=(("2013", 7),))
     result = judge(measure([None] * down_s + [100] * 15, downtimes=[crash]))
     outage, recovery, lowest, errors, *_ = list_figures(result)
-    assert (result.verdict, outage, recovery, lowest, errors) == (verdict, f"≤{down_s}s", f"{down_s}s", "-", "7+")
+
+    assert result.verdict == verdict
+    assert outage == f"≤{down_s}s"
+    assert recovery == f"{down_s}s"
+    assert lowest == "-"
+    assert errors == "7+"
 
 
 @pytest.mark.parametrize(("write_gap_s", "verdict"), [(8, "PASS"), (60, "FAIL")])
@@ -172,13 +207,25 @@ def test_committed_sql_overrides_a_blocked_tso_probe(write_gap_s, verdict) -> No
 @pytest.mark.parametrize(
     ("waits", "client_timeout_s", "verdict", "recovery_s"),
     [
-        (RequestWaits(is_observed=True, longest_s=12), None, "PASS", 12),
-        (RequestWaits(is_observed=True, longest_s=60, hung_count=4), None, "FAIL", None),
-        (RequestWaits(is_observed=True, longest_s=60, hung_count=4), 10, "PASS", 10),
-        (RequestWaits(is_observed=True, longest_s=60, hung_count=4), 45, "FAIL", None),
-        (RequestWaits(is_observed=True, longest_s=20, ended_by="a restart"), None, "INCONCLUSIVE", 20),
-        (RequestWaits(is_observed=True, longest_s=25, hung_until_s=40), None, "FAIL", 40),
-        (RequestWaits(is_observed=False), None, "INCONCLUSIVE", 0),
+        pytest.param(RequestWaits(is_observed=True, longest_s=12), None, "PASS", 12, id="short wait"),
+        pytest.param(RequestWaits(is_observed=True, longest_s=60, hung_count=4), None, "FAIL", None, id="hung"),
+        pytest.param(
+            RequestWaits(is_observed=True, longest_s=60, hung_count=4), 10, "PASS", 10, id="short client timeout"
+        ),
+        pytest.param(
+            RequestWaits(is_observed=True, longest_s=60, hung_count=4), 45, "FAIL", None, id="long client timeout"
+        ),
+        pytest.param(
+            RequestWaits(is_observed=True, longest_s=20, ended_by="a restart"),
+            None,
+            "INCONCLUSIVE",
+            20,
+            id="ended by a tool restart",
+        ),
+        pytest.param(
+            RequestWaits(is_observed=True, longest_s=25, hung_until_s=40), None, "FAIL", 40, id="hung beyond the RTO"
+        ),
+        pytest.param(RequestWaits(is_observed=False), None, "INCONCLUSIVE", 0, id="not observed"),
     ],
 )
 def test_hung_connections_count_at_full_throughput(waits, client_timeout_s, verdict, recovery_s) -> None:
@@ -199,6 +246,10 @@ def test_reports_keep_outside_text_as_text() -> None:
     report = ClusterReport(project="<i>", mode="LIVE", began_wall=0.0, rto_s=30, runs=[result])
     results = Results("cluster test", overview=ClusterOverview(report))
     page = build_page(results)
-    assert ("<script>" in page, "<code>&lt;b&gt;</code>" in page, "<polyline" in page) == (False, True, True)
+
+    assert "<script>" not in page
+    assert "<code>&lt;b&gt;</code>" in page
+    assert "<polyline" in page
+
     failure = fromstring(build_junit(results)).find(".//testcase[@name='zone-kill']/failure")
     assert failure.get("message").startswith(result.explanation)

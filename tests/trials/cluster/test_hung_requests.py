@@ -49,7 +49,9 @@ def watch_tool(monkeypatch, downtime: ToolDowntime, *, hangs: bool) -> RequestWa
 )
 def test_only_a_closed_connection_counts_as_a_failover(monkeypatch, failure, error_codes, is_ended_by_restart) -> None:
     waits = watch_tool(monkeypatch, ToolDowntime(EXIT_AT, failure, error_codes=error_codes), hangs=True)
-    assert (waits.hung_until_s, waits.hung_count, bool(waits.ended_by)) == (EXIT_AT, 0, is_ended_by_restart)
+    assert waits.hung_until_s == EXIT_AT
+    assert waits.hung_count == 0
+    assert bool(waits.ended_by) == is_ended_by_restart
 
 
 def test_restart_without_a_pending_request_is_harmless(monkeypatch) -> None:

@@ -23,7 +23,10 @@ def plan_layout(monkeypatch):
     """Return the plan and the single points of failure. Server N of each role runs on host hN."""
 
     async def run(labels: list[str], *, name="zone-kill", others="", location="", sql="") -> tuple[list, set]:
-        stores = {f"tikv{n}": PlacedStore(dict(p.split("=") for p in text.split())) for n, text in enumerate(labels)}
+        stores = {}
+        for number, text in enumerate(labels):
+            store_labels = dict(label.split("=") for label in text.split())
+            stores[f"tikv{number}"] = PlacedStore(store_labels)
         hierarchy = tuple(stores["tikv0"].labels)
         placement = Placement(((VoterRule(3, location_labels=hierarchy),),), stores, hierarchy)
         names = ["pd0", "pd1", "pd2", *stores, *others.split()]
@@ -46,19 +49,41 @@ def plan_layout(monkeypatch):
 @pytest.mark.parametrize(
     ("labels", "options", "steps", "points"),
     [
-        ([*THREE_SITES, "dc=east zone=d"], {}, ["run dc east"], set()),
-        (["zone=city room=x", "zone=city room=y", "zone=city room=z"], {}, ["run room x"], {"zone=city"}),
-        (TWO_SITES, {}, ["FAIL dc east", "run dc west"], {"dc=east"}),
-        (TWO_SITES, {"location": "West"}, ["run dc west"], {"dc=east"}),
-        (TWO_SITES, {"location": "zone=b"}, ["run zone b"], {"dc=east"}),
-        (TWO_SITES, {"location": "dc=east"}, ["FAIL dc east"], {"dc=east"}),
-        (THREE_SITES, {"name": "host-kill", "others": "tiproxy0"}, ["FAIL host h0", "run host h1"], {"tiproxy0"}),
-        (THREE_SITES, {"name": "host-kill", "others": "tiproxy0 tiproxy1"}, ["run host h0"], set()),
-        (THREE_SITES, {"name": "host-kill", "sql": "h0:3390"}, ["INCONCLUSIVE host h0", "run host h1"], set()),
+        pytest.param([*THREE_SITES, "dc=east zone=d"], {}, ["run dc east"], set(), id="three sites"),
+        pytest.param(
+            ["zone=city room=x", "zone=city room=y", "zone=city room=z"],
+            {},
+            ["run room x"],
+            {"zone=city"},
+            id="single zone",
+        ),
+        pytest.param(TWO_SITES, {}, ["FAIL dc east", "run dc west"], {"dc=east"}, id="one site holds the majority"),
+        pytest.param(TWO_SITES, {"location": "West"}, ["run dc west"], {"dc=east"}, id="location by value"),
+        pytest.param(TWO_SITES, {"location": "zone=b"}, ["run zone b"], {"dc=east"}, id="location by label"),
+        pytest.param(TWO_SITES, {"location": "dc=east"}, ["FAIL dc east"], {"dc=east"}, id="fatal location"),
+        pytest.param(
+            THREE_SITES,
+            {"name": "host-kill", "others": "tiproxy0"},
+            ["FAIL host h0", "run host h1"],
+            {"tiproxy0"},
+            id="single proxy",
+        ),
+        pytest.param(
+            THREE_SITES, {"name": "host-kill", "others": "tiproxy0 tiproxy1"}, ["run host h0"], set(), id="two proxies"
+        ),
+        pytest.param(
+            THREE_SITES,
+            {"name": "host-kill", "sql": "h0:3390"},
+            ["INCONCLUSIVE host h0", "run host h1"],
+            set(),
+            id="host has the SQL endpoint",
+        ),
     ],
 )
 async def test_plan_takes_down_the_widest_survivable_location(plan_layout, labels, options, steps, points) -> None:
-    assert await plan_layout(labels, **options) == (steps, points)
+    planned_steps, single_points = await plan_layout(labels, **options)
+    assert planned_steps == steps
+    assert single_points == points
 
 
 async def test_unknown_location_lists_the_known_ones(plan_layout) -> None:

@@ -13,6 +13,7 @@ import pytest
 from console.application.load_command import LoadCommand
 from console.cli import cluster
 from console.cli.main import run
+from console.model.exit_codes import ExitCode
 from console.trials.cluster import maintenance
 from tests.trials.virtual_commands import SIGSEGV_EXIT_CODE, crash_server, use_virtual_time
 
@@ -56,6 +57,7 @@ def run_during(monkeypatch, capsys):
 def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
     result = run_during("tikv1", delay_s=110)  # The first part of the measurement ends during the outage.
     assert result["result"] == "PASS", result["explanation"]
+
     (stall,) = (each for each in result["during"]["outages"] if each["type"] == "stalled")
     assert stall["servers"] == ["tikv1"]
     assert stall["began_s"] == pytest.approx(110, abs=3)
@@ -79,13 +81,16 @@ def test_harmful_command_fails(run_during, servers: list[str], options: dict, ch
 @pytest.mark.thorough
 def test_interrupt_reports_the_running_command(run_during) -> None:
     result = run_during(exit_code=None)
-    assert (result["result"], result["during"]["pid"], result["during"]["exit_code"]) == ("INCONCLUSIVE", 4242, None)
+    assert result["result"] == "INCONCLUSIVE"
+    assert result["during"]["pid"] == 4242
+    assert result["during"]["exit_code"] is None
 
 
 def test_command_is_out_of_reach_of_the_terminal(tmp_path: Path) -> None:
     process, log = maintenance.start_detached(LoadCommand("sh -c 'cat; echo done'"), tmp_path)
     assert os.getsid(process.pid) != os.getsid(0)
-    assert (process.wait(30), Path(log).read_text()) == (0, "done\n")
+    assert process.wait(30) == 0
+    assert Path(log).read_text() == "done\n"
 
 
 @pytest.mark.parametrize("command", ["ipmitool -U admin -P hunter22 power cycle", "curl -u admin:hunter22 http://bmc/"])
@@ -95,5 +100,5 @@ def test_power_control_passwords_are_redacted(command: str) -> None:
 
 @pytest.mark.parametrize("arguments", [[""], ["a | b"], ["no-such-program"], ["true", "--repeat", "2"]])
 def test_invalid_command_is_a_usage_error(arguments: list[str], capsys) -> None:
-    assert run(["cluster", "test", "--sim", "--yes", "--during", *arguments]) == 2
+    assert run(["cluster", "test", "--sim", "--yes", "--during", *arguments]) == ExitCode.USAGE
     assert "--during" in capsys.readouterr().err

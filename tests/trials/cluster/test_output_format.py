@@ -9,6 +9,7 @@ import pytest
 from console.cli.cluster_result import to_data
 from console.impact.measurement import measure_impact
 from console.model.application import Period
+from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.reports.results import Results, build_junit
 from console.trials.cluster.measurement import measure_fault
@@ -35,6 +36,7 @@ def test_json_keeps_its_keys() -> None:
         assert run.keys() >= {"explanation", "next_step", "target", "servers"}
         assert (run["result"], run["rollback"]) == ("PASS", "COMPLETE")
         assert run["data"] == {"status": "not-checked", "detail": "", "operations": 0}
+
     released_impact = {
         "outage_s": 10,
         "recovery_s": 10,
@@ -55,19 +57,24 @@ def test_json_keeps_its_keys() -> None:
 @pytest.mark.parametrize(
     ("verdict", "fields", "element", "exit_code"),
     [
-        ("PASS", {}, "system-out", 0),
-        ("FAIL", {}, "failure", 1),
-        ("INCONCLUSIVE", {}, "error", 6),
-        ("INCONCLUSIVE", {"is_untestable": True}, "skipped", 6),
-        ("SKIP", {}, "skipped", 6),
-        ("FAIL", {"rollback": Outcome.PARTIAL}, "error", 4),
+        ("PASS", {}, "system-out", ExitCode.OK),
+        ("FAIL", {}, "failure", ExitCode.CHECK_FAILED),
+        ("INCONCLUSIVE", {}, "error", ExitCode.NOT_RUN),
+        ("INCONCLUSIVE", {"is_untestable": True}, "skipped", ExitCode.NOT_RUN),
+        ("SKIP", {}, "skipped", ExitCode.NOT_RUN),
+        ("FAIL", {"rollback": Outcome.PARTIAL}, "error", ExitCode.ROLLBACK),
     ],
 )
 def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields, element, exit_code) -> None:
     report = build_report(verdict, **fields)
-    scenario, overall = fromstring(build_junit(Results("cluster test", overview=ClusterOverview(report)))).iter(
-        "testcase"
-    )
-    assert (scenario.get("classname"), scenario.get("name"), scenario[0].tag) == ("cluster test", "store-kill", element)
-    assert (overall.get("name"), report.exit_code) == ("verdict", exit_code)
+
+    junit = build_junit(Results("cluster test", overview=ClusterOverview(report)))
+
+    scenario, overall = fromstring(junit).iter("testcase")
+
+    assert scenario.get("classname") == "cluster test"
+    assert scenario.get("name") == "store-kill"
+    assert scenario[0].tag == element
+    assert overall.get("name") == "verdict"
+    assert report.exit_code == exit_code
     assert [problem.get("type") for problem in overall] == ([f"exit {exit_code}"] if exit_code else [])

@@ -15,6 +15,7 @@ from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
 from console.model.consistency import CheckRequest
 from console.model.election_settings import RaftSettings
+from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
@@ -38,7 +39,7 @@ def run_test(
     """Run scenarios. `on_step(step, lab, task)` can interfere, and canceling the task is Ctrl+C."""
 
     async def run() -> ClusterReport:
-        async with open_virtual_session(1, cluster=ClusterSpec(seed=1, **cluster)) as session:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(seed=1, **cluster)) as session:
             await asyncio.sleep(15)
             harness = RunHarness(session, Path())
             plan = await plan_test(harness, [each for each in SCENARIOS if each.name in names], 120)
@@ -62,8 +63,11 @@ def run_test(
 
 def test_healthy_cluster_survives_a_store_and_a_zone() -> None:
     report = run_test("store-kill", "zone-kill", "host-kill", stores=6, zones=3, regions=24)
+
     store, host, zone = report.scenarios
-    assert (report.verdict, report.exit_code, host.verdict) == (OverallVerdict.PASS, 0, ScenarioVerdict.SKIP)
+    assert report.verdict == OverallVerdict.PASS
+    assert report.exit_code == ExitCode.OK
+    assert host.verdict == ScenarioVerdict.SKIP
     assert len(zone.servers) == 3
     for result in (store, zone):
         assert (result.verdict, result.data.verdict) == (ScenarioVerdict.PASS, DataVerdict.INTACT)
@@ -73,7 +77,7 @@ def test_healthy_cluster_survives_a_store_and_a_zone() -> None:
 
 def test_checked_keys_get_a_leader_on_every_store_of_every_zone() -> None:
     async def list_stores_without_keys() -> tuple[str, ...]:
-        async with open_virtual_session(1, cluster=ClusterSpec(seed=1, stores=6, zones=3, regions=24)) as session:
+        async with open_virtual_session(seed=1, cluster=ClusterSpec(seed=1, stores=6, zones=3, regions=24)) as session:
             await asyncio.sleep(15)
             await session.consistency.start(CheckRequest(rate=8))
             await asyncio.sleep(15)
@@ -84,8 +88,10 @@ def test_checked_keys_get_a_leader_on_every_store_of_every_zone() -> None:
 
 def test_slow_elections_fail_and_are_named() -> None:
     report = run_test("store-kill", raft=SLOW_ELECTIONS)
+
     (result,) = report.scenarios
-    assert (report.exit_code, result.measurement.recovery_s) == (1, None)
+    assert report.exit_code == ExitCode.CHECK_FAILED
+    assert result.measurement.recovery_s is None
     assert "followers wait 60–120s before electing a new leader" in result.explanation
     assert "experiment tune" in result.next_step
 
@@ -93,13 +99,15 @@ def test_slow_elections_fail_and_are_named() -> None:
 def test_rto_decides_and_the_worst_run_counts() -> None:
     report = run_test("store-pause", rto_s=5, repeats=2)
     (worst,) = report.scenarios
-    assert (len(report.runs), worst.verdict) == (2, ScenarioVerdict.FAIL)
+    assert len(report.runs) == 2
+    assert worst.verdict == ScenarioVerdict.FAIL
     assert worst.measurement.recovery_s == max(run.measurement.recovery_s for run in report.runs)
 
 
 def test_zone_with_two_pd_members_fails_without_running() -> None:
     (result,) = run_test("zone-kill", stores=6, zones=2).scenarios
-    assert (result.verdict, result.measurement) == (ScenarioVerdict.FAIL, None)
+    assert result.verdict == ScenarioVerdict.FAIL
+    assert result.measurement is None
     assert "zone a holds 2 of 3 PD members" in result.explanation
 
 
@@ -112,7 +120,8 @@ def test_lost_write_fails_although_service_returns() -> None:
 @pytest.mark.parametrize(("rto_s", "verdict"), [(30, "PASS"), (2, "FAIL")])
 def test_tso_probe_judges_a_pd_fault_under_a_rawkv_workload(rto_s, verdict) -> None:
     (result,) = run_test("pd-leader-kill", rto_s=rto_s).scenarios
-    assert (result.verdict, result.measurement.outage_s) == (verdict, 0)
+    assert result.verdict == verdict
+    assert result.measurement.outage_s == 0
     assert "transactions" in result.explanation.lower()
 
 
@@ -125,9 +134,11 @@ def interrupt_after(step_name: str, delay_s: float):
 
 
 def test_interrupt_keeps_a_lost_write() -> None:
-    report = run_test("store-partition", on_step=interrupt_after("reverting", 19), bug=PlantedBug.LOST_WRITE)
+    report = run_test("store-partition", on_step=interrupt_after("reverting", delay_s=19), bug=PlantedBug.LOST_WRITE)
     (result,) = report.scenarios
-    assert (report.stop_reason, report.verdict, result.data.verdict) == ("interrupted", "FAIL", DataVerdict.VIOLATED)
+    assert report.stop_reason == "interrupted"
+    assert report.verdict == "FAIL"
+    assert result.data.verdict == DataVerdict.VIOLATED
 
 
 def test_interrupt_keeps_a_failed_revert(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -135,13 +146,17 @@ def test_interrupt_keeps_a_failed_revert(monkeypatch: pytest.MonkeyPatch) -> Non
         raise PlatformError("start failed")
 
     monkeypatch.setattr(_WorldControl, "start", fail)
-    report = run_test("zone-kill", on_step=interrupt_after("injected", 5), is_clean=False, stores=6, zones=3)
+    report = run_test("zone-kill", on_step=interrupt_after("injected", delay_s=5), is_clean=False, stores=6, zones=3)
+
     (result,) = report.scenarios
-    assert (result.verdict, result.rollback, report.exit_code) == ("FAIL", Outcome.FAILED, 4)
+    assert result.verdict == "FAIL"
+    assert result.rollback == Outcome.FAILED
+    assert report.exit_code == ExitCode.ROLLBACK
 
 
 def test_interrupt_during_a_normal_failover_is_inconclusive() -> None:
-    interrupted, unreached = run_test("store-kill", "store-pause", on_step=interrupt_after("injected", 5)).scenarios
+    report = run_test("store-kill", "store-pause", on_step=interrupt_after("injected", delay_s=5))
+    interrupted, unreached = report.scenarios
     assert (interrupted.verdict, unreached.verdict) == ("INCONCLUSIVE", "SKIP")
     assert "none" not in list_figures(interrupted)[:-1]
 
@@ -154,7 +169,8 @@ def test_outage_on_rejoin_fails() -> None:
                 asyncio.get_running_loop().call_later(75, lab.world.calls.unpause, store)
 
     (result,) = run_test("store-pause", on_step=pause_all_stores).scenarios
-    assert (result.verdict, "after the revert" in result.explanation) == ("FAIL", True)
+    assert result.verdict == "FAIL"
+    assert "after the revert" in result.explanation
     assert result.measurement.rejoin_outage.at_least_s >= 59
 
 
@@ -169,7 +185,8 @@ def test_scenario_is_repeated_if_the_checked_keys_missed_the_target(monkeypatch,
 
     monkeypatch.setattr(FaultCoverage, "finish", finish)
     (result,) = run_test("store-kill").runs
-    assert (result.verdict, len(result.repeated_for)) == (verdict, repeats)
+    assert result.verdict == verdict
+    assert len(result.repeated_for) == repeats
 
 
 @pytest.mark.parametrize(("code", "verdict"), [(RefusalCode.QUORUM, "PASS"), (RefusalCode.READ_ONLY, "INCONCLUSIVE")])
@@ -192,7 +209,10 @@ def test_nothing_is_injected_if_the_data_check_cannot_start(monkeypatch: pytest.
     monkeypatch.setattr(CheckController, "start", refuse)
     steps = []
     report = run_test("store-kill", "store-pause", on_step=lambda step, *_: steps.append(step))
-    assert (report.exit_code, "access denied" in report.stop_reason, "injected" in steps) == (6, True, False)
+
+    assert report.exit_code == ExitCode.NOT_RUN
+    assert "access denied" in report.stop_reason
+    assert "injected" not in steps
 
 
 def test_eviction_that_outlasts_the_test_is_reported() -> None:
@@ -212,12 +232,14 @@ def test_eviction_that_outlasts_the_test_is_reported() -> None:
 
 def test_rolling_restart_evicts_leaders_and_has_no_outage() -> None:
     (result,) = run_test("rolling-restart").scenarios
-    assert (result.verdict, result.measurement.outage_s, len(result.servers)) == (ScenarioVerdict.PASS, 0, 6)
+    assert result.verdict == ScenarioVerdict.PASS
+    assert result.measurement.outage_s == 0
+    assert len(result.servers) == 6
 
 
 def test_kill_switch_during_an_eviction_removes_it() -> None:
     async def interrupt() -> None:
-        async with open_virtual_session(1) as session:
+        async with open_virtual_session(seed=1) as session:
             await asyncio.sleep(15)
             actor = session.operations.actor
             started_at = session.cluster.instances["tikv1"].started_at
@@ -227,6 +249,7 @@ def test_kill_switch_during_an_eviction_removes_it() -> None:
                 await asyncio.sleep(0.01)
             reverts = await session.operations.revert_all("a test")
             await injecting
+
             assert [each.outcome for each in reverts] == [Outcome.COMPLETE]
             assert not await list_evicted_stores(actor.lab)
             assert session.cluster.instances["tikv1"].started_at == started_at

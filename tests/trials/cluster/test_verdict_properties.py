@@ -91,7 +91,9 @@ def test_worse_run_never_becomes_a_pass(worsen, seeds) -> None:
         before = run.judge()
         worsen(run, random)
         after = run.judge()
+
         assert after != "PASS" or before == "PASS", f"seed {seed}"
+
         if worsen is interrupt:
             assert after == ("FAIL" if before == "FAIL" else "INCONCLUSIVE"), f"seed {seed}"
         verdicts.add(before)

@@ -76,6 +76,7 @@ def test_first_lab_gets_config_and_its_refusal_aborts_command(
     (tmp_path / "tikv.toml").write_text("[raftstore]\napply-pool-size = 3\n")
     (tmp_path / "pd.toml").write_text("lease = 4\n")
     files = ["--config", str(tmp_path / "tikv.toml"), "--pd-config", str(tmp_path / "pd.toml")]
+
     assert run([*command, *files, "--set", TICK, *program]) == ExitCode.NOT_RUN
     assert labs == [("tikv:raftstore.apply-pool-size=3", "pd:lease=4", TICK)]
     assert REFUSAL in capsys.readouterr().err
@@ -95,11 +96,15 @@ def test_a_candidate_identical_to_the_baseline_is_no_improvement(
 ) -> None:
     code = run(["experiment", "tune", "domain-n-1", "--set", "raftstore.raft-base-tick-interval=1s"])
     output = capsys.readouterr()
-    assert (code, len(labs)) == (1, 6 + 2 * output.err.count("adding one run per side")), output.err
+
+    extra_rounds = output.err.count("adding one run per side")
+
+    assert code == ExitCode.CHECK_FAILED, output.err
+    assert len(labs) == 2 * (3 + extra_rounds), output.err  # one lab per run, on each of two sides
     assert "Verdict        No significant difference" in output.out
     assert "Next step      keep the current settings" in output.out
     assert "[raftstore]" not in output.out
-    assert re.search(r"^baseline +[▇█]{3,}.*_{8,}", output.out, re.MULTILINE)
+    assert re.search(r"^baseline +[▇█]{3,}.*_{8,}", output.out, re.MULTILINE)  # a sparkline with an outage
 
 
 @pytest.mark.parametrize(
@@ -133,7 +138,9 @@ def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_ref
     monkeypatch.setattr(module, step, crash_and_run)
     page = tmp_path / "tune.html"
     code = run(["experiment", "tune", "domain-n-1", "--set", TICK, "--set", LEASE, "--html", str(page)])
-    assert (code, len(labs)) == (1, 1)
+
+    assert code == ExitCode.CHECK_FAILED
+    assert len(labs) == 1
     assert "Unsafe on the simulator: a server crashed" in capsys.readouterr().out
     assert "Unsafe" in page.read_text()
 
@@ -141,14 +148,16 @@ def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_ref
 @pytest.mark.thorough
 @pytest.mark.usefixtures("labs")
 @pytest.mark.parametrize(
-    ("finding", "expected"),
+    ("finding", "exit_code", "verdict", "rollback"),
     [
-        ("crash", (130, "unsafe", "COMPLETE")),
-        ("violation", (130, "unsafe", "COMPLETE")),
-        ("failed revert", (4, "inconclusive", "FAILED")),
+        ("crash", ExitCode.INTERRUPTED, "unsafe", "COMPLETE"),
+        ("violation", ExitCode.INTERRUPTED, "unsafe", "COMPLETE"),
+        ("failed revert", ExitCode.ROLLBACK, "inconclusive", "FAILED"),
     ],
 )
-def test_interrupt_keeps_findings(monkeypatch, capsys, finding: str, expected: tuple) -> None:
+def test_interrupt_keeps_findings(
+    monkeypatch, capsys, finding: str, exit_code: int, verdict: str, rollback: str
+) -> None:
     run_experiment = tuner.run_experiment
 
     async def interrupt(session: Session, task: asyncio.Task) -> None:
@@ -172,5 +181,8 @@ def test_interrupt_keeps_findings(monkeypatch, capsys, finding: str, expected: t
 
     monkeypatch.setattr(tuner, "run_experiment", run_until_interrupted)
     code = run(["experiment", "tune", "domain-n-1", "--set", TICK, "--set", LEASE, "--json"])
+
     report = json.loads(capsys.readouterr().out)
-    assert (code, report["verdict"], report["rollback"]) == expected
+    assert code == exit_code
+    assert report["verdict"] == verdict
+    assert report["rollback"] == rollback

@@ -12,6 +12,7 @@ from console.experiments.chaoslib_journal import build_journal
 from console.model.component import Role
 from console.model.election_advice import ElectionSettings
 from console.model.election_settings import RaftSettings
+from console.model.exit_codes import ExitCode
 from console.model.experiment import Status
 from console.reports.result_page import build_page
 from console.reports.results import Results
@@ -31,6 +32,8 @@ SideBuilder = Callable[..., Awaitable[TuningSide]]
 
 @pytest.fixture
 def build_side(tmp_path: Path) -> SideBuilder:
+    """Return a builder for the baseline or candidate of a comparison, with one stored run per outage (in seconds)."""
+
     async def build(
         name: str, outages: Sequence[float], verdict: str = "valid", stores: tuple = (TUNED,), **fields: object
     ) -> TuningSide:
@@ -38,13 +41,14 @@ def build_side(tmp_path: Path) -> SideBuilder:
         stored = []
         async with open_database(tmp_path) as db:
             for number, seconds in enumerate(outages):
-                one = replace(run, id=f"{name}{number}", outage_s=seconds)
-                journal = build_journal(one)
+                numbered_run = replace(run, id=f"{name}{number}", outage_s=seconds)
+                journal = build_journal(numbered_run)
                 journal["chaos-console"]["consistency"] = {"verdict": verdict}
-                await runs.add_run(db, one, "", journal)
-                stored.append(await runs.find_run(db, one.id))
+                await runs.add_run(db, numbered_run, "", journal)
+                stored.append(await runs.find_run(db, numbered_run.id))
         settings = ElectionSettings({f"tikv{n}": each for n, each in enumerate(stores)})
-        cost = TuningCost(settings, 10.0, (PauseResult(Role.STORE, 3.0, 4, int(name == "candidate")),))
+        pause = PauseResult(Role.STORE, seconds=3.0, leaders=4, lost=1 if name == "candidate" else 0)
+        cost = TuningCost(settings, idle_cpu_percent=10.0, pauses=(pause,))
         return TuningSide(name, SETTINGS, stored, [cost] * len(stored))
 
     return build
@@ -52,12 +56,18 @@ def build_side(tmp_path: Path) -> SideBuilder:
 
 async def test_improvement_reports_speedup_cost_snippet_and_rollout(build_side: SideBuilder) -> None:
     baseline = await build_side("baseline", [10.4, 10.5, 17.6], stores=(RaftSettings(),))
-    report = build_report(baseline, await build_side("candidate", [2.6, 3.5, 3.7]))
-    assert (report.verdict, report.speedup, report.exit_code) == ("improved", 3.0, 0)
+    candidate = await build_side("candidate", [2.6, 3.5, 3.7])
+
+    report = build_report(baseline, candidate)
+
+    assert report.verdict == "improved"
+    assert report.speedup == 3.0
+    assert report.exit_code == ExitCode.OK
     assert tomllib.loads(report.snippet)["raftstore"]["raft-base-tick-interval"] == "200ms"
     assert "lease to all stores first" in report.rollout[0]
     assert "# requires a restart; do not change it online\nraft-store-max-leader-lease" in report.snippet
     assert (report.cost_rows[1].first, report.cost_rows[1].second) == ("0 of 12 leaders", "3 of 12 leaders")
+
     page = build_page(Results("tune", overview=TuningOverview(report)))
     assert page.count("<polyline") == 2
     assert "raft-store-max-leader-lease" in page
@@ -66,15 +76,15 @@ async def test_improvement_reports_speedup_cost_snippet_and_rollout(build_side: 
 @pytest.mark.parametrize(
     ("outages", "changes", "verdict", "code"),
     [
-        ([10.9, 12.0, 13.1], {}, "no-significant-difference", 1),
-        ([3.0, 3.5, 11.0], {}, "no-significant-difference", 1),
-        ([40.0, 44.0, 50.0], {}, "worse", 1),
-        ([3.0, 3.5, 3.7], {"status": Status.REJECTED}, "worse", 1),
-        ([3.0, 3.5, 3.7], {"verdict": "violated"}, "unsafe", 1),
-        ([3.0, 3.5, 3.7], {"stores": (TUNED, RaftSettings())}, "unsafe", 1),
-        ([3.0, 3.5, 3.7], {"verdict": "unknown"}, "inconclusive", 6),
-        ([3.0, 3.5, None], {}, "inconclusive", 6),
-        ([3.0, 3.5], {}, "inconclusive", 6),
+        ([10.9, 12.0, 13.1], {}, "no-significant-difference", ExitCode.CHECK_FAILED),
+        ([3.0, 3.5, 11.0], {}, "no-significant-difference", ExitCode.CHECK_FAILED),
+        ([40.0, 44.0, 50.0], {}, "worse", ExitCode.CHECK_FAILED),
+        ([3.0, 3.5, 3.7], {"status": Status.REJECTED}, "worse", ExitCode.CHECK_FAILED),
+        ([3.0, 3.5, 3.7], {"verdict": "violated"}, "unsafe", ExitCode.CHECK_FAILED),
+        ([3.0, 3.5, 3.7], {"stores": (TUNED, RaftSettings())}, "unsafe", ExitCode.CHECK_FAILED),
+        ([3.0, 3.5, 3.7], {"verdict": "unknown"}, "inconclusive", ExitCode.NOT_RUN),
+        ([3.0, 3.5, None], {}, "inconclusive", ExitCode.NOT_RUN),
+        ([3.0, 3.5], {}, "inconclusive", ExitCode.NOT_RUN),
     ],
 )
 async def test_other_verdicts_get_no_snippet(
@@ -83,7 +93,11 @@ async def test_other_verdicts_get_no_snippet(
     baseline = await build_side("baseline", [10.4, 12.5, 14.6])
     report = build_report(baseline, await build_side("candidate", outages, **changes))
     data = report.to_data()
-    assert (data["verdict"], report.exit_code, data["snippet"], data["rollout"]) == (verdict, code, None, [])
+
+    assert data["verdict"] == verdict
+    assert report.exit_code == code
+    assert data["snippet"] is None
+    assert data["rollout"] == []
 
 
 @pytest.mark.parametrize(("recovery_s", "verdict"), [(13.9, "improved"), (25.0, "worse")])
@@ -112,6 +126,7 @@ def test_the_snippet_names_each_file_and_keeps_the_last_value_of_a_key() -> None
 
 async def test_released_json_keys(build_side: SideBuilder) -> None:
     data = build_report(await build_side("baseline", [12.0] * 3), await build_side("candidate", [3.0] * 3)).to_data()
+
     run = data["candidate"]["runs"][0]
     sections = {"baseline", "candidate", "comparison", "cost", "snippet", "rollout"}
     assert data.keys() >= {"verdict", "reason", "speedup", *sections}

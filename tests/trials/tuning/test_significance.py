@@ -27,9 +27,14 @@ def build_side(name: str, outages: list[float], write_stalls: list[float], recov
     for number, (outage, stall) in enumerate(zip(outages, write_stalls, strict=True)):
         facts = {"outage_s": outage, "consistency": {"verdict": "valid", "longest_gap_s": stall}}
         recovery = 5 if recoveries is None else recoveries[number]
-        labels = (f"{name}{number}", "e", "", "", "", 1, "CONFIRMED", "COMPLETE", "", "lab", "LIVE")
-        runs.append(StoredRun(*labels, 0, 1, 1, recovery, "", {"chaos-console": facts}))
-    return TuningSide(name, (), runs, [TuningCost(ElectionSettings(), 10.0, ())] * len(runs))
+        run = StoredRun(
+            id=f"{name}{number}", experiment="e", source="", type="", scope="", max_targets=1, status="CONFIRMED",
+            rollback="COMPLETE", why="", project="lab", mode="LIVE", began_wall=0, ended_wall=1, detection_s=1,
+            recovery_s=recovery, folder="", journal={"chaos-console": facts},
+        )  # fmt: skip
+        runs.append(run)
+    cost = TuningCost(ElectionSettings(), idle_cpu_percent=10.0, pauses=())
+    return TuningSide(name, (), runs, [cost] * len(runs))
 
 
 def draw_run(random: Random, speedup: float) -> tuple[float, float, float]:
@@ -38,17 +43,20 @@ def draw_run(random: Random, speedup: float) -> tuple[float, float, float]:
     return round(election + random.uniform(-1, 1)), election + random.uniform(0, 2), random.uniform(2, 12)
 
 
+def build_drawn_side(name: str, runs: list[tuple[float, float, float]]) -> TuningSide:
+    outages, write_stalls, recoveries = map(list, zip(*runs, strict=True))
+    return build_side(name, outages, write_stalls, recoveries)
+
+
 def simulate_tuning(random: Random, speedup: float) -> tuple[TuningVerdict, int]:
+    """Add runs until the verdict is clear or the limit is reached. Return the verdict and the runs per side."""
     baseline, candidate = [], []
     while True:
         baseline.append(draw_run(random, 1.0))
         candidate.append(draw_run(random, speedup))
         if len(baseline) < MIN_RUNS:
             continue
-        sides = (
-            build_side(name, *map(list, zip(*runs, strict=True))) for name, runs in (("b", baseline), ("c", candidate))
-        )
-        evaluation = evaluate_candidate(*sides)
+        evaluation = evaluate_candidate(build_drawn_side("b", baseline), build_drawn_side("c", candidate))
         if not evaluation.is_unclear or len(baseline) == MAX_UNCLEAR_RUNS:
             return evaluation.verdict, len(baseline)
 
@@ -60,6 +68,7 @@ def test_improved_verdict_rate_is_within_bounds(speedup: float, lowest: float, h
     results = [simulate_tuning(random, speedup) for _ in range(TRIALS)]
     verdicts = Counter(verdict for verdict, _ in results)
     print(speedup, dict(verdicts), "mean runs per side:", statistics.mean(runs for _, runs in results))
+
     assert lowest <= verdicts[TuningVerdict.IMPROVED] / TRIALS <= highest
     assert verdicts[TuningVerdict.WORSE] / TRIALS <= 0.05
 
@@ -77,27 +86,37 @@ def test_more_runs_raise_power_without_more_false_positives() -> None:
     random = Random(1)
 
     def measure_rate(runs: int, low: float, high: float) -> float:
+        """Return how often outages of `low` to `high` seconds differ significantly from outages of 10 to 20s."""
+
         def draw(low: float, high: float) -> list[float]:
             return [random.uniform(low, high) for _ in range(runs)]
 
-        return statistics.mean(is_beyond_noise(draw(10, 20), draw(low, high), 1.0) for _ in range(TRIALS))
+        return statistics.mean(is_beyond_noise(draw(10, 20), draw(low, high), resolution=1.0) for _ in range(TRIALS))
 
-    assert measure_rate(3, 5, 10) < measure_rate(5, 5, 10) <= measure_rate(10, 5, 10) == 1
-    assert all(measure_rate(runs, 10, 20) < 0.02 for runs in (3, 5, 10))
+    power = {runs: measure_rate(runs, low=5, high=10) for runs in (3, 5, 10)}
+    false_positive_rates = [measure_rate(runs, low=10, high=20) for runs in (3, 5, 10)]
+
+    assert power[3] < power[5] <= power[10] == 1
+    assert max(false_positive_rates) < 0.02
 
 
 def test_an_outage_that_was_too_short_to_measure_does_not_hide_a_gain() -> None:
-    baseline = build_side("b", [8, 12, 15.1], [9.8, 13.8, 17.6])
-    assert evaluate_candidate(baseline, build_side("c", [0, 2.7, 3], [2.7, 3.5, 3.9])).verdict == "improved"
+    baseline = build_side("b", outages=[8, 12, 15.1], write_stalls=[9.8, 13.8, 17.6])
+    candidate = build_side("c", outages=[0, 2.7, 3], write_stalls=[2.7, 3.5, 3.9])
+    assert evaluate_candidate(baseline, candidate).verdict == "improved"
 
 
 @pytest.mark.parametrize(
     ("write_stalls", "verdict"), [([40, 41, 42], "worse"), ([16, 45, 90], "inconclusive"), ([14, 15, 17], "improved")]
 )
 def test_longer_write_stall_prevents_improved_verdict(write_stalls: list, verdict: str) -> None:
-    baseline = build_side("b", [14, 15, 16], [14, 15, 16])
-    evaluation = evaluate_candidate(baseline, build_side("c", [3, 3.1, 3.2], write_stalls))
-    assert (evaluation.verdict, evaluation.is_unclear) == (verdict, verdict == "inconclusive")
+    baseline = build_side("b", outages=[14, 15, 16], write_stalls=[14, 15, 16])
+    candidate = build_side("c", outages=[3, 3.1, 3.2], write_stalls=write_stalls)
+
+    evaluation = evaluate_candidate(baseline, candidate)
+
+    assert evaluation.verdict == verdict
+    assert evaluation.is_unclear == (verdict == "inconclusive")
 
 
 def worsen(random: Random, side: TuningSide, change: str) -> TuningSide:
@@ -126,5 +145,6 @@ def test_worse_or_interrupted_candidate_never_becomes_improved(change: str) -> N
         baseline = build_side("b", draw(15), draw(15))
         candidate = build_side("c", draw(random.uniform(2, 20)), draw(random.uniform(10, 30)))
         assert evaluate_candidate(baseline, candidate, "interrupted").verdict is TuningVerdict.INCONCLUSIVE
+
         if evaluate_candidate(baseline, candidate).verdict is not TuningVerdict.IMPROVED:
             assert evaluate_candidate(baseline, worsen(random, candidate, change)).verdict is not TuningVerdict.IMPROVED

@@ -29,8 +29,16 @@ def build_diagnosed_incident(
     severity: str = "critical", fault: str = "kill", ended_at: float | None = None, *, is_confirmed: bool = True
 ) -> DiagnosedIncident:
     """Return an incident on tikv1 that begins at 10s."""
-    finding = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 10.0, 10.2, "refused")
-    incident = Incident("i1", 10.0, 10.2, (finding,), ("tikv1",), ended=ended_at, is_confirmed=is_confirmed)
+    finding = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", onset=10.0, seen=10.2, text="refused")
+    incident = Incident(
+        "i1",
+        began=10.0,
+        opened=10.2,
+        findings=(finding,),
+        components=("tikv1",),
+        ended=ended_at,
+        is_confirmed=is_confirmed,
+    )
     diagnosis = Diagnosis(fault, "tikv1", 0.9, "tikv1 was killed.", (), "start it", severity=severity)
     return DiagnosedIncident(incident, diagnosis)
 
@@ -41,19 +49,22 @@ def build_alert(
     return Alert(key, phase, severity, "kill", "tikv1", "kill of tikv1", "text", time.time() if at is None else at)
 
 
+def poll_phases(alerts: IncidentAlerts, diagnosed: DiagnosedIncident, *, now: float) -> list[str]:
+    """Poll once, and return the phase of each alert that is due."""
+    return [alert.phase.value for alert in alerts.collect_due_alerts([diagnosed], now=now, wall=0.0)]
+
+
 def test_incident_alerts_once_for_its_start_change_and_end() -> None:
     alerts = IncidentAlerts("lab")
-    steps = [  # incident, poll time, expected alert phases
-        (build_diagnosed_incident(), 10.5, ["began"]),
-        (build_diagnosed_incident(), 12.0, []),
-        (build_diagnosed_incident(fault="partition"), 13.0, ["changed"]),
-        (build_diagnosed_incident(fault="partition", ended_at=20.0), 21.0, ["over"]),
-        (build_diagnosed_incident(fault="partition", ended_at=20.0), 22.0, []),
-    ]
-    assert [
-        [a.phase.value for a in alerts.collect_due_alerts([diagnosed], now=now, wall=0.0)]
-        for diagnosed, now, _ in steps
-    ] == [s[2] for s in steps]
+    kill = build_diagnosed_incident(fault="kill")
+    partition = build_diagnosed_incident(fault="partition")
+    ended = build_diagnosed_incident(fault="partition", ended_at=20.0)
+
+    assert poll_phases(alerts, kill, now=10.5) == ["began"]
+    assert poll_phases(alerts, kill, now=12.0) == []
+    assert poll_phases(alerts, partition, now=13.0) == ["changed"]
+    assert poll_phases(alerts, ended, now=21.0) == ["over"]
+    assert poll_phases(alerts, ended, now=22.0) == []
 
 
 @pytest.mark.parametrize(
@@ -75,18 +86,29 @@ def test_merged_incident_resolves_its_alert_once() -> None:
     first = build_diagnosed_incident(fault="partition")
     other = replace(build_diagnosed_incident(), incident=replace(first.incident, id="i2"))
     began, _ = alerts.collect_due_alerts([first, other], now=11.0, wall=0.0)
+
+    # A merged incident disappears from the list.
     (ended,) = alerts.collect_due_alerts([other], now=12.0, wall=0.0)
-    assert (ended.key, ended.phase, ended.severity) == (began.key, Phase.OVER, "critical")
+    assert ended.key == began.key
+    assert ended.phase == Phase.OVER
+    assert ended.severity == "critical"
     assert (ended.title, ended.text) == ("ended: partition of tikv1", "Merged into another incident.")
     assert alerts.collect_due_alerts([other], now=13.0, wall=0.0) == []
 
 
-def test_merged_incident_without_open_alert_sends_nothing() -> None:
-    unsent, ended = IncidentAlerts("lab"), IncidentAlerts("lab")
-    unsent.collect_due_alerts([build_diagnosed_incident(is_confirmed=False)], now=11.0, wall=0.0)
-    for ended_at in (None, 12.0):
-        ended.collect_due_alerts([build_diagnosed_incident(ended_at=ended_at)], now=13.0, wall=0.0)
-    assert unsent.collect_due_alerts([], now=14.0, wall=0.0) == ended.collect_due_alerts([], now=14.0, wall=0.0) == []
+def test_merged_incident_that_never_alerted_sends_nothing() -> None:
+    alerts = IncidentAlerts("lab")
+    poll_phases(alerts, build_diagnosed_incident(is_confirmed=False), now=11.0)
+
+    assert alerts.collect_due_alerts([], now=14.0, wall=0.0) == []
+
+
+def test_merged_incident_that_was_already_resolved_sends_nothing() -> None:
+    alerts = IncidentAlerts("lab")
+    poll_phases(alerts, build_diagnosed_incident(), now=13.0)
+    poll_phases(alerts, build_diagnosed_incident(ended_at=12.0), now=13.0)
+
+    assert alerts.collect_due_alerts([], now=14.0, wall=0.0) == []
 
 
 @pytest.mark.parametrize("is_over", [False, True])
@@ -109,57 +131,58 @@ def test_an_alert_names_its_cluster() -> None:
     assert alert.title.startswith("tikvlab: kill of tikv1")
 
 
+def alert_and_restart(home: Path) -> tuple[Alert, IncidentAlerts]:
+    """Alert on an incident. Return the alert, and a new watch that uses the same state directory."""
+    (home / "outbox").mkdir()
+    original = IncidentAlerts("one", AlertRegister(home, "lab"))
+    (alert,) = original.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=time.time())
+    return alert, IncidentAlerts("two", AlertRegister(home, "lab"))
+
+
 def test_restarted_watch_continues_its_sent_alerts(tmp_path: Path) -> None:
     """If the watch is killed mid-incident, the on-call engineer still gets one incident, and it is resolved."""
-    (tmp_path / "outbox").mkdir()
-    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
-        [build_diagnosed_incident()], now=11.0, wall=time.time()
-    )
-    second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=time.time()) == []
-    (resolved,) = second.collect_due_alerts([build_diagnosed_incident(ended_at=20.0)], now=21.0, wall=time.time())
-    assert (resolved.key, resolved.phase) == (first.key, Phase.OVER)
+    first_alert, restarted = alert_and_restart(tmp_path)
+    assert restarted.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=time.time()) == []
+
+    (resolved,) = restarted.collect_due_alerts([build_diagnosed_incident(ended_at=20.0)], now=21.0, wall=time.time())
+    assert (resolved.key, resolved.phase) == (first_alert.key, Phase.OVER)
 
 
 def test_recurring_error_is_another_incident(tmp_path: Path) -> None:
-    (tmp_path / "outbox").mkdir()
-    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
-        [build_diagnosed_incident()], now=11.0, wall=time.time()
-    )
-    second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.collect_due_alerts([], now=-10.0, wall=time.time()) == []  # starts 20s before the incident
-    (recurrence,) = second.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=time.time())
-    assert (recurrence.phase, recurrence.key == first.key) == (Phase.BEGAN, False)
+    first_alert, restarted = alert_and_restart(tmp_path)
+    assert restarted.collect_due_alerts([], now=-10.0, wall=time.time()) == []  # starts 20s before the incident
+
+    (recurrence,) = restarted.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=time.time())
+    assert recurrence.phase == Phase.BEGAN
+    assert recurrence.key != first_alert.key
 
 
 def test_incident_that_ended_during_watch_downtime_is_resolved(tmp_path: Path) -> None:
-    (tmp_path / "outbox").mkdir()
-    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
-        [build_diagnosed_incident()], now=11.0, wall=time.time()
-    )
-    second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.collect_due_alerts([], now=100.0, wall=time.time(), is_observable=False) == []
-    assert second.collect_due_alerts([], now=101.0, wall=time.time()) == []
-    (resolved,) = second.collect_due_alerts([], now=132.0, wall=time.time())  # healthy for over 30s
-    assert (resolved.key, resolved.phase, resolved.component) == (first.key, Phase.OVER, "tikv1")
-    assert second.collect_due_alerts([], now=200.0, wall=time.time()) == []
+    first_alert, restarted = alert_and_restart(tmp_path)
+    assert restarted.collect_due_alerts([], now=100.0, wall=time.time(), is_observable=False) == []
+    assert restarted.collect_due_alerts([], now=101.0, wall=time.time()) == []
+
+    (resolved,) = restarted.collect_due_alerts([], now=132.0, wall=time.time())  # healthy for over 30s
+    assert resolved.key == first_alert.key
+    assert resolved.phase == Phase.OVER
+    assert resolved.component == "tikv1"
+    assert restarted.collect_due_alerts([], now=200.0, wall=time.time()) == []
 
 
 def test_lasting_recurrence_alerts_again_and_flapping_does_not() -> None:
     alerts = IncidentAlerts("lab")
-    reported = [a.phase.value for a in alerts.collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=0.0)]
-    for now in range(20, 60, 4):  # the incident ends and returns at every other poll
-        ended_at = float(now) if now % 8 else None
-        reported += [
-            a.phase.value
-            for a in alerts.collect_due_alerts([build_diagnosed_incident(ended_at=ended_at)], now=now, wall=0.0)
-        ]
-    assert reported == ["began", "over"]
-    assert [
-        a.phase.value
-        for n in (60, 95)
-        for a in alerts.collect_due_alerts([build_diagnosed_incident()], now=n, wall=0.0)
-    ] == ["began"]
+    phases = poll_phases(alerts, build_diagnosed_incident(), now=11.0)
+
+    # The incident ends and returns every 4s.
+    for now in range(20, 60, 8):
+        phases += poll_phases(alerts, build_diagnosed_incident(ended_at=float(now)), now=now)
+        phases += poll_phases(alerts, build_diagnosed_incident(), now=now + 4)
+    assert phases == ["began", "over"]
+
+    # Then it stays open.
+    phases = poll_phases(alerts, build_diagnosed_incident(), now=60)
+    phases += poll_phases(alerts, build_diagnosed_incident(), now=95)
+    assert phases == ["began"]
 
 
 @pytest.mark.thorough
@@ -169,16 +192,17 @@ async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
     alerts = IncidentAlerts("lab", register)
     arrived = list[Alert]()
     routes = [AlertRoute("ops", "x", per_hour=1000), AlertRoute("team", "x", severity="warning", per_hour=1000)]
-    router = AlertRouter(routes, Outbox(tmp_path), lambda _, a: arrived.append(a), register)
-    for n in range(60):  # one incident every 1,440s
-        severity = ("critical", "info", "warning")[n % 3]
-        for poll in range(12):
-            ended_at = 1.0 + n * 1440 + 100 if poll > 9 else None
-            diagnosed = build_diagnosed_incident(severity, is_confirmed=n % 2 == 0)
-            incident = replace(diagnosed.incident, id=f"i{n}", opened=n * 1440.0, ended=ended_at)
-            for alert in alerts.collect_due_alerts(
-                [replace(diagnosed, incident=incident)], now=n * 1440 + poll * 10.0, wall=time.time()
-            ):
+    router = AlertRouter(routes, Outbox(tmp_path), lambda _, alert: arrived.append(alert), register)
+
+    for number in range(60):
+        opened = number * 1440.0  # 24h / 60
+        severity = ("critical", "info", "warning")[number % 3]
+        diagnosed = build_diagnosed_incident(severity, is_confirmed=number % 2 == 0)
+        for age_s in range(0, 120, 10):
+            ended_at = opened + 101 if age_s >= 100 else None
+            incident = replace(diagnosed.incident, id=f"i{number}", opened=opened, ended=ended_at)
+            current = replace(diagnosed, incident=incident)
+            for alert in alerts.collect_due_alerts([current], now=opened + age_s, wall=time.time()):
                 router.queue_alert(alert)
     while router.outbox.list_alerts("ops") + router.outbox.list_alerts("team"):
         await router.deliver_due()
@@ -201,21 +225,22 @@ def test_route_takes_only_matching_alerts(route: AlertRoute, hour: int, is_sent:
     assert should_send(route, build_alert(), datetime(2026, 1, 1, hour, tzinfo=UTC)) is is_sent
 
 
-def test_quiet_hours_suppress_non_urgent_alerts() -> None:
+@pytest.mark.parametrize(("hour", "is_sent"), [(21, True), (22, False), (3, False), (7, True)])
+def test_quiet_hours_suppress_non_urgent_alerts(hour: int, is_sent: bool) -> None:
     route = AlertRoute("a", "x", severity="warning", quiet="22:00-07:00")
-    reported = [
-        should_send(route, build_alert(severity="warning"), datetime(2026, 1, 1, h, tzinfo=UTC)) for h in (21, 22, 3, 7)
-    ]
-    assert reported == [True, False, False, True]
+    assert should_send(route, build_alert(severity="warning"), datetime(2026, 1, 1, hour, tzinfo=UTC)) is is_sent
 
 
 def test_route_address_resolves_a_secret_reference(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("pagerduty:abc\n")
     assert resolve_address(AlertRoute("a", f"secret:{tmp_path}/key")) == "pagerduty:abc"
     assert resolve_address(AlertRoute("a", "env:PAGER"), {"PAGER": "json://x"}) == "json://x"
-    for to in ("env:NOWHERE", "secret:/nowhere", "vault:secret/data/x#key"):
-        with pytest.raises(RouteError, match="route 'a'"):
-            resolve_address(AlertRoute("a", to), {})
+
+
+@pytest.mark.parametrize("address", ["env:NOWHERE", "secret:/nowhere", "vault:secret/data/x#key"])
+def test_unresolvable_address_names_its_route(address: str) -> None:
+    with pytest.raises(RouteError, match="route 'a'"):
+        resolve_address(AlertRoute("a", address), {})
 
 
 async def test_undelivered_alert_is_retried_even_by_another_process(
@@ -232,8 +257,10 @@ async def test_undelivered_alert_is_retried_even_by_another_process(
     first = AlertRouter(routes, Outbox(tmp_path), refuse_alert)
     first.queue_alert(build_alert())
     await first.deliver_due()
+
     assert first.errors_by_route == {"ops": "nobody is there"}
-    second = AlertRouter(routes, Outbox(tmp_path), lambda _, a: arrived.append(a.phase.value))
+
+    second = AlertRouter(routes, Outbox(tmp_path), lambda _, alert: arrived.append(alert.phase.value))
     await second.deliver_due()
     await second.deliver_due()
     assert arrived == ["began"]
@@ -243,9 +270,10 @@ async def test_undelivered_alert_is_retried_even_by_another_process(
 async def test_two_watches_of_one_folder_send_no_duplicate(tmp_path: Path) -> None:
     outbox = Outbox(tmp_path)
     sent = list[Alert]()
-    router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda _, a: sent.append(a))
+    router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda _, alert: sent.append(alert))
     router.queue_alert(build_alert())
     other_lock = Outbox(tmp_path).lock_route("ops")
+
     assert other_lock is not None
     with other_lock:
         await router.deliver_due()
@@ -275,7 +303,7 @@ async def test_hung_route_does_not_block_other_routes(tmp_path: Path) -> None:
 
 async def test_unwritable_disk_loses_no_alert(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     sent = list[Alert]()
-    router = AlertRouter([AlertRoute("ops", "x")], Outbox(tmp_path), lambda _, a: sent.append(a))
+    router = AlertRouter([AlertRoute("ops", "x")], Outbox(tmp_path), lambda _, alert: sent.append(alert))
 
     def raise_disk_full(*_: object) -> None:
         raise OSError(28, "No space left on device")
@@ -284,19 +312,21 @@ async def test_unwritable_disk_loses_no_alert(tmp_path: Path, monkeypatch: pytes
     router.queue_alert(build_alert())
     await router.deliver_due()
     await router.deliver_due()
-    assert [a.key for a in sent] == ["s/i1"]
+
+    assert [alert.key for alert in sent] == ["s/i1"]
 
 
 async def test_flood_is_throttled_and_reported_and_every_end_is_sent(tmp_path: Path) -> None:
     sent: list[Alert] = []
-    router = AlertRouter([AlertRoute("ops", "x", per_hour=2)], Outbox(tmp_path), lambda _, a: sent.append(a))
+    router = AlertRouter([AlertRoute("ops", "x", per_hour=2)], Outbox(tmp_path), lambda _, alert: sent.append(alert))
     for n in range(5):
         router.queue_alert(build_alert(key=f"s/{n}"))
     for n in range(5):
         router.queue_alert(build_alert(Phase.OVER, key=f"s/{n}"))
     for _ in range(6):
         await router.deliver_due()
-    assert [(a.key, a.phase.value) for a in sent] == [
+
+    assert [(alert.key, alert.phase.value) for alert in sent] == [
         ("s/0", "began"), ("s/1", "began"), ("s/0", "over"), ("s/1", "over"),
     ]  # fmt: skip
     assert "3 earlier alerts were not sent" in sent[2].text
@@ -306,8 +336,9 @@ async def test_expired_alert_is_dropped(tmp_path: Path) -> None:
     outbox = Outbox(tmp_path)
     outbox.add_alert("ops", replace(build_alert(), at=time.time() - 7 * 3600))
     (tmp_path / "outbox" / "0-damaged.json").write_text("{")
-    router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda _, __: pytest.fail("it is old"))
+    router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda *_: pytest.fail("an expired alert was sent"))
     await router.deliver_due()
+
     assert not list((tmp_path / "outbox").glob("*.json"))
 
 
@@ -323,13 +354,20 @@ async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch
     router.queue_alert(build_alert())
     router.queue_alert(build_alert(key="s/i2"))
     router.queue_alert(build_alert(severity="warning", key="s/i3"))
+
     assert router.tracker.list_unsent() == (), "nothing was tried yet"
+
+    # Both routes fail. Only the two critical alerts are tracked.
     await router.deliver_due()
-    assert [str(a) for a in router.tracker.list_unsent()] == [
+    assert [str(alert) for alert in router.tracker.list_unsent()] == [
         "alert not sent for kill of tikv1: ann: a is closed; ben: b is closed"
     ] * 2
+
+    # One of the two incidents ends.
     router.queue_alert(build_alert(Phase.OVER, key="s/i2"))
     assert len(router.tracker.list_unsent(ongoing=True)) == 1
+
+    # The routes recover.
     refusing.clear()
     await router.deliver_due()
     assert router.tracker.list_unsent() == ()
@@ -348,4 +386,4 @@ async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch
 def test_unrouted_critical_alert_is_tracked(routes: list[AlertRoute], reason: str, tmp_path: Path) -> None:
     router = AlertRouter(routes, Outbox(tmp_path), lambda *_: None)
     router.queue_alert(build_alert())
-    assert [a.reason for a in router.tracker.list_unsent()] == ([reason] if reason else [])
+    assert [alert.reason for alert in router.tracker.list_unsent()] == ([reason] if reason else [])

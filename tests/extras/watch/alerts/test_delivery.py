@@ -36,6 +36,7 @@ def test_pagerduty_trigger_and_resolve_share_dedup_key() -> None:
     with serve_http(receiver) as url:
         deliver_alert(f"pagerduty:KEY@{url}/enqueue", build_alert())
         deliver_alert(f"pagerduty:KEY@{url}/enqueue", build_alert(Phase.OVER))
+
     began, over = receiver.bodies
     assert (began["event_action"], over["event_action"]) == ("trigger", "resolve")
     assert began["dedup_key"] == over["dedup_key"] == "s/i1"
@@ -62,8 +63,16 @@ def test_receiver_error_sets_retry_delay_and_retryability(response: LocalRespons
 def test_retry_after_may_be_a_date() -> None:
     date = format_datetime(datetime.now(UTC) + timedelta(seconds=90), usegmt=True)
     assert 60 < parse_retry_after(date) <= 90
-    # Invalid values give 0, and the delay is capped at 6 hours.
-    assert [parse_retry_after(t) for t in ("", "soon", "nan", "-5", "1e99", "9" * 400)] == [0, 0, 0, 0, 21600, 21600]
+
+
+@pytest.mark.parametrize("header", ["", "soon", "nan", "-5"])
+def test_invalid_retry_after_means_no_delay(header: str) -> None:
+    assert parse_retry_after(header) == 0
+
+
+@pytest.mark.parametrize("header", ["1e99", pytest.param("9" * 400, id="400 digits")])
+def test_retry_after_is_capped_at_six_hours(header: str) -> None:
+    assert parse_retry_after(header) == 6 * 3600
 
 
 @pytest.mark.thorough
@@ -72,6 +81,10 @@ def test_other_services_are_reached_by_apprise() -> None:
     with serve_http(receiver) as url:
         deliver_alert(url.replace("http://", "json://"), build_alert())
     assert receiver.bodies[0]["title"] == "kill of tikv1"
+
+
+@pytest.mark.thorough
+def test_unknown_service_is_a_delivery_error() -> None:
     with pytest.raises(DeliveryError):
         deliver_alert("nonsense", build_alert())
 
@@ -128,7 +141,8 @@ def test_delivery_follows_permanent_redirect() -> None:
     receiver = LocalHttp(*(LocalResponse(308, headers={"Location": "/new"}) for _ in range(2)))
     with serve_http(receiver) as url:
         deliver_alert(url.replace("http://", "json://") + "/old", build_alert())
-    assert (receiver.asked[-1].path.rstrip("/"), receiver.bodies[-1]["title"]) == ("/new", "kill of tikv1")
+    assert receiver.asked[-1].path.rstrip("/") == "/new"
+    assert receiver.bodies[-1]["title"] == "kill of tikv1"
 
 
 def test_long_text_is_split_into_several_messages() -> None:
@@ -136,6 +150,7 @@ def test_long_text_is_split_into_several_messages() -> None:
     long = replace(build_alert(), text="\n".join(f"line {n} of a long report" for n in range(1500)))
     with serve_http(receiver) as url:
         deliver_alert(url.replace("http://", "json://"), long)
+
     assert len(receiver.bodies) > 1
     assert "line 1499 of" in receiver.bodies[-1]["message"]
 
@@ -202,17 +217,24 @@ def test_mail_server_error_is_retryable(fault: str) -> None:
     assert not raised.value.final
 
 
-def test_report_is_emailed_with_plot_and_refused_for_pagerduty(tmp_path: Path) -> None:
+def test_report_is_emailed_with_plot(tmp_path: Path) -> None:
     plot = tmp_path / "plot.svg"
     plot.write_text("<svg/>")
     smtp = MockSmtpServer()
     with serve_mail(smtp) as address:
         deliver_report(address, "The week", "# Week\n\n| a | b |\n| --- | --- |\n| 1 | 2 |\n", [plot])
     sent = b"".join(smtp.received)
+
     assert b"multipart/alternative" in sent
     assert b"plot.svg" in sent
-    deliver_report(f"file:{tmp_path}/told", "The week", "text")
-    assert json.loads((tmp_path / "told").read_text())["title"] == "The week"
+
+
+def test_report_is_written_to_a_file(tmp_path: Path) -> None:
+    deliver_report(f"file:{tmp_path}/reports.jsonl", "The week", "text")
+    assert json.loads((tmp_path / "reports.jsonl").read_text())["title"] == "The week"
+
+
+def test_report_cannot_be_sent_to_pagerduty() -> None:
     with pytest.raises(DeliveryError, match="not reports"):
         deliver_report("pagerduty:KEY", "The week", "text")
 
@@ -222,6 +244,7 @@ def test_a_chat_gets_a_table_as_aligned_text() -> None:
     with serve_http(receiver) as url:
         table = "| result | kpi |\n| --- | --- |\n| PASS | a \\| b |\n| NO DATA | c |\n"
         deliver_report(url.replace("http://", "json://"), "KPIs", f"# So\n\n{table}\nend")
+
     message = receiver.bodies[0]["message"]
     assert "result   kpi\nPASS     a | b\nNO DATA  c" in message
     assert "---" not in message

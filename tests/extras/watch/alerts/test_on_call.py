@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -35,12 +36,18 @@ async def open_ticket(db: Database, component: str = "tikv1") -> str:
     return await tickets.record_incident(db, "watch", snapshot)
 
 
+class SentAlert(NamedTuple):
+    to: str
+    phase: str
+    title: str
+
+
 class OnCallChain:
     """A lead who is alerted after ten minutes, and a manager after thirty."""
 
     def __init__(self, db: Database, home: Path) -> None:
         self.now = INCIDENT_START
-        self.reported = list[tuple[str, str, str]]()
+        self.reported = list[SentAlert]()
         routes = [
             AlertRoute("lead", "to-lead", unacknowledged=10),
             AlertRoute("manager", "to-manager", unacknowledged=30),
@@ -48,14 +55,14 @@ class OnCallChain:
         register = AlertRegister(home, "lab")
 
         def record_alert(to: str, alert: Alert) -> None:
-            self.reported.append((to, alert.phase.value, alert.title))
+            self.reported.append(SentAlert(to, alert.phase.value, alert.title))
 
         self.router = AlertRouter(routes, Outbox(home), record_alert, register)
         wall = lambda: self.now  # noqa: E731
         self.escalation = Escalation(db, "lab", "watch", routes, self.router, register, wall)
 
-    async def escalate_at(self, minutes: float) -> list[tuple[str, str, str]]:
-        """Return the (address, phase, title) of each alert sent `minutes` into the incident."""
+    async def escalate_at(self, minutes: float) -> list[SentAlert]:
+        """Return the alerts that are sent `minutes` into the incident."""
         self.now = INCIDENT_START + minutes * 60
         self.reported = []
         await self.escalation.escalate_due()
@@ -67,26 +74,32 @@ class OnCallChain:
 async def test_unacknowledged_alert_escalates(db: Database, tmp_path: Path) -> None:
     ticket = await open_ticket(db)
     chain = OnCallChain(db, tmp_path)
-    assert await chain.escalate_at(9) == []
-    assert await chain.escalate_at(11) == [("to-lead", "began", f"{ticket} not acknowledged for 10min: kill of tikv1")]
-    assert await chain.escalate_at(12) == []
-    restarted = OnCallChain(db, tmp_path)  # the process was killed, and another one continues
-    assert await restarted.escalate_at(13) == []
-    assert [to for to, _, _ in await restarted.escalate_at(31)] == ["to-manager"]
-    assert [e.text for e in await tickets.list_entries(db, ticket) if e.what == "escalated"] == [
+
+    # The lead is alerted once.
+    assert await chain.escalate_at(minutes=9) == []
+    (alert,) = await chain.escalate_at(minutes=11)
+    assert alert == SentAlert(to="to-lead", phase="began", title=f"{ticket} not acknowledged for 10min: kill of tikv1")
+    assert await chain.escalate_at(minutes=12) == []
+
+    # A restarted watch continues with the manager.
+    restarted = OnCallChain(db, tmp_path)
+    assert await restarted.escalate_at(minutes=13) == []
+    (alert,) = await restarted.escalate_at(minutes=31)
+    assert alert.to == "to-manager"
+    assert [entry.text for entry in await tickets.list_entries(db, ticket) if entry.what == "escalated"] == [
         "to lead: unacknowledged for 10min",
         "to manager: unacknowledged for 30min",
     ]
+
+    # Both get the resolution once.
     await tickets.record_end(db, "watch", ticket, restarted.now, "well again")
-    assert {(to, phase) for to, phase, _ in await restarted.escalate_at(32)} == {
-        ("to-lead", "over"),
-        ("to-manager", "over"),
-    }
-    assert await restarted.escalate_at(33) == []
+    resolutions = await restarted.escalate_at(minutes=32)
+    assert {(alert.to, alert.phase) for alert in resolutions} == {("to-lead", "over"), ("to-manager", "over")}
+    assert await restarted.escalate_at(minutes=33) == []
 
 
 async def test_acknowledged_alert_does_not_escalate(db: Database, tmp_path: Path) -> None:
     ticket = await open_ticket(db)
     chain = OnCallChain(db, tmp_path)
     await tickets.apply_act(db, "ann", ticket, TicketAct.ACK, "")
-    assert await chain.escalate_at(60) == []
+    assert await chain.escalate_at(minutes=60) == []

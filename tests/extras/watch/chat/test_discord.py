@@ -18,7 +18,7 @@ from console.util.structs import replace
 from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 from tests.ui.fake_session import FakeSession
 
-from .bench import DISCORD_SETTINGS, Bench, build_interaction, sign_discord_request
+from .fake_chat import DISCORD_SETTINGS, SIGNING_KEY, FakeChat, build_interaction, sign_discord_request
 
 # These values are defined by the Discord API.
 PING = PONG = 1
@@ -27,18 +27,23 @@ DEFERRED_REPLY = 5
 EPHEMERAL_FLAG = 64
 
 
-def build_discord(bench: Bench | None = None, **more: Any) -> Discord:
-    return Discord(replace(DISCORD_SETTINGS, **more), (bench or Bench()).commands, LateAnswers(max_immediate_s=30.0))
+def build_discord(chat: FakeChat | None = None, **more: Any) -> Discord:
+    return Discord(replace(DISCORD_SETTINGS, **more), (chat or FakeChat()).commands, LateAnswers(max_immediate_s=30.0))
+
+
+async def send_signed(discord: Discord, interaction: dict[str, Any]) -> Any:
+    """Send a correctly signed interaction, and return the reply body."""
+    reply = await discord.handle_request(*sign_discord_request(interaction))
+    return reply.body
 
 
 async def test_a_ping_is_answered() -> None:
-    assert (await build_discord().handle_request(*sign_discord_request({"type": PING, "id": "1"}))).body == {
-        "type": PONG
-    }
+    body = await send_signed(build_discord(), {"type": PING, "id": "1"})
+    assert body == {"type": PONG}
 
 
 async def test_a_command_is_answered_as_plain_text() -> None:
-    body = (await build_discord().handle_request(*sign_discord_request(build_interaction("status")))).body
+    body = await send_signed(build_discord(), build_interaction("status"))
     assert body["type"] == MESSAGE_REPLY
     assert body["data"]["content"].startswith("```\n")
     assert body["data"]["allowed_mentions"] == {"parse": []}
@@ -61,16 +66,18 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
     for wrong in forged:
         with pytest.raises(ForbiddenError):
             await discord.handle_request(*wrong)
+
+    # The genuine request is accepted once.
     await discord.handle_request(headers, body)
     with pytest.raises(ForbiddenError, match="replayed request"):
         await discord.handle_request(headers, body)
 
 
-async def test_members_of_other_servers_learn_nothing() -> None:
-    for wrong in ({"guild_id": "333"}, {"guild_id": None}):
-        body = (await build_discord().handle_request(*sign_discord_request(build_interaction(**wrong)))).body
-        assert "its configured server" in body["data"]["content"]
-        assert body["data"]["flags"] == EPHEMERAL_FLAG
+@pytest.mark.parametrize("guild_id", ["333", None])
+async def test_members_of_other_servers_learn_nothing(guild_id: str | None) -> None:
+    body = await send_signed(build_discord(), build_interaction(guild_id=guild_id))
+    assert "its configured server" in body["data"]["content"]
+    assert body["data"]["flags"] == EPHEMERAL_FLAG
 
 
 @pytest.mark.parametrize(
@@ -81,19 +88,18 @@ async def test_members_of_other_servers_learn_nothing() -> None:
 async def test_only_configured_roles_and_users_are_operators(
     roles: tuple[str, ...], user_id: str, is_operator: bool
 ) -> None:
-    bench = Bench()
+    chat = FakeChat()
     interaction = build_interaction("revert", roles=roles)
     interaction["member"]["user"]["id"] = user_id
-    body = (await build_discord(bench).handle_request(*sign_discord_request(interaction))).body
+    body = await send_signed(build_discord(chat), interaction)
+
     assert ("To confirm: revert" in body["data"]["content"]) is is_operator
-    assert bench.done == [("revert", f"discord:{user_id}", is_operator)]
+    assert chat.calls == [("revert", f"discord:{user_id}", is_operator)]
     assert body["data"]["flags"] == EPHEMERAL_FLAG
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b'{"type": 9}', b'{"type": 2, "guild_id": "222"}', b"[" * 5000])
 async def test_signed_malformed_request_is_refused(body: bytes) -> None:
-    from .bench import SIGNING_KEY
-
     timestamp = str(int(time.time()))
     headers = {
         "X-Signature-Ed25519": SIGNING_KEY.sign(timestamp.encode() + body).hex(),
@@ -105,9 +111,9 @@ async def test_signed_malformed_request_is_refused(body: bytes) -> None:
 
 async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -> None:
     """The answer arrives even if the API is busy."""
-    bench = Bench()
+    chat = FakeChat()
     unblock = asyncio.Event()
-    search = bench.session.search
+    search = chat.session.search
 
     class SlowSearch:
         async def find(self, question: str) -> Any:
@@ -118,25 +124,32 @@ async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -
     api = LocalHttp(LocalResponse(429, headers={"Retry-After": "0.1"}), LocalResponse(200, {}))
     with serve_http(api) as url:
         late = LateAnswers(max_immediate_s=0.01)
-        discord = Discord(replace(DISCORD_SETTINGS, api=url), bench.commands, late)
+        discord = Discord(replace(DISCORD_SETTINGS, api=url), chat.commands, late)
         reply = await discord.handle_request(*sign_discord_request(build_interaction("search", "tikv1")))
+
         assert reply.body["type"] == DEFERRED_REPLY
         unblock.set()
         await api.wait_for_requests(2)
         await late.close()
+
     assert (api.asked[0].method, api.asked[0].path) == ("PATCH", "/webhooks/111/late/messages/@original")
     assert "ticket T1" in api.asked[1].body["content"]
 
 
 def test_all_commands_are_registered() -> None:
-    api = LocalHttp(LocalResponse(200, [{}] * len(build_commands({}))))
+    commands = build_commands({})
+    api = LocalHttp(LocalResponse(200, [{}] * len(commands)))
+
     with serve_http(api) as url:
-        assert register_commands(replace(DISCORD_SETTINGS, api=url), "t0ken", build_commands({})) == len(
-            build_commands({})
-        )
+        registered_count = register_commands(replace(DISCORD_SETTINGS, api=url), "t0ken", commands)
+
+    assert registered_count == len(commands)
+
     (request,) = api.asked
     assert (request.method, request.path) == ("PUT", "/applications/111/guilds/222/commands")
     assert request.headers["Authorization"] == "Bot t0ken"
-    assert {c["name"] for c in request.body} == set(build_commands({}))
-    assert all(len(c["description"]) <= 100 and c["name"] == c["name"].lower() for c in request.body)
-    assert "inject" not in json.dumps([c["name"] for c in request.body])
+    assert {command["name"] for command in request.body} == set(commands)
+    assert all(
+        len(command["description"]) <= 100 and command["name"] == command["name"].lower() for command in request.body
+    )
+    assert "inject" not in json.dumps([command["name"] for command in request.body])

@@ -39,10 +39,12 @@ def test_a_compose_file_is_reviewed_in_one_comment() -> None:
     api = LocalHttp(*build_responses(COMPOSE_TEXT, "deploy/docker-compose.yaml", [{"id": 3, "body": "looks good"}]))
     with serve_http(api) as url:
         assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
+
     files, content, _, comment = api.asked
     assert files.path == "/repos/ann/shop/pulls/7/files?per_page=100&page=1"
     assert content.path == "/repos/ann/shop/contents/deploy/docker-compose.yaml?ref=c0ffee"
     assert (comment.method, comment.path) == ("POST", "/repos/ann/shop/issues/7/comments")
+
     text = comment.body["body"]
     assert text.startswith(COMMENT_MARK)
     assert "`deploy/docker-compose.yaml`, a Compose file:" in text
@@ -64,16 +66,17 @@ def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
 
     names = ["package-lock.json", "gone.json", *(f"{n}.json" for n in range(20)), "a/compose.yml", "stack.yml"]
     api = LocalHttp(
-        LocalResponse(200, [{"filename": "main.go"}] * 100),
-        LocalResponse(200, [{"filename": name} for name in names]),
-        build_content("services: [\n"),
-        build_content(json.dumps({"a": "x" * 800_000})),
-        LocalResponse(404, {}),
-        *[build_content("{}")] * 20,
-        *build_responses(COMPOSE_TEXT, "", [])[1:],
+        LocalResponse(200, [{"filename": "main.go"}] * 100),  # first page of the file list
+        LocalResponse(200, [{"filename": name} for name in names]),  # second page
+        build_content("services: [\n"),  # a/compose.yml is read first, and is invalid
+        build_content(json.dumps({"a": "x" * 800_000})),  # package-lock.json
+        LocalResponse(404, {}),  # gone.json
+        *[build_content("{}")] * 20,  # 0.json to 19.json
+        *build_responses(COMPOSE_TEXT, "", [])[1:],  # stack.yml, then the comment requests
     )
     with serve_http(api) as url:
         assert review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL) == COMMENT_URL
+
     text = api.asked[-1].body["body"]
     assert "`a/compose.yml` was not read: a/compose.yml: line 2" in text
     assert "`gone.json` was not read: returned HTTP 404" in text
@@ -119,8 +122,12 @@ async def test_a_signed_delivery_leads_to_a_comment_and_an_audit_row(
     with serve_http(api) as url:
         settings = GitHubSettings("ann/shop", "env:GITHUB_SECRET", api=url, review=True)
         webhook = await build_webhook(settings, tmp_path, lambda _: None)
-        assert (await webhook.handle_request(headers, raw)).body == {"new": True}
+        reply = await webhook.handle_request(headers, raw)
+
+        assert reply.body == {"new": True}
         async with asyncio.timeout(30), open_database(tmp_path) as db:
-            while not (rows := [r for r in await audit.read_rows(db) if r.action == "review"]):  # noqa: ASYNC110
+            while not (rows := [row for row in await audit.read_rows(db) if row.action == "review"]):  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
-    assert [COMMENT_URL in str(r) for r in rows] == [True]
+
+    (row,) = rows
+    assert COMMENT_URL in str(row)

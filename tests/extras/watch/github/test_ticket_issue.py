@@ -21,6 +21,7 @@ ISSUE_URL = "https://github.com/ann/shop/issues/12"
 
 @pytest.fixture
 async def db(tmp_path: Path) -> AsyncIterator[Database]:
+    """Yield a database with one ticket, T1, for a kill of tikv1."""
     opened = await Database.open_in(tmp_path)
     now = time.time()
     diagnosis = {"fault": "kill", "confidence": 0.9, "narrative": "killed, says @ops"}
@@ -40,23 +41,27 @@ async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPa
         settings = GitHubSettings("ann/shop", api=url)
         assert await open_ticket_issue(db, settings, "t1") == ("T1", ISSUE_URL)
         assert await open_ticket_issue(db, settings, "T1") == ("T1", ISSUE_URL)
+
     (request,) = api.asked
     assert (request.path, request.headers["Authorization"]) == ("/repos/ann/shop/issues", "Bearer t0ken-of-github")
     assert request.body["title"] == "T1 tikv1: kill 90%"
     assert request.body["body"].startswith("# Post-mortem of T1")
     assert "@ops" not in request.body["body"]
-    assert [e.text for e in await tickets.list_entries(db, "T1") if e.what == "issue"] == [ISSUE_URL]
+    assert [entry.text for entry in await tickets.list_entries(db, "T1") if entry.what == "issue"] == [ISSUE_URL]
 
 
 async def test_issue_failure_is_reported(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(SettingsError, match="not configured"):
         await open_ticket_issue(db, GitHubSettings(), "T1")
+
     with pytest.raises(MissingSecretError, match="GITHUB_TOKEN"):
         await open_ticket_issue(db, GitHubSettings("ann/shop"), "T1")
+
     monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
     with pytest.raises(TicketError):
         await open_ticket_issue(db, GitHubSettings("ann/shop"), "T9")
+
     refusing = LocalHttp(LocalResponse(403, {"message": "Resource not accessible"}))
     with serve_http(refusing) as url, pytest.raises(ApiError, match="not accessible"):
         await open_ticket_issue(db, GitHubSettings("ann/shop", api=url), "T1")
-    assert not [e for e in await tickets.list_entries(db, "T1") if e.what == "issue"]
+    assert not [entry for entry in await tickets.list_entries(db, "T1") if entry.what == "issue"]

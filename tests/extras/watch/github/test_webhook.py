@@ -32,8 +32,12 @@ NOW = 1_800_000_000.0
 )
 def test_each_event_kind_becomes_one_line(body: dict[str, Any], kind: str, text: str) -> None:
     event = parse_event(body, NOW)
+
     assert event is not None
-    assert (event.kind, event.text, event.who, event.repository) == (kind, text, "ann", "ann/shop")
+    assert event.kind == kind
+    assert event.text == text
+    assert event.who == "ann"
+    assert event.repository == "ann/shop"
     assert event.at_wall <= NOW
 
 
@@ -84,8 +88,12 @@ async def test_very_large_push_is_accepted() -> None:
     files = [f"services/shop/module{n:07}/handler.py" for n in range(25)]
     commits = [{"id": f"{n:040}", "added": files, "modified": files, "message": "one, of, many"} for n in range(10_500)]
     headers, raw = sign_delivery({**PUSH_EVENT, "commits": commits})
+
     assert 20_000_000 < len(raw) < 25 << 20
-    assert (await Webhook(WEBHOOK_SECRET, "", store.keep).handle_request(headers, raw)).body == {"new": True}
+
+    reply = await Webhook(WEBHOOK_SECRET, "", store.keep).handle_request(headers, raw)
+    assert reply.body == {"new": True}
+
     (event,) = store.events.values()
     assert event.text.startswith("10,500 commits")
 
@@ -94,33 +102,61 @@ async def test_signed_delivery_is_stored_once() -> None:
     store = EventStore()
     hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", store.keep)
     headers, raw = sign_delivery(PUSH_EVENT)
-    assert (await hook.handle_request(headers, raw)).body == {"new": True}
-    assert (await hook.handle_request({**headers, "X-GitHub-Delivery": "another"}, raw)).body == {"new": False}
+
+    first = await hook.handle_request(headers, raw)
+    redelivered = await hook.handle_request({**headers, "X-GitHub-Delivery": "another"}, raw)
+
+    assert first.body == {"new": True}
+    assert redelivered.body == {"new": False}
     assert len(store.events) == 1
-    assert (
-        await hook.handle_request(*sign_delivery({**PUSH_EVENT, "repository": {"full_name": "eve/shop"}}))
-    ).status == 204
-    assert (await hook.handle_request(*sign_delivery({"zen": "x"}))).status == 204
-    for wrong in (sign_delivery(PUSH_EVENT, "guessed"), (headers, raw + b" "), ({}, raw)):
+
+    # Other repositories and unknown events are ignored.
+    other_repository = {**PUSH_EVENT, "repository": {"full_name": "eve/shop"}}
+    for ignored in (other_repository, {"zen": "x"}):
+        reply = await hook.handle_request(*sign_delivery(ignored))
+        assert reply.status == 204
+    assert len(store.events) == 1
+
+
+async def test_delivery_without_a_valid_signature_is_refused() -> None:
+    store = EventStore()
+    hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", store.keep)
+    headers, raw = sign_delivery(PUSH_EVENT)
+    wrong_secret = sign_delivery(PUSH_EVENT, secret="guessed")
+    altered_body = (headers, raw + b" ")
+    unsigned = ({}, raw)
+
+    for delivery in (wrong_secret, altered_body, unsigned):
         with pytest.raises(ForbiddenError):
-            await hook.handle_request(*wrong)
+            await hook.handle_request(*delivery)
+    assert not store.events
+
+
+async def test_old_delivery_is_refused() -> None:
+    store = EventStore()
+    hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", store.keep)
     old = {
         **PULL_REQUEST["pull_request"],
         "merged_at": datetime.fromtimestamp(time.time() - 9 * 86400, UTC).isoformat(),
     }  # type: ignore[dict-item]
     with pytest.raises(ForbiddenError, match="too old"):
         await hook.handle_request(*sign_delivery({**PULL_REQUEST, "pull_request": old}))
-    assert len(store.events) == 1
+
+    assert not store.events
 
 
 async def test_rejected_or_other_repository_delivery_starts_no_review() -> None:
     started: list[PullRequest] = []
     webhook = Webhook(WEBHOOK_SECRET, "ann/shop", EventStore().keep, started.append)
     pull = {"number": 7, "head": {"sha": "c0ffee"}, "updated_at": "2020-01-01T00:00:00Z"}
+
     with pytest.raises(ForbiddenError, match="too old"):
         await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "opened", "pull_request": pull}))
+
     elsewhere = {"repository": {"full_name": "bob/shop"}, "action": "synchronize", "pull_request": pull}
-    assert (await webhook.handle_request(*sign_delivery(elsewhere))).status == 204
+    reply = await webhook.handle_request(*sign_delivery(elsewhere))
+    assert reply.status == 204
     assert not started
+
     await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "synchronize", "pull_request": pull}))
     assert started == [PullRequest(7, "c0ffee")]

@@ -27,24 +27,24 @@ _REQUEST_IDS = itertools.count(1)
 
 
 @dataclass
-class Bench:
-    """Mock actions for a chat context. Reverts and requests are recorded in `done`."""
+class FakeChat:
+    """Mock actions for a chat context. Reverts and requests are recorded in `calls`."""
 
     session: FakeSession = field(default_factory=FakeSession)
-    done: list[Any] = field(default_factory=list)
+    calls: list[Any] = field(default_factory=list)
 
     async def list_injected(self) -> list[str]:
         return ["kill on tikv1"]
 
     async def revert_all(self) -> str:
-        self.done.append("reverted")
+        self.calls.append("reverted")
         return "kill on tikv1: COMPLETE"
 
     async def figures(self) -> str:
         return "PASS uptime"
 
     async def record_request(self, asked: ChatRequest, allowed: bool) -> None:
-        self.done.append((asked.command, asked.who, allowed))
+        self.calls.append((asked.command, asked.who, allowed))
 
     @property
     def commands(self) -> SlashCommands:
