@@ -1,3 +1,3 @@
 """Fixtures for the report tests."""
 
-from tests.experiments.runs.campaigns import stage  # noqa: F401 - a fixture
+from tests.experiments.runs.campaigns import campaign_session  # noqa: F401 - a fixture
