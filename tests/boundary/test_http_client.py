@@ -19,6 +19,7 @@ DEADLINE_S = 60.0
 STATUS_LINE = b"HTTP/1.1 200 OK\r\n"
 RESPONSE = STATUS_LINE + b"Content-Length: 2\r\n\r\nab"
 CHUNKED = STATUS_LINE + b"Transfer-Encoding: chunked\r\n\r\n"
+HANG_UP = None
 
 
 @pytest.fixture
@@ -35,7 +36,7 @@ async def fetch(pool, url, method="GET"):
 
 @contextlib.asynccontextmanager
 async def serve_in_turn(*responses, bytewise=False):
-    """Yield a URL, and the number of the connection of each request. The server hangs up for a response of None."""
+    """Yield a URL, and the connection number of each request. Each request gets the next response, or HANG_UP."""
     waiting = list(responses)
     writers = []
     connection_numbers = []
@@ -45,7 +46,7 @@ async def serve_in_turn(*responses, bytewise=False):
         with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, OSError):
             while await reader.readuntil(b"\r\n\r\n"):
                 connection_numbers.append(writers.index(writer))
-                if (response := waiting.pop(0)) is None:
+                if (response := waiting.pop(0)) is HANG_UP:
                     return
                 for piece in [bytes([byte]) for byte in response] if bytewise else [response]:
                     writer.write(piece)
@@ -67,10 +68,15 @@ async def serve_in_turn(*responses, bytewise=False):
 )
 async def test_keep_alive_connection_is_reused(pool, response, bytewise):
     async with serve_in_turn(*[response] * 4, bytewise=bytewise) as (url, connection_numbers):
-        assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
+        assert await fetch(pool, url) == b"ab"
+        assert await fetch(pool, url) == b"ab"
+
         with contextlib.closing(probe.Connection(keep_alive=True)) as connection:
-            assert [(await connection.send_request(url, "/", DEADLINE_S))["status"] for _ in range(2)] == [200, 200]
-    assert connection_numbers == [0, 0, 1, 1]
+            for _ in range(2):
+                result = await connection.send_request(url, "/", DEADLINE_S)
+                assert result["status"] == 200
+
+    assert connection_numbers == [0, 0, 1, 1]  # one connection for the pool, and one for the probe
 
 
 async def test_a_body_without_a_length_ends_with_its_connection(pool):
@@ -85,15 +91,17 @@ async def test_unsolicited_response_is_not_taken_for_the_next(pool):
 
 
 async def test_get_is_retried_once_if_keep_alive_connection_closes(pool):
-    async with serve_in_turn(RESPONSE, None, RESPONSE, None, None) as (url, connection_numbers):
-        assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
+    async with serve_in_turn(RESPONSE, HANG_UP, RESPONSE, HANG_UP, HANG_UP) as (url, connection_numbers):
+        assert await fetch(pool, url) == b"ab"
+        assert await fetch(pool, url) == b"ab"  # succeeds on the retry
+
         with pytest.raises(HttpError, match="without sending a response"):
             await fetch(pool, url)
     assert connection_numbers == [0, 0, 1, 1, 2]
 
 
 async def test_post_is_never_retried(pool):
-    async with serve_in_turn(RESPONSE, None) as (url, connection_numbers):
+    async with serve_in_turn(RESPONSE, HANG_UP) as (url, connection_numbers):
         await fetch(pool, url)
         with pytest.raises(HttpError):
             await fetch(pool, url, "POST")
@@ -150,8 +158,14 @@ async def test_a_proxy_gets_a_plain_request_with_its_whole_url():
 
 def test_url_parser_escapes_the_request_line():
     assert parse_url("http://[::1]:80/a b?c=%2F").target == "/a%20b?c=%2F"
+
+
+def test_line_break_in_a_url_is_rejected():
     with pytest.raises(ValueError, match="not a valid address"):
         parse_url("http://host/\r\nA: b")
+
+
+def test_line_break_in_a_header_is_rejected():
     with pytest.raises(ValueError, match="header"):
         encode_request("GET", "/", "host", [("A", "b\r\nC: d")])
 

@@ -36,10 +36,8 @@ def test_invalid_json_raises_value_error(text: str) -> None:
 
 def test_cluster_json_is_decoded_unchanged() -> None:
     expected = {"id": 18446744073709551615, "t": 1_760_000_000_000_000_000, "x": [1.5, -3, None, True, {"a": "ü"}]}
-    assert (
-        decode_json('{"id":18446744073709551615,"t":1760000000000000000,"x":[1.5,-3,null,true,{"a":"ü"}]}', SMALL_CAP)
-        == expected
-    )
+    text = '{"id":18446744073709551615,"t":1760000000000000000,"x":[1.5,-3,null,true,{"a":"ü"}]}'
+    assert decode_json(text, SMALL_CAP) == expected
 
 
 def test_a_byte_order_mark_is_skipped() -> None:

@@ -106,6 +106,7 @@ def test_external_text_sends_no_terminal_escapes(pd: str) -> None:
         terminal.read_until("unavailable:", TIMEOUT_S)
         for _ in range(3):  # a client that asks again has finished with the last answer
             assert BOMBS_SENT.acquire(timeout=TIMEOUT_S)
+
         status = Path(f"/proc/{terminal.process.pid}/status")
         peak_rss_kb = int(re.findall(r"VmHWM:\s+(\d+)", status.read_text())[0]) if status.exists() else 0
         terminal.send(b"q")

@@ -20,7 +20,10 @@ def test_vault_reference_resolves_to_its_field(body: object) -> None:
         environ = {"VAULT_ADDR": url, "VAULT_TOKEN": "t0ken"}
         assert resolve_secret("vault:secret/data/chaos#pager", environ) == "pagerduty:abc12"
     (request,) = vault.asked
-    assert (request.method, request.path, request.headers["X-Vault-Token"]) == ("GET", "/v1/secret/data/chaos", "t0ken")
+
+    assert request.method == "GET"
+    assert request.path == "/v1/secret/data/chaos"
+    assert request.headers["X-Vault-Token"] == "t0ken"
     assert "abc12" not in clean_line("it went to pagerduty:abc12")
 
 
@@ -43,9 +46,12 @@ def test_file_and_env_references_resolve(tmp_path: Path) -> None:
     assert resolve_secret(f"secret:{tmp_path}/key") == "from a file"
     assert resolve_secret("env:KEY", {"KEY": "from outside"}) == "from outside"
     assert resolve_secret("json://x") == "json://x"
-    for unresolvable in ("env:KEY", "secret:/nowhere", "vault:x", "vault:secret/data/x#y"):
-        with pytest.raises(MissingSecretError):
-            resolve_secret(unresolvable, {})
+
+
+@pytest.mark.parametrize("reference", ["env:KEY", "secret:/nowhere", "vault:x", "vault:secret/data/x#y"])
+def test_unresolvable_reference_is_an_error(reference: str) -> None:
+    with pytest.raises(MissingSecretError):
+        resolve_secret(reference, {})
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

@@ -46,7 +46,7 @@ def test_every_encoding_gives_the_same_text(raw: bytes, tmp_path: Path) -> None:
         (gzip.compress(TEXT.encode())[:-9], "truncated gzip data"),
         (b"\x1f\x8bno gzip", "invalid gzip data"),
     ],
-    ids=range(5),
+    ids=["cp1252", "binary", "truncated UTF-16", "truncated gzip", "invalid gzip"],
 )
 def test_undecodable_file_is_refused(raw: bytes, message: str) -> None:
     with pytest.raises(ValueError, match=message):

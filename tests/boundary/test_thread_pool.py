@@ -37,6 +37,8 @@ def test_hung_calls_are_bounded_and_block_only_their_own_queue() -> None:
         await asyncio.sleep(0)
         try:
             assert sum(t.name.endswith("read_file") for t in threading.enumerate()) == MAX_THREADS_PER_FUNCTION
+
+            # Another function still gets a thread, and so does the same function during a revert.
             with pytest.raises(ValueError, match="invalid literal"):
                 await asyncio.to_thread(int, "x")
             with prioritize_revert():
@@ -51,4 +53,5 @@ def test_hung_calls_are_bounded_and_block_only_their_own_queue() -> None:
 @pytest.mark.thorough
 def test_a_command_exits_despite_a_hung_call() -> None:
     result = subprocess.run([sys.executable, "-c", HUNG_COMMAND], capture_output=True, timeout=120, check=False)
-    assert (result.returncode, result.stderr) == (0, b"")
+    assert result.returncode == 0
+    assert result.stderr == b""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import itertools
 from collections.abc import Iterator
 
 import pytest
@@ -99,13 +100,15 @@ async def test_hostile_metrics_page_is_a_source_error(first: bytes, repeated: by
 @pytest.mark.parametrize("first", [b"HTTP/1.1 " + b"2" * 200_000, b"\x00" * 70_000 + b"\n"], ids=["long", "zeros"])
 async def test_hostile_status_response_is_a_bad_answer(first: bytes) -> None:
     async with serve_bytes(first) as address:
-        assert (await probe.get(f"http://{address}", "/status", 5))["error"] == "BadAnswer"
+        result = await probe.get(f"http://{address}", "/status", 5)
+    assert result["error"] == "BadAnswer"
 
 
 async def test_truncated_keep_alive_response_is_an_error() -> None:
     async with serve_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc") as address:
         connection = probe.Connection(keep_alive=True)
-        assert (await connection.send_request(f"http://{address}", "/status", 5))["error"] == "BadAnswer"
+        result = await connection.send_request(f"http://{address}", "/status", 5)
+        assert result["error"] == "BadAnswer"
         connection.close()
 
 
@@ -128,6 +131,12 @@ def test_endless_command_output_is_truncated() -> None:
     with pytest.raises(EngineError, match="output rejected: more than 1 MB"):
         collect_output(print_endlessly(), COMMAND_OUTPUT, whole_s=60)
     assert chunks_read == 21  # The 21st chunk of 50 kB exceeds 1 MB.
+
+
+def test_endless_command_output_times_out() -> None:
     with pytest.raises(EngineError, match="more than 0s"):
-        collect_output(print_endlessly(), COMMAND_OUTPUT, whole_s=0)
+        collect_output(itertools.repeat(b"x" * 50_000), COMMAND_OUTPUT, whole_s=0)
+
+
+def test_command_output_at_the_limit_is_accepted() -> None:
     assert collect_output([b"a", b"b"], Cap(2), whole_s=60) == b"ab"

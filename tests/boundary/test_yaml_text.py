@@ -51,5 +51,9 @@ def test_invalid_yaml_is_a_one_line_error(text: str) -> None:
 def test_yaml_keeps_line_numbers_aliases_and_merges() -> None:
     value, node = decode_yaml("a: &a {b: 1}\nc:\n  <<: *a\n  d: 2\n", EXPERIMENT_FILE)
     assert value == {"a": {"b": 1}, "c": {"b": 1, "d": 2}}
-    assert node.value[1][0].start_mark.line == 1
+    key_c, _ = node.value[1]
+    assert key_c.start_mark.line == 1
+
+
+def test_empty_yaml_has_no_value_or_node() -> None:
     assert decode_yaml("", EXPERIMENT_FILE) == (None, None)

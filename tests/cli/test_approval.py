@@ -23,15 +23,21 @@ def test_ask_person_setting_refuses_noninteractive_run(line, tmp_path, monkeypat
     monkeypatch.chdir(tmp_path)
     (tmp_path / "config.toml").write_text("[safety]\nask_person = true")
     (tmp_path / "plan.json").write_text(json.dumps({"title": "Data", "experiments": [DATA_EXPERIMENT]}))
-    assert CliRunner().invoke(experiment, [*line.split(), "--sim"]).exit_code == ExitCode.REFUSED
-    assert "ask_person" in CliRunner().invoke(audit, ["show", "--json"]).output
+
+    result = CliRunner().invoke(experiment, [*line.split(), "--sim"])
+    audit_log = CliRunner().invoke(audit, ["show", "--json"]).output
+
+    assert result.exit_code == ExitCode.REFUSED
+    assert "ask_person" in audit_log
+
+
+def test_optional_approval_is_recorded_as_unconfirmed():
+    data_experiment = load_experiment(DATA_EXPERIMENT)
+    approver = experiment_files.ask_for_approval([data_experiment], required=False)
+    assert data_experiment.add_approver(approver).approved_by.endswith("not confirmed interactively")
 
 
 def test_approval_is_requested_only_when_needed():
-    data = load_experiment(DATA_EXPERIMENT)
-    assert data.add_approver(experiment_files.ask_for_approval([data], required=False)).approved_by.endswith(
-        "not confirmed interactively"
-    )
     assert experiment_files.ask_for_approval([load_experiment("domain-n-1")], required=True) == ""
 
 
@@ -40,6 +46,8 @@ def test_approval_follows_terminal_confirmation(monkeypatch):
     experiments = [load_experiment(DATA_EXPERIMENT)]
     monkeypatch.setattr(experiment_files, "_has_terminal", lambda: True)
     monkeypatch.setattr(click, "confirm", lambda *_, **__: answers.pop())
+
     assert experiment_files.ask_for_approval(experiments, required=True).endswith("at the terminal")
+
     with pytest.raises(CommandError, match="not approved"):
         experiment_files.ask_for_approval(experiments, required=True)

@@ -15,6 +15,7 @@ def test_a_brief_needs_no_approval_and_keeps_its_criteria(tmp_path, monkeypatch,
     document = yaml.safe_load(library.find_experiment("tier-client").read_text())
     document["extensions"][0] |= {"security": True, "success_criteria": ["logged_secrets = 0"]}
     (tmp_path / "own.yaml").write_text(yaml.safe_dump(document))
+
     assert run(["experiment", "brief", str(tmp_path / "own.yaml")]) == ExitCode.OK
     brief = capsys.readouterr().out
     assert "- logged_secrets = 0" in brief
@@ -26,6 +27,7 @@ def test_brief_works_with_missing_or_unusable_database(tmp_path, monkeypatch, ca
     assert run(["experiment", "brief", "tier-client"]) == ExitCode.OK
     brief = capsys.readouterr().out
     assert not (tmp_path / "console.db").exists()
+
     with contextlib.closing(sqlite3.connect(tmp_path / "console.db")) as connection:
         connection.execute("PRAGMA user_version=999")  # a schema from a future release
     assert run(["experiment", "brief", "tier-client"]) == ExitCode.OK

@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from console.cli.cluster import cluster
+from console.model.exit_codes import ExitCode
 
 COMMAND = [sys.executable, "-m", "console", "cluster", "test", "--sim"]
 
@@ -27,29 +28,30 @@ COMMAND = [sys.executable, "-m", "console", "cluster", "test", "--sim"]
 )
 def test_bad_request_is_refused_before_anything_starts(words: list[str], message: str) -> None:
     result = CliRunner().invoke(cluster, ["test", "--sim", *words])
-    assert (result.exit_code, message in result.output) == (2, True)
+    assert result.exit_code == ExitCode.USAGE
+    assert message in result.output
 
 
 @pytest.mark.thorough
 def test_dry_run_lists_a_quorum_failure() -> None:
     words = ["--stores", "6", "--zones", "2", "--dry-run", "--json"]
-    done = subprocess.run([*COMMAND, *words], capture_output=True, text=True, timeout=120, check=False)
-    results = {each["name"]: each["result"] for each in json.loads(done.stdout)["scenarios"]}
-    assert (done.returncode, results["store-kill"], results["tidb-kill"], results["zone-kill"]) == (
-        1,
-        None,
-        "SKIP",
-        "FAIL",
-    )
+    result = subprocess.run([*COMMAND, *words], capture_output=True, text=True, timeout=120, check=False)
+    verdicts = {each["name"]: each["result"] for each in json.loads(result.stdout)["scenarios"]}
+
+    assert result.returncode == ExitCode.CHECK_FAILED
+    assert verdicts["store-kill"] is None
+    assert verdicts["tidb-kill"] == "SKIP"
+    assert verdicts["zone-kill"] == "FAIL"
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("option", ["--dry-run", "--yes"])
 def test_missing_load_tool_is_reported_before_any_fault(option: str) -> None:
     words = [option, "--only", "store-kill", "--load", "./no-such-tool run"]
-    done = subprocess.run([*COMMAND, *words], capture_output=True, text=True, timeout=120, check=False)
-    assert (done.returncode, "./no-such-tool was not found" in done.stderr) == (6, True)
-    assert "kill on the busiest store" in done.stdout + done.stderr
+    result = subprocess.run([*COMMAND, *words], capture_output=True, text=True, timeout=120, check=False)
+    assert result.returncode == ExitCode.NOT_RUN
+    assert "./no-such-tool was not found" in result.stderr
+    assert "kill on the busiest store" in result.stdout + result.stderr
 
 
 @pytest.mark.thorough
@@ -57,14 +59,18 @@ def test_interrupt_reverts_and_still_reports(tmp_path: Path) -> None:
     words = ["--speed", "2", "--yes", "--json", "--only", "store-kill,store-pause", "--html", str(tmp_path / "r.html")]
     with subprocess.Popen([*COMMAND, *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
+            # Interrupt the second scenario while its fault is active.
             next(line for line in process.stderr if "injected" in line and "pause" in line)
             process.send_signal(signal.SIGINT)
             output, _ = process.communicate(timeout=120)
         finally:
             process.kill()
     report = json.loads(output)
-    assert (process.returncode, report["stopped"], report["result"]) == (130, "interrupted", "INCONCLUSIVE")
+    assert process.returncode == ExitCode.INTERRUPTED
+    assert report["stopped"] == "interrupted"
+    assert report["result"] == "INCONCLUSIVE"
     assert [each["result"] for each in report["scenarios"]] == ["PASS", "INCONCLUSIVE"]
     assert "The test stopped early: interrupted" in (tmp_path / "r.html").read_text()
+
     audit = subprocess.run([*COMMAND[:3], "audit", "list"], capture_output=True, text=True, timeout=60, check=True)
     assert "cluster-test" in audit.stdout

@@ -89,6 +89,7 @@ def test_launcher_ignores_package_in_working_directory(tmp_path: Path) -> None:
     (tmp_path / "console" / "__init__.py").touch()
     launcher = Path(sys.executable).with_name("chaos-console")
     result = subprocess.run([launcher, "--version"], cwd=tmp_path, capture_output=True, text=True, check=False)
+
     assert result.stdout.startswith("chaos-console, version"), result.stderr
 
 
@@ -97,7 +98,8 @@ def test_launcher_ignores_package_in_working_directory(tmp_path: Path) -> None:
 def test_lab_without_an_engine_is_a_one_line_error(command: str) -> None:
     """Docker Compose would print eighty lines."""
     result = run_console(command, DOCKER_HOST="unix:///no/such.sock")
-    assert (result.returncode, result.stdout) == (ExitCode.UNREACHABLE, "")
+    assert result.returncode == ExitCode.UNREACHABLE
+    assert result.stdout == ""
     (line,) = result.stderr.strip().splitlines()
     assert line.startswith("chaos-console: no Docker engine is available: ")
 
@@ -122,6 +124,7 @@ def test_bad_settings_file_is_a_one_line_error(tmp_path: Path) -> None:
     path = tmp_path / "bad.toml"
     path.write_text("[observe]\npoll='x'\n")
     result = run_console("status", "--pd", "127.0.0.1:1", CHAOS_CONSOLE_CONFIG=str(path))
+
     assert result.returncode == ExitCode.USAGE
     assert "observe.poll" in result.stderr
     assert str(path) in result.stderr
@@ -194,7 +197,7 @@ def test_light_command_imports_no_heavy_module() -> None:
 
 
 def test_dumb_terminal_is_a_one_line_error() -> None:
-    done = run_console("run", "--sim", TERM="dumb")
-    assert done.returncode == ExitCode.USAGE
-    assert "TERM=dumb" in done.stderr
-    assert done.stderr.count("\n") == 1
+    result = run_console("run", "--sim", TERM="dumb")
+    assert result.returncode == ExitCode.USAGE
+    assert "TERM=dumb" in result.stderr
+    assert result.stderr.count("\n") == 1

@@ -34,6 +34,7 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
     values, env = tmp_path / "values.yaml", tmp_path / "values.env"
     values.write_text("configuration: {port: 1, host: here}\nsecrets: {shop: {token: filed}}\n")
     env.write_text("# a comment\nFROM_FILE=after\n")
+
     fields = build_runtime_fields(
         RuntimeArgs(variables=["port:int=7", "name=x"], var_files=[str(values), str(env)], dry="pause", fail_fast=True)
     )
@@ -41,12 +42,13 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
     assert fields["variables"]["secrets"] == {"shop": {"token": "filed"}}
     assert os.environ["FROM_FILE"] == "after"
     assert fields["variables"]["words"][:2] == ["--var port:int=7", "--var name=x"]
-    assert (fields["dry"], fields["fail_fast"], fields["hypothesis"], fields["rollbacks"]) == (
-        "pause",
-        True,
-        None,
-        None,
-    )
+    assert fields["dry"] == "pause"
+    assert fields["fail_fast"] is True
+    assert fields["hypothesis"] is None
+    assert fields["rollbacks"] is None
+
+
+def test_runtime_fields_are_unset_by_default() -> None:
     assert set(build_runtime_fields(RuntimeArgs()).values()) == {None}
 
 
@@ -71,14 +73,15 @@ def test_unavailable_variable_or_file_is_a_one_line_error(
         Path(file).write_text(content)
     with pytest.raises(CommandError, match=r"(?s)^[^\n]*$") as failed:
         build_runtime_fields(RuntimeArgs(variables=variables, var_files=files))
+
     assert message in failed.value.message
     assert failed.value.exit_code == ExitCode.USAGE
 
 
 def validate_file(file: Path, *words: str) -> tuple[int, str]:
     """Run `experiment validate` and return its exit code and output."""
-    done = CliRunner().invoke(experiment, ["validate", str(file), *words], standalone_mode=False)
-    return done.return_value, done.output
+    result = CliRunner().invoke(experiment, ["validate", str(file), *words], standalone_mode=False)
+    return result.return_value, result.output
 
 
 @pytest.mark.thorough
@@ -88,8 +91,12 @@ def test_validate_reports_console_and_chaostoolkit_problems(tmp_path: Path) -> N
     file.write_text(EXPERIMENT_FILE)
     assert validate_file(file)[0] == ExitCode.OK
     assert validate_file(file, "--var", "settle=2.5")[0] == ExitCode.OK
+
     code, output = validate_file(file, "--var", "settle=long")
-    assert (code, "method/0/pauses: before and after must be numbers of seconds" in output) == (ExitCode.USAGE, True)
+    assert code == ExitCode.USAGE
+    assert "method/0/pauses: before and after must be numbers of seconds" in output
+
+    # Add one mistake for each validator.
     file.write_text(
         EXPERIMENT_FILE.replace('path: "true"', "path: no-such-command").replace("blast_radius", "blast_radios")
     )

@@ -64,6 +64,7 @@ def start_process(*command: str, **options: object) -> Iterator[subprocess.Popen
 def test_a_command_under_nohup_is_ended_by_sigterm_but_not_by_sighup(words: tuple[str, ...], code: int) -> None:
     with start_process("nohup", sys.executable, "-u", "-m", "console", *words) as process:
         assert process.stdout.readline()
+
         os.killpg(process.pid, signal.SIGHUP)
         with pytest.raises(subprocess.TimeoutExpired):
             process.wait(2)
@@ -82,7 +83,8 @@ def test_the_app_inherits_the_disposition(launcher: tuple[str, ...], expected: s
 @pytest.mark.thorough
 def test_a_second_sighup_does_not_interrupt_the_cleanup() -> None:
     with start_process(*WITH_DEFAULT_SIGHUP, sys.executable, "-c", SLOW_CLEANUP) as process:
-        assert (process.stdout.read().strip(), process.wait()) == ("reverted", SIGHUP_EXIT)
+        assert process.stdout.read().strip() == "reverted"
+        assert process.wait() == SIGHUP_EXIT
 
 
 @pytest.mark.thorough
@@ -96,6 +98,7 @@ def test_a_closed_terminal_ends_the_command_and_reverts_its_fault(tmp_path: Path
     ):
         os.close(device)
         assert os.read(terminal, 1)
+
         wait_until(lambda: database.exists() and "verified" in map_states(database).values(), "fault", TIMEOUT_S)
         os.close(terminal)
         os.killpg(process.pid, signal.SIGHUP)
@@ -118,4 +121,5 @@ async def test_signal_after_a_failed_write_does_not_cancel_the_revert(monkeypatc
     monkeypatch.setattr(inject, "_end_watch", revert_during_signal)
     watch = asyncio.create_task(inject._inject_and_watch(Mock(), Mock(), as_json=False))
     await asyncio.wait([watch])
+
     assert finished_reverts == ["watch stopped"]

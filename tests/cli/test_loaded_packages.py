@@ -68,9 +68,10 @@ def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
     with serve_cluster(tmp_path, speed=3) as served:
         for words, allowed in PACKAGES_BY_COMMAND.items():
             command = [sys.executable, "-c", RUN_AND_LIST, *words.split()]
-            done = subprocess.run(command, cwd=ROOT, env=served.env, capture_output=True, text=True, check=True)
-            code, modules = json.loads(done.stdout.splitlines()[-1])
-            assert code in (0, 1), done.stderr  # `status` exits with 1 while the cluster is degraded.
+            result = subprocess.run(command, cwd=ROOT, env=served.env, capture_output=True, text=True, check=True)
+            code, modules = json.loads(result.stdout.splitlines()[-1])
+
+            assert code in (0, 1), result.stderr  # `status` exits with 1 while the cluster is degraded.
             assert {name.split(".")[1] for name in modules if name.startswith("console.")} <= allowed, words
             libraries = {name.split(".")[0] for name in modules}
             assert not libraries & HEAVY_LIBRARIES, words

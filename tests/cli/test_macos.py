@@ -23,21 +23,21 @@ def run_on_macos(tmp_path):
 
 
 def test_a_simulated_cluster_is_healthy(run_on_macos):
-    done = run_on_macos("status", "--sim")
-    assert "GREEN" in done.stdout, done.stderr
+    result = run_on_macos("status", "--sim")
+    assert "GREEN" in result.stdout, result.stderr
 
 
 def test_a_cluster_is_watched_through_pd(run_on_macos):
     with SimServer() as server:
-        done = run_on_macos("status", "--pd", ",".join(server.addresses.pd.values()))
-    assert "GREEN" in done.stdout, done.stderr
+        result = run_on_macos("status", "--pd", ",".join(server.addresses.pd.values()))
+    assert "GREEN" in result.stdout, result.stderr
 
 
 def test_the_watchdog_reverts_a_fault(run_on_macos):
     with SimServer() as server:
         engine_option = ("--docker-host", server.addresses.docker_host)
-        done = run_on_macos("inject", "kill", "tikv1", "--duration", "2", *engine_option)
-        assert done.returncode == 0, done.stderr
+        result = run_on_macos("inject", "kill", "tikv1", "--duration", "2", *engine_option)
+        assert result.returncode == 0, result.stderr
         while not (reverts := [row for row in read_audit(run_on_macos) if "watchdog" in row.values()]):
             time.sleep(0.5)
     assert "complete" in str(reverts).lower()
@@ -48,11 +48,11 @@ def read_audit(run):
 
 
 def test_a_demo_is_recorded(run_on_macos, tmp_path):
-    done = run_on_macos("demo", "--record", str(tmp_path / "demo.cast"), "--seed", "1")
-    assert done.returncode == 0, done.stderr
+    result = run_on_macos("demo", "--record", str(tmp_path / "demo.cast"), "--seed", "1")
+    assert result.returncode == 0, result.stderr
 
 
 def test_local_says_that_it_needs_linux(run_on_macos):
-    done = run_on_macos("status", "--local")
-    (line,) = done.stderr.splitlines()
+    result = run_on_macos("status", "--local")
+    (line,) = result.stderr.splitlines()
     assert "--local requires Linux" in line

@@ -19,9 +19,12 @@ def test_model_alias_is_resolved(configured, resolved):
     assert build_model_settings(DiagnoseSettings(model=configured)).model == resolved
 
 
-def test_the_last_request_is_printed(capsys):
+def test_last_request_fails_if_none_was_saved(capsys):
     assert run(["diagnose", "--last-request"]) == ExitCode.NOT_RUN
     assert "no saved model request" in capsys.readouterr().err
+
+
+def test_the_last_request_is_printed(capsys):
     folder = get_state_dir() / PROMPTS_FOLDER / "flight"
     save_prompt(folder, "1", {"model": "m"}, SimpleNamespace(components=["tikv0"]))
     save_tool_calls(folder, "1", [])

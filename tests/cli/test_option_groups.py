@@ -37,7 +37,8 @@ def find_untyped_options(command: click.Command) -> set[str]:
 def test_every_command_declares_its_options() -> None:
     commands = [command for command in walk_commands(cli) if command.callback]
     assert {"inject", "resume", "notarize"} <= {command.name for command in commands}
-    assert [(command.name, untyped) for command in commands if (untyped := find_untyped_options(command))] == []
+    for command in commands:
+        assert find_untyped_options(command) == set(), command.name
 
 
 def test_catch_all_keywords_do_not_declare_an_option() -> None:
@@ -53,7 +54,10 @@ def test_each_group_arrives_as_one_struct() -> None:
         return cluster_args, application_args
 
     cluster, application = command.main(["--seed=7", "--kube", "--check=true", "--", "shop"], standalone_mode=False)
-    assert (cluster.seed, cluster.platform["kube"], cluster.names_cluster) == (7, "", True)
+    assert cluster.seed == 7
+    assert cluster.platform["kube"] == ""
+    assert cluster.names_cluster is True
     assert application == ApplicationArgs(check="true", program=("shop",))
+
     cluster, _ = command.main(["--seed=7"], standalone_mode=False)
     assert not cluster.names_cluster

@@ -46,11 +46,12 @@ def list_commands(command: click.Command, words: list[str]) -> Iterator[str]:
     "line", RELEASED_COMMANDS, ids=lambda line: " ".join(w for w in line.split() if w.islower())[:60]
 )
 def test_released_command_keeps_its_options(line: str) -> None:
-    parts = line.split()[1:]
-    words = [w for w in parts if not w.startswith("-") and w == w.lower()]
+    released = line.split()[1:]
+    words = [w for w in released if not w.startswith("-") and w == w.lower()]
     command = find_command(words)
-    now = describe_command(words, command).split()[1:]
-    missing = set(parts) - set(now)
+    current = describe_command(words, command).split()[1:]
+    missing = set(released) - set(current)
+
     assert not missing, f"{' '.join(words)} no longer takes {', '.join(sorted(missing))}"
 
 

@@ -42,5 +42,6 @@ def test_a_failing_route_does_not_keep_the_report_from_the_next(tmp_path):
 
 
 def test_report_with_a_failed_gate_is_not_sent(tmp_path):
-    assert "a mandatory gate did not pass" in send_to_files(tmp_path, gate_passed=False)[1]
+    _, lead_message = send_to_files(tmp_path, gate_passed=False)
+    assert "a mandatory gate did not pass" in lead_message
     assert not (tmp_path / "lead").exists()

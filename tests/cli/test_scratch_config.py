@@ -66,8 +66,11 @@ def test_store_config_is_passed_without_paths_and_addresses(up: Up, specs: list[
     content = TIKV_TOML.replace("\n", "\r\n").encode(encoding)
     code, errors = up("--config", content, "--set", "raftstore.apply-pool-size=1")
     config = tomllib.loads(specs[0].format_config("tikv2"))
-    assert (code, config["raftstore"]) == (ExitCode.OK, {"raft-log-gc-count-limit": 137, "apply-pool-size": 1})
-    assert (config["server"], config["storage"]["block-cache"]) == ({"labels": {"zone": "z1"}}, {"capacity": "256MB"})
+
+    assert code == ExitCode.OK
+    assert config["raftstore"] == {"raft-log-gc-count-limit": 137, "apply-pool-size": 1}
+    assert config["server"] == {"labels": {"zone": "z1"}}
+    assert config["storage"]["block-cache"] == {"capacity": "256MB"}
     assert ": server.addr, storage.data-dir, security.ca-path\n" in errors
     assert 'server.labels."topology.io/rack"' in errors
 
@@ -88,8 +91,10 @@ def test_pd_config_is_passed_without_unsupported_settings(up: Up, specs: list[Sc
         ("--config", b"server_configs:\n  tikv:\n", "not TOML"),
         ("--config", b"PK\x03\x04\xff", "a zip archive"),
     ],
-    ids=range(5),
+    ids=["PD config for TiKV", "TiKV config for PD", "cp1252", "YAML", "zip"],
 )
 def test_invalid_config_file_is_rejected_with_reason(up: Up, option: str, content: bytes, cause: str) -> None:
     code, errors = up(option, content)
-    assert (code, cause in errors, errors.count("\n")) == (ExitCode.USAGE, True, 1), errors
+    assert code == ExitCode.USAGE, errors
+    assert cause in errors
+    assert errors.count("\n") == 1

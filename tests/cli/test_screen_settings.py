@@ -35,12 +35,8 @@ def test_settings_mistake_is_one_line_with_the_file(screen: ScreenSettings, mess
 
 
 def test_valid_screen_settings_pass() -> None:
-    assert (
-        find_mistake(
-            ScreenSettings(theme="mono", columns=["pd", "beat"], keys={"diagnose": "d,f5", "kill": "ctrl+r,f12"})
-        )
-        == ""
-    )
+    screen = ScreenSettings(theme="mono", columns=["pd", "beat"], keys={"diagnose": "d,f5", "kill": "ctrl+r,f12"})
+    assert find_mistake(screen) == ""
 
 
 def test_revert_ignores_bad_screen_settings(capfd: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,7 @@
-"""Test sequences of commands against a long-running simulated cluster."""
+"""Test sequences of commands against a long-running simulated cluster.
+
+`run_command` runs the CLI in a subprocess. With `home="elsewhere"` it uses a second data directory and journal.
+"""
 
 import json
 import re
@@ -34,12 +37,18 @@ def run_command(server, tmp_path):
     run_in_home("revert", with_engine=False)
 
 
+def inject_into_tikv1(run_command, fault, home="home"):
+    result = run_command("inject", fault, "tikv1", "--duration", "300", home=home)
+    assert result.returncode == ExitCode.OK, result.stderr
+
+
 def test_incident_is_marked_injected_only_if_in_local_journal(run_command):
-    assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
+    inject_into_tikv1(run_command, "kill")
     for home, is_injected in (("home", True), ("elsewhere", False)):
         listed = json.loads(run_command("incidents", "--wait", "1", "--json", home=home).stdout)
         assert {i["component"]: i["injected"] for i in listed}["tikv1"] is is_injected
     head, *rows = run_command("incidents", "--wait", "1").stdout.splitlines()
+
     assert head.endswith("INJECTED")
     assert next(row for row in rows if "tikv1" in row).endswith("yes")
 
@@ -49,15 +58,20 @@ def test_incident_is_marked_injected_only_if_in_local_journal(run_command):
 async def test_short_command_does_not_record_and_defers_tickets_to_console(
     run_command, tmp_path, command, is_console_open
 ):
-    assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
+    inject_into_tikv1(run_command, "kill")
     if is_console_open:
         db = await Database.open(tmp_path / "home" / "console.db")
         ((lab,),) = await db.fetch_rows("SELECT DISTINCT lab FROM injections", ())
         await acquire_lease(db, lab, CONSOLE_LEASE, holder="a console", seconds=300)
         await db.close()
-    assert run_command(command, "--wait", "3").returncode == ExitCode.CHECK_FAILED
+
+    result = run_command(command, "--wait", "3")
+
+    assert result.returncode == ExitCode.CHECK_FAILED
     assert list(tmp_path.glob("home/records/*.jsonl*")) == []
-    assert bool(json.loads(run_command("tickets", "list", "--json", with_engine=False).stdout)) is not is_console_open
+
+    tickets = json.loads(run_command("tickets", "list", "--json", with_engine=False).stdout)
+    assert bool(tickets) == (not is_console_open)
 
 
 HOUR_S = 3600
@@ -69,12 +83,17 @@ def find_store_incident(run_command):
 
 
 async def test_existing_incident_gets_start_time_from_journal(run_command, tmp_path):
-    assert run_command("inject", "pause", "tikv1", "--duration", "300").returncode == 0
+    inject_into_tikv1(run_command, "pause")
+
+    # Backdate the injection by three hours.
     db = await Database.open(tmp_path / "home" / "console.db")
     await db.execute("UPDATE injections SET began_wall = began_wall - ?", (3 * HOUR_S,))
     await db.close()
+
     incident = find_store_incident(run_command)
-    assert (incident["found"], incident["dated"], incident["ago_s"] // HOUR_S) == (True, True, 3)
+    assert incident["found"] is True
+    assert incident["dated"] is True
+    assert incident["ago_s"] // HOUR_S == 3
     assert re.search(r" \d{5}s ago ", run_command("incidents", "--wait", "2").stdout)
     assert "tikv1 has been paused for 3h." in run_command("diagnose", "--wait", "2").stdout
     assert "tikv1 has been paused for 3h." in run_command("ask", "what is wrong?").stdout
@@ -83,7 +102,9 @@ async def test_existing_incident_gets_start_time_from_journal(run_command, tmp_p
 @pytest.mark.parametrize("is_console_open", [False, True])
 async def test_existing_incident_gets_start_time_from_open_console_ticket(run_command, tmp_path, is_console_open):
     """The fault is in another journal. Without a console, the ticket may be that of an earlier occurrence."""
-    assert run_command("inject", "pause", "tikv1", "--duration", "300", home="elsewhere").returncode == 0
+    inject_into_tikv1(run_command, "pause", home="elsewhere")
+
+    # Open a ticket for the incident, and backdate it by three hours.
     run_command("incidents", "--wait", "3")
     db = await Database.open(tmp_path / "elsewhere" / "console.db")
     ((lab,),) = await db.fetch_rows("SELECT lab FROM injections", ())
@@ -94,10 +115,13 @@ async def test_existing_incident_gets_start_time_from_open_console_ticket(run_co
     if is_console_open:
         await acquire_lease(db, lab, CONSOLE_LEASE, holder="a console", seconds=300)
     await db.close()
+
     incident = find_store_incident(run_command)
     answer = run_command("ask", "--ticket", ticket, "what happened?").stdout
+
     assert run_command("revert", with_engine=False, home="elsewhere").returncode == 0
-    assert (incident["found"], incident["dated"]) == (True, is_console_open)
+    assert incident["found"] is True
+    assert incident["dated"] == is_console_open
     assert incident["ago_s"] // HOUR_S == (3 if is_console_open else 0)
     assert f"tikv1 has been paused for {'3h' if is_console_open else 'at least'}" in answer
     assert "As of" not in answer
@@ -105,20 +129,23 @@ async def test_existing_incident_gets_start_time_from_open_console_ticket(run_co
 
 def test_a_local_model_answers_after_the_rules_and_its_request_is_saved(run_command, server):
     get_config_path().write_text(f"[diagnose]\nbase_url = '{server.addresses.anthropic}'\n")
-    assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
+    inject_into_tikv1(run_command, "kill")
     heads = [line for line in run_command("diagnose").stdout.splitlines() if " on tikv1, " in line]
     assert [head.partition(":")[0] for head in heads] == ["rules", "local-model"]
-    assert (
-        "response_format" in json.loads(run_command("diagnose", "--last-request", with_engine=False).stdout)["request"]
-    )
+
+    saved = json.loads(run_command("diagnose", "--last-request", with_engine=False).stdout)
+    assert "response_format" in saved["request"]
 
 
 def test_rule_diagnosis_remains_if_the_model_fails(run_command):
     get_config_path().write_text("[diagnose]\nbase_url = 'http://127.0.0.1:1'\n")
-    assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
+    inject_into_tikv1(run_command, "kill")
     failed = run_command("diagnose", "--json")
     answer = json.loads(failed.stdout)
-    assert (failed.returncode, answer["author"], answer["component"]) == (ExitCode.CHECK_FAILED, "rules", "tikv1")
+
+    assert failed.returncode == ExitCode.CHECK_FAILED
+    assert answer["author"] == "rules"
+    assert answer["component"] == "tikv1"
     assert "is unreachable" in answer["model_error"]
     assert answer["model_error"] in failed.stderr
 
@@ -127,6 +154,7 @@ def test_logs_are_searched_on_request_and_the_output_says_so(run_command, server
     searched = run_command("search", "--logs", "--json", "versioninfo")
     assert {f["where"] for f in json.loads(searched.stdout)} == {"log"}
     assert "log lines of" in searched.stderr
+
     for options in ((), ("--pd", server.addresses.pd["pd0"])):
         without = run_command("search", *options, "versioninfo", with_engine=False)
         assert without.returncode == ExitCode.CHECK_FAILED
@@ -135,22 +163,33 @@ def test_logs_are_searched_on_request_and_the_output_says_so(run_command, server
 
 
 def test_a_disarmed_console_refuses_an_experiment_before_its_baseline(run_command):
+    # Reverting all faults disarms the console.
     assert run_command("inject", "cpu", "tikv1").returncode == 0
     assert run_command("revert", with_engine=False).returncode == 0
+
     refused = run_command("experiment", "run", "domain-n-1")
-    assert (refused.returncode, refused.stdout) == (ExitCode.REFUSED, "")
+    assert refused.returncode == ExitCode.REFUSED
+    assert refused.stdout == ""
     assert all(part in refused.stderr for part in ("DISARMED", "`chaos-console arm REASON`", "press A"))
+
     as_json = run_command("experiment", "run", "domain-n-1", "--json")
-    assert (as_json.returncode, json.loads(as_json.stdout)) == (ExitCode.REFUSED, [])
+    assert as_json.returncode == ExitCode.REFUSED
+    assert json.loads(as_json.stdout) == []
+
+    # No run is stored, and both refusals are audited.
     assert json.loads(run_command("experiment", "runs", "--json", with_engine=False).stdout) == []
+
     rows = json.loads(run_command("audit", "list", "--action", "refused", "--json", with_engine=False).stdout)
-    assert ["DISARMED" in str(row) for row in rows] == [True, True]
+    assert len(rows) == 2
+    assert all("DISARMED" in str(row) for row in rows)
 
 
 def test_regions_are_listed_and_a_dead_store_fails_the_check(run_command):
     healthy = run_command("regions")
-    assert (healthy.returncode, len(healthy.stdout.splitlines())) == (0, 13)  # a header and 12 regions
-    assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
+    assert healthy.returncode == 0
+    assert len(healthy.stdout.splitlines()) == 13  # a header and 12 regions
+
+    inject_into_tikv1(run_command, "kill")
     degraded = run_command("regions", "--json")
     assert degraded.returncode == ExitCode.CHECK_FAILED
     assert {region["peers"]["tikv1"] for region in json.loads(degraded.stdout)["regions"]} == {"down"}

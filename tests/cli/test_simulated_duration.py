@@ -22,8 +22,12 @@ def test_fast_simulation_reverts_before_the_real_time_deadline(
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     # Disable the real-time deadline, so that only simulated time can end the fault.
     monkeypatch.setattr("console.faults.revert_scheduler.is_expired", lambda *_: False)
-    assert run_command(["inject", "pause", "tikv1", "--sim", "--watch", "--speed", "5", "--for", "10s", "--json"]) == 0
+
+    code = run_command(["inject", "pause", "tikv1", "--sim", "--watch", "--speed", "5", "--for", "10s", "--json"])
+
+    assert code == 0
     (injection,) = json.loads(capsys.readouterr().out)
     assert injection["state"] == "reverted"
+
     with closing(sqlite3.connect(tmp_path / "console.db")) as db:
         assert DURATION_OVER in "".join(db.iterdump())

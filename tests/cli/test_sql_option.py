@@ -22,7 +22,8 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize("address", [None, "127.0.0.1:4000", "[::1]:4000", "tidb_lb-1.db.svc:65535"])
 def test_option_overrides_only_the_address(address: str | None) -> None:
     sql = build_options(ClusterArgs(sql=address)).settings.sql
-    assert (sql.address, sql.user) == (address or "lb.internal:3390", "bench")
+    assert sql.address == (address or "lb.internal:3390")
+    assert sql.user == "bench"
 
 
 @pytest.mark.parametrize(

@@ -43,11 +43,11 @@ def open_closed_pipe() -> Iterator[int]:
 def run_console(*words: str, stdout: Any, **more: Any) -> tuple[int, str]:
     """Run the console and return its exit code and standard error."""
     env = {**os.environ, "PYTHONPATH": str(ROOT), "DOCKER_HOST": "unix:///nowhere.sock"}
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "console", *words], stdout=stdout, stderr=subprocess.PIPE, text=True, env=env,
         timeout=60, check=False, stdin=subprocess.DEVNULL, **more,
     )  # fmt: skip
-    return done.returncode, done.stderr
+    return result.returncode, result.stderr
 
 
 @pytest.mark.thorough
@@ -69,7 +69,8 @@ async def test_failed_revert_keeps_its_exit_code_without_stdout() -> None:
     await db.close()
     for open_unwritable in (open_full_disk, open_closed_pipe):
         with open_unwritable() as stdout:
-            assert run_console("revert", "--json", stdout=stdout)[0] == ExitCode.UNREACHABLE
+            code, _ = run_console("revert", "--json", stdout=stdout)
+        assert code == ExitCode.UNREACHABLE
 
 
 @pytest.mark.thorough
@@ -78,7 +79,8 @@ def test_open_file_limit_is_a_one_line_error() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
 
     code, stderr = run_console("status", "--sim", stdout=subprocess.DEVNULL, preexec_fn=limit_open_files)
-    assert (code, stderr.count("\n")) == (ExitCode.NOT_RUN, 1), stderr
+    assert code == ExitCode.NOT_RUN, stderr
+    assert stderr.count("\n") == 1, stderr
     assert "Too many open files; the open file limit is 20" in stderr
 
 
@@ -91,9 +93,11 @@ def test_unencodable_characters_are_replaced(environ: dict[str, str]) -> None:
     """The report of the run is written in UTF-8 whatever the terminal's encoding."""
     words = [sys.executable, "-m", "console", "demo", "--auto", "--sim", "--seed", "1"]
     env = {**os.environ, "PYTHONPATH": str(ROOT), **environ}
-    done = subprocess.run(words, env=env, capture_output=True, timeout=120, check=False, stdin=subprocess.DEVNULL)
-    assert (done.returncode, done.stderr) == (0, b"")
-    assert b"type yes component yes" in done.stdout
+    result = subprocess.run(words, env=env, capture_output=True, timeout=120, check=False, stdin=subprocess.DEVNULL)
+
+    assert result.returncode == 0
+    assert result.stderr == b""
+    assert b"type yes component yes" in result.stdout
     assert any("✓" in path.read_text(encoding="utf-8") for path in get_state_dir().rglob("*.md"))
 
 
@@ -105,5 +109,7 @@ def test_ascii_stream_still_redacts_secrets() -> None:
         " sys.stdout, sys.stderr = open_standard_streams(); click.echo('✓ hunter22')"
     )
     env = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONIOENCODING": "ascii"}
-    done = subprocess.run([sys.executable, "-c", code], env=env, capture_output=True, text=True, check=True, timeout=60)
-    assert done.stdout == "yes [redacted]\n"
+    result = subprocess.run(
+        [sys.executable, "-c", code], env=env, capture_output=True, text=True, check=True, timeout=60
+    )
+    assert result.stdout == "yes [redacted]\n"

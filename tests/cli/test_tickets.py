@@ -23,16 +23,21 @@ def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monk
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     monkeypatch.setattr(fault_times, "list_fault_times", list_faults)
     asyncio.run(add_tickets())
+
     assert run(["tickets", "list"]) == 0
     marks = {line.split()[0]: line.split()[-1] for line in capsys.readouterr().out.splitlines()}
     assert marks == {"ID": "INJECTED", "T1": "yes", "T2": "-"}
+
     assert run(["tickets", "show", "T1"]) == 0
     shown = capsys.readouterr().out
     assert "injected   yes" in shown
     assert "kill" not in shown
+
     assert run(["tickets", "list", "--json"]) == 0
     assert {t["id"]: t["injected"] for t in json.loads(capsys.readouterr().out)} == {"T1": True, "T2": False}
+
     for command in ("show", "ack"):
         assert run(["tickets", command, "T1", "--json"]) == 0
         ticket = json.loads(capsys.readouterr().out)
-        assert (ticket["injected"], ticket["injection"]) == (True, "")
+        assert ticket["injected"] is True
+        assert ticket["injection"] == ""

@@ -47,21 +47,24 @@ def test_spof_and_the_guard_agree_about_a_site(
     monkeypatch.setenv("CHAOS_CONSOLE_CONFIG", str(config))
     monkeypatch.setattr("console.faults.injection_planner.REPLICA_WAIT_S", 0)
     with SimServer(seed=1, stores=len(sites), target=100) as server:
+        # Label the stores and set the placement rules.
         call_pd(server, "/config", {"location-labels": "Site,host"})
         stores = sorted((row["store"] for row in call_pd(server, "/stores")["stores"]), key=lambda s: s["address"])
         for store, site in zip(stores, sites, strict=True):
             call_pd(server, f"/store/{store['id']}/label", {"SITE": site})
         for rule in rules:
             call_pd(server, "/config/rule", rule)
+
         engine = ("--docker-host", server.addresses.docker_host)
 
         assert run(["spof", "--json", *engine]) == int(is_single_point)
         points = [point["what"] for point in json.loads(capfd.readouterr().out)["single_points"]]
         assert points == (["site=a"] if is_single_point else [])
+
+        # The guard refuses to kill site a only if it is a single point of failure.
         targets = ",".join(f"tikv{number}" for number, site in enumerate(sites) if site == "a")
-        assert run(["inject", "kill", targets, "--dry-run", *engine]) == (
-            ExitCode.REFUSED if is_single_point else ExitCode.OK
-        )
+        code = run(["inject", "kill", targets, "--dry-run", *engine])
+        assert code == (ExitCode.REFUSED if is_single_point else ExitCode.OK)
         assert ("would lose quorum" if is_single_point else "quorum holds") in "".join(capfd.readouterr())
 
 
@@ -116,7 +119,8 @@ def read_status(pd: MockPd, capfd: pytest.CaptureFixture[str], *options: str) ->
     return status
 
 
-# Each store is given as overrides of a healthy one, so `{}` is healthy. `age_s` is its heartbeat age.
+# Each store is given as overrides of a healthy one. `age_s` is its heartbeat age.
+HEALTHY: dict[str, Any] = {}
 NEVER_UP = {"state_name": "Down", "age_s": None}
 STALE_OFFLINE = {"state_name": "Offline", "age_s": 5000}
 TIFLASH = {"labels": [{"key": "engine", "value": "tiflash"}]}
@@ -125,9 +129,9 @@ TIFLASH = {"labels": [{"key": "engine", "value": "tiflash"}]}
 @pytest.mark.parametrize(
     ("stores", "levels"),
     [
-        ([{}, {}, {}], ["GREEN"]),
-        ([{}, {}, {}, {"state_name": "Offline"}], ["GREEN"]),
-        ([{}, {}, {}, NEVER_UP], ["YELLOW"]),
+        ([HEALTHY, HEALTHY, HEALTHY], ["GREEN"]),
+        ([HEALTHY, HEALTHY, HEALTHY, {"state_name": "Offline"}], ["GREEN"]),
+        ([HEALTHY, HEALTHY, HEALTHY, NEVER_UP], ["YELLOW"]),
         ([NEVER_UP, NEVER_UP], ["RED"]),
         ([NEVER_UP, {"state_name": "Offline", "age_s": None}], ["RED"]),
         ([STALE_OFFLINE, STALE_OFFLINE], ["RED"]),
@@ -138,22 +142,24 @@ TIFLASH = {"labels": [{"key": "engine", "value": "tiflash"}]}
     ],
 )
 def test_cluster_is_healthy_only_if_a_store_serves(stores: list[dict], levels: list[str], capfd) -> None:
-    assert read_status(MockPd(stores=stores, extra_members=[]), capfd)["level"] in levels
+    status = read_status(MockPd(stores=stores, extra_members=[]), capfd)
+    assert status["level"] in levels
 
 
 @pytest.mark.parametrize(
     "old_store", [{**STALE_OFFLINE, "physically_destroyed": True}, {"state_name": "Down", "age_s": 5000}]
 )
 def test_destroyed_store_stays_down_when_its_address_is_reused(old_store: dict, capfd) -> None:
-    stores = [{}, {}, {"address": "here"}, {**old_store, "address": "here"}]
+    stores = [HEALTHY, HEALTHY, {"address": "here"}, {**old_store, "address": "here"}]
     status = read_status(MockPd(stores=stores, extra_members=[]), capfd, "--for", "3")
     assert status["troubles"] == ["store-4 is down: it was destroyed or replaced"]
-    assert (status["stores"]["store-4"]["probe"], status["incidents"]) == ("unknown", [])
+    assert status["stores"]["store-4"]["probe"] == "unknown"
+    assert status["incidents"] == []
 
 
 @pytest.mark.parametrize(("is_learner", "level"), [(False, "RED"), (True, "YELLOW")])
 def test_status_asks_etcd_whether_an_unstarted_member_votes(is_learner: bool, level: str, capfd) -> None:
-    status = read_status(
-        MockPd(stores=[{}, {}, {}], extra_members=[{"ID": "13195394291058371180", "isLearner": is_learner}]), capfd
-    )
-    assert (status["level"], status["pd"]["members"]["member-131953"]["health"]) == (level, "lost")
+    unstarted_member = {"ID": "13195394291058371180", "isLearner": is_learner}
+    status = read_status(MockPd(stores=[HEALTHY] * 3, extra_members=[unstarted_member]), capfd)
+    assert status["level"] == level
+    assert status["pd"]["members"]["member-131953"]["health"] == "lost"

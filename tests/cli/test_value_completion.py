@@ -27,9 +27,9 @@ def complete_line(line: str) -> list[str]:
         "COMP_WORDS": f"chaos-console {line}",
         "COMP_CWORD": str(len(f"chaos-console {line}".split(" ")) - 1),
     }
-    done = subprocess.run([sys.executable, "-m", "console"], env=env, capture_output=True, text=True, check=False)
-    assert done.stderr == ""
-    return done.stdout.split()
+    result = subprocess.run([sys.executable, "-m", "console"], env=env, capture_output=True, text=True, check=False)
+    assert result.stderr == ""
+    return result.stdout.split()
 
 
 def test_completions_match_accepted_values() -> None:

@@ -38,10 +38,15 @@ def list_audit_actions(home: Path) -> list[str]:
     return [row["action"] for row in rows]
 
 
-async def wait_until(done: Callable[[], bool]) -> None:
+async def wait_until(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(90):
-        while not await asyncio.to_thread(done):  # noqa: ASYNC110 - another process does it
+        while not await asyncio.to_thread(condition):  # noqa: ASYNC110 - another process does it
             await asyncio.sleep(0.5)
+
+
+async def fetch_status(client: aiohttp.ClientSession, url: str, headers: dict[str, str] | None = None) -> int:
+    response = await client.get(url, headers=headers)
+    return response.status
 
 
 @pytest.mark.thorough
@@ -50,16 +55,17 @@ async def test_web_server_requires_the_token(tmp_path: Path) -> None:
         tokenless_url = address.partition("?")[0]
         jar = aiohttp.CookieJar(unsafe=True)  # for an address without a name
         async with aiohttp.ClientSession() as anonymous, aiohttp.ClientSession(cookie_jar=jar) as owner:
-            statuses = [
-                (await anonymous.get(tokenless_url)).status,
-                (await anonymous.get(f"{tokenless_url}?token=guess")).status,
-                (await anonymous.get(f"{tokenless_url}ws")).status,
-                (await anonymous.get(address, headers={"Host": "elsewhere.example"})).status,
-                (await anonymous.get(address, headers={"Origin": "http://elsewhere.example"})).status,
-                (await owner.get(address)).status,
-                (await owner.get(tokenless_url)).status,  # by its cookie
-            ]
-        assert statuses == [403, 403, 403, 403, 403, 200, 200]
+            assert await fetch_status(anonymous, tokenless_url) == 403
+            assert await fetch_status(anonymous, f"{tokenless_url}?token=guess") == 403
+            assert await fetch_status(anonymous, f"{tokenless_url}ws") == 403
+
+            # Even a valid token is refused from another host or origin.
+            assert await fetch_status(anonymous, address, {"Host": "elsewhere.example"}) == 403
+            assert await fetch_status(anonymous, address, {"Origin": "http://elsewhere.example"}) == 403
+
+            # The first request sets a cookie, which authorizes the second.
+            assert await fetch_status(owner, address) == 200
+            assert await fetch_status(owner, tokenless_url) == 200
 
 
 @pytest.mark.skipif(CHROMIUM_PATH is None, reason="no Chromium here")
@@ -92,6 +98,8 @@ async def test_page_has_keyboard_focus_and_makes_no_external_request(tmp_path: P
                 "performance.getEntriesByType('resource').filter(e => !e.name.startsWith(location.origin))"
             )
             assert await page.evaluate(f"{external_resources}.map(e => e.name)") == []
+
+            # The kill switch works even after the terminal loses focus.
             await page.evaluate("document.activeElement.blur()")
             await page.hold_ctrl("r")
             await wait_until(lambda: "disarm" in list_audit_actions(home))

@@ -48,9 +48,10 @@ def test_the_fault_of_another_process_outlasts_the_demo(run_demo, monkeypatch):
         monkeypatch.setenv("DOCKER_HOST", server.start().docker_host)
         with suppress(DemoFailedError):
             run_demo()
-        assert [(i.id, i.state) for i in asyncio.run(list_injections(everything=True))] == [
-            ("x1", InjectionState.VERIFIED)
-        ]
+
+        (injection,) = asyncio.run(list_injections(everything=True))
+        assert injection.id == "x1"
+        assert injection.state == InjectionState.VERIFIED
 
 
 def test_demo_report_names_chosen_target(tmp_path, monkeypatch):
@@ -66,7 +67,7 @@ def test_demo_report_names_chosen_target(tmp_path, monkeypatch):
 def test_the_report_exists_on_the_result_screen_and_is_stored_once(tmp_path):
     async def present() -> tuple[list[str], list[str], Run | None]:
         """Return the stored run IDs on the result screen and after the demo, and the final run."""
-        async with open_virtual_session(1) as session:
+        async with open_virtual_session(seed=1) as session:
             session.resources.db = Database.open_in_memory(tmp_path)
             options = PlayOptions(lambda chapter, line: None)
             playing = asyncio.create_task(play_and_store(session, tmp_path, find_script("store-kill"), options, fail))

@@ -29,7 +29,11 @@ async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
     )
     (row,) = await runs.list_runs(db)
     await db.close()
-    assert (row.id, row.status, row.rollback, row.mode) == (run.id, "HYPOTHESIS_CONFIRMED", "COMPLETE", "SIMULATED")
+
+    assert row.id == run.id
+    assert row.status == "HYPOTHESIS_CONFIRMED"
+    assert row.rollback == "COMPLETE"
+    assert row.mode == "SIMULATED"
     text = (Path(row.folder) / "report.md").read_text()
     assert "Demo: Paused store" in text
     assert "type ✓ component ✓" in text
@@ -44,7 +48,9 @@ async def test_python_api_runs_complete_demo() -> None:
     lines: list[str] = []
     demo = ChaosDemo("store-kill", simulated=True, target="random", print_line=lambda chapter, line: lines.append(line))
     run = await demo.run()
-    assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE)
+
+    assert run.status == Status.CONFIRMED
+    assert run.rollback == Outcome.COMPLETE
     assert run.intended[0].startswith("tikv")
     assert run.deviated == run.intended
     assert any("clients stalled for" in text for text in run.unexpected)

@@ -1,4 +1,8 @@
-"""Test the guided demo: chapters, exit codes, and reverting faults on every exit path."""
+"""Test the guided demo: chapters, exit codes, and reverting faults on every exit path.
+
+The default script is store-kill. With `auto=False` it waits for the presenter in each chapter, and a test can act
+at that point through `DemoSession.on_wait`.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 from unittest.mock import AsyncMock
 
 import pytest
@@ -28,9 +32,10 @@ from console.model.view import Chapter, Mode, View
 from console.session.live import Session
 from tests.support.builders import build_pd_store, build_traffic
 
-DemoResult = tuple[int, list[tuple[int, str]], GuidedDemo]
 CHAPTERS = load_scripts()["store-kill"].chapter
-KILL_DIAGNOSIS = Diagnosis("kill", "tikv1", 0.9, "tikv1 was killed.", (), "start it again")
+KILL_DIAGNOSIS = Diagnosis(
+    "kill", "tikv1", confidence=0.9, narrative="tikv1 was killed.", hypotheses=(), action="start it again"
+)
 
 
 def build_cluster() -> Cluster:
@@ -54,7 +59,7 @@ class DemoSession:
     load_tool: None = None
     live: list[Injection] = field(default_factory=list)
     injected: list[tuple[str, str]] = field(default_factory=list)
-    reasons: list[str] = field(default_factory=list)
+    revert_reasons: list[str] = field(default_factory=list)
     waited: int = 0
     region_watchers: int = 0
     on_wait: Callable[[int], Any] = lambda _: None  # called with the number of each wait, starting at 1
@@ -98,14 +103,16 @@ class DemoSession:
 
     @property
     def diagnoser(self) -> Any:
-        run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 11.0, diagnosis=self.diagnosis, error="no answer")
+        run = DiagnosisRun(
+            "i1", "rules", DiagnosisStatus.DONE, started=11.0, diagnosis=self.diagnosis, error="no answer"
+        )
         return SimpleNamespace(run=run if self.injected else None, streaming=False, find_run=lambda _: run)
 
     def diagnose(self) -> str:
         return "asked"
 
     def view(self) -> View:
-        timer = FaultRecord("kill on tikv1", 10.0, lanes=self.lanes, reverted=30.0) if self.injected else None
+        timer = FaultRecord("kill on tikv1", began=10.0, lanes=self.lanes, reverted=30.0) if self.injected else None
         return View(
             seq=1, now=10.0, wall=0.0, mode=Mode.SIMULATED, project="lab", cluster=build_cluster(), level=self.level,
             fault_records=(timer,) if timer else (),
@@ -150,7 +157,7 @@ class DemoSession:
 
     async def revert_all(self, reason: str, *, disarm: bool) -> tuple[Revert, ...]:
         assert not disarm, "an intentional exit does not disarm"
-        self.reasons.append(reason)
+        self.revert_reasons.append(reason)
         reverted, self.live = self.live, []
         return tuple(Revert(i.id, i.kind, i.component, self.outcome, "so", ("it runs",), 2.0) for i in reverted)
 
@@ -169,28 +176,40 @@ class DemoSession:
             asyncio.get_running_loop().call_soon(self.demo.next_chapter)
 
 
+class DemoResult(NamedTuple):
+    code: int
+    lines: list[tuple[int, str]]  # (chapter number, printed line)
+    demo: GuidedDemo
+
+    @property
+    def output(self) -> list[str]:
+        return [line for _, line in self.lines]
+
+    @property
+    def started_chapters(self) -> list[int]:
+        """Every chapter starts with an empty line."""
+        return [number for number, line in self.lines if line == ""]
+
+
 async def play_demo(session: DemoSession, *, auto: bool = True, script: str = "store-kill") -> DemoResult:
-    """Run a demo and return its exit code, its lines with their chapters, and the demo."""
     lines: list[tuple[int, str]] = []
 
     def record_line(chapter: Chapter, line: str) -> None:
         lines.append((chapter.number, line))
 
     demo = GuidedDemo(cast(Session, session), load_scripts()[script], PlayOptions(record_line, auto=auto))
-    return await demo.run(), lines, demo
+    return DemoResult(await demo.run(), lines, demo)
 
 
 @pytest.mark.parametrize("auto", [True, False])
 async def test_demo_runs_to_its_end(auto: bool) -> None:
     session = DemoSession()
-    code, lines, demo = await play_demo(session, auto=auto)
-    assert code == ExitCode.OK
-    assert demo.deviations == []
-    # An empty line marks the start of a chapter.
-    assert [number for number, line in lines if line == ""] == list(range(1, len(CHAPTERS) + 1))
+    result = await play_demo(session, auto=auto)
+    assert result.code == ExitCode.OK
+    assert result.demo.deviations == []
+    assert result.started_chapters == list(range(1, len(CHAPTERS) + 1))
     assert session.injected == [("kill", "store-with-most-leaders")]
-    assert session.reasons == ["demo revert step", "the demo has ended"]
-    messages = [line for _, line in lines]
+    assert session.revert_reasons == ["demo revert step", "the demo has ended"]
     for line in (
         "1 of 1 stores are Up, PD leader: pd0",
         "throughput is 100 ops/s",
@@ -203,29 +222,29 @@ async def test_demo_runs_to_its_end(auto: bool) -> None:
         "    reverted  20.0s",
         "recording: /records/x.jsonl",
     ):
-        assert line in messages
+        assert line in result.output
 
 
 async def test_demo_injects_nothing_into_an_unhealthy_cluster() -> None:
     session = DemoSession(level=Level.YELLOW)
-    code, _, demo = await play_demo(session)
-    assert code == ExitCode.NOT_RUN
+    result = await play_demo(session)
+    assert result.code == ExitCode.NOT_RUN
     assert session.injected == []
-    assert demo.deviations == ["the cluster is YELLOW, so no fault is injected (degraded)"]
+    assert result.demo.deviations == ["the cluster is YELLOW, so no fault is injected (degraded)"]
 
 
 async def test_refusal_ends_the_demo() -> None:
     session = DemoSession(refusal=Refusal("QUORUM", "that would take the majority"))
-    code, _, demo = await play_demo(session)
-    assert code == ExitCode.REFUSED
-    assert demo.deviations == ["refused (QUORUM): that would take the majority"]
+    result = await play_demo(session)
+    assert result.code == ExitCode.REFUSED
+    assert result.demo.deviations == ["refused (QUORUM): that would take the majority"]
 
 
 async def test_partial_revert_sets_the_exit_code() -> None:
     session = DemoSession(outcome=Outcome.PARTIAL)
-    code, lines, _ = await play_demo(session)
-    assert code == ExitCode.ROLLBACK
-    assert (8, "kill on tikv1: PARTIAL in 2.0s") in lines
+    result = await play_demo(session)
+    assert result.code == ExitCode.ROLLBACK
+    assert (8, "kill on tikv1: PARTIAL in 2.0s") in result.lines
 
 
 def stop_at(session: DemoSession, stop_wait: int) -> Callable[[int], Any]:
@@ -244,33 +263,38 @@ async def test_presenter_can_stop_the_demo_in_any_chapter() -> None:
     for stop_wait in range(1, len(CHAPTERS)):
         session = DemoSession()
         session.on_wait = stop_at(session, stop_wait)
-        code, lines, _ = await play_demo(session, auto=False)
-        assert code == ExitCode.INTERRUPTED
-        assert session.reasons[-1] == "the demo has ended"
-        assert (session.live, session.region_watchers) == ([], 0)
-        assert session.waited == stop_wait, "the narration has ended"
-        assert lines
+        result = await play_demo(session, auto=False)
+
+        assert result.code == ExitCode.INTERRUPTED
+        assert session.revert_reasons[-1] == "the demo has ended"
+        assert session.live == []
+        assert session.region_watchers == 0
+        assert session.waited == stop_wait, "the demo must not continue after the stop"
+        assert result.lines
 
 
 async def test_stopping_in_last_chapter_is_not_an_interruption() -> None:
     session = DemoSession()
     session.on_wait = stop_at(session, len(CHAPTERS))
-    code, _, demo = await play_demo(session, auto=False)
-    assert (code, demo.deviations) == (ExitCode.OK, [])
+    result = await play_demo(session, auto=False)
+    assert result.code == ExitCode.OK
+    assert result.demo.deviations == []
 
 
 async def test_abandoned_wait_is_reported_and_is_no_failure() -> None:
     session = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", None), ("workload", 11.0)))
-    code, lines, demo = await play_demo(session)
-    assert (code, demo.deviations) == (ExitCode.OK, [])
-    assert demo.skipped == ["the demo continued after 0s, before PD metrics detected the fault"]
-    assert f"deviation: {demo.skipped[0]}" in [line for _, line in lines]
+    result = await play_demo(session)
+    assert result.code == ExitCode.OK
+    assert result.demo.deviations == []
+    assert result.demo.skipped == ["the demo continued after 0s, before PD metrics detected the fault"]
+    assert f"deviation: {result.demo.skipped[0]}" in result.output
 
 
 async def test_missing_client_impact_skips_only_one_wait() -> None:
     session = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", 21.0), ("workload", None)))
-    code, _, demo = await play_demo(session)
-    assert (code, len(demo.skipped)) == (ExitCode.OK, 1)
+    result = await play_demo(session)
+    assert result.code == ExitCode.OK
+    assert len(result.demo.skipped) == 1
 
 
 async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
@@ -281,6 +305,7 @@ async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
     session = DemoSession(on_wait=raise_error)
     with pytest.raises(RuntimeError):
         await play_demo(session)
+
     assert session.injected
     assert session.live == []
 
@@ -288,29 +313,29 @@ async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
 async def test_timeout_is_reported_and_the_demo_continues() -> None:
     session = DemoSession(lanes=(("docker", None), ("probe", None), ("pd", None), ("workload", None)), diagnosis=None)
     session.load_on = False
-    code, lines, demo = await play_demo(session)
-    assert code == ExitCode.OK
-    assert demo.deviations == ["nothing was detected within 30s", "the diagnosis failed: no answer"]
-    messages = [line for _, line in lines]
-    assert "load is on" in messages
-    assert "       pd  not detected yet" in messages
-    assert "deviation: nothing was detected within 30s" in messages
+    result = await play_demo(session)
+
+    assert result.code == ExitCode.OK
+    assert result.demo.deviations == ["nothing was detected within 30s", "the diagnosis failed: no answer"]
+    assert "load is on" in result.output
+    assert "       pd  not detected yet" in result.output
+    assert "deviation: nothing was detected within 30s" in result.output
 
 
 async def test_going_back_to_the_fault_reverts_it_first() -> None:
     """Going back from the regions to detection reverts nothing; going back to the fault reverts everything."""
     session = DemoSession()
-    turns = {5: "detect", 6: "inject"}  # the presenter is waited for at health, load, inject, detect, regions, ...
 
     def go_back(number: int) -> None:
-        if number in turns:
+        if number in (5, 6):  # from chapter 5 (regions) to 4 (detection), and then to 3 (the fault)
             session.demo.previous_chapter()
 
     session.on_wait = go_back
-    code, lines, _ = await play_demo(session, auto=False)
-    assert code == ExitCode.OK
-    assert [number for number, line in lines if line == ""] == [1, 2, 3, 4, 5, 4, 3, 4, 5, 6, 7, 8, 9]
-    assert session.reasons == ["returning to the previous chapter", "demo revert step", "the demo has ended"]
+    result = await play_demo(session, auto=False)
+
+    assert result.code == ExitCode.OK
+    assert result.started_chapters == [1, 2, 3, 4, 5, 4, 3, 4, 5, 6, 7, 8, 9]
+    assert session.revert_reasons == ["returning to the previous chapter", "demo revert step", "the demo has ended"]
     assert len(session.injected) == 2
 
 
@@ -318,30 +343,43 @@ async def test_expected_refusal_does_not_end_the_demo() -> None:
     """This demo shows the guard's refusal."""
     session = DemoSession()
     quorum_refusal = Refusal("QUORUM", "that is the majority")
-    session.on_wait = lambda _: setattr(session, "refusal", quorum_refusal if session.live else None)
-    code, lines, demo = await play_demo(session, script="refused")
-    assert code == ExitCode.OK
-    assert demo.deviations == []
-    assert (5, "refused, as expected (QUORUM): that is the majority") in lines
+
+    def refuse_second_fault(_: int) -> None:
+        session.refusal = quorum_refusal if session.live else None
+
+    session.on_wait = refuse_second_fault
+    result = await play_demo(session, script="refused")
+
+    assert result.code == ExitCode.OK
+    assert result.demo.deviations == []
+    assert (5, "refused, as expected (QUORUM): that is the majority") in result.lines
     assert "Refused by the guard: that is the majority." in session.captions
 
 
 async def test_caption_announces_no_event_early() -> None:
     session = DemoSession()
-    before = [f"Next: {CHAPTERS[2].shown_caption}"]
-    session.on_wait = lambda _: before.append(session.captions[-1]) if not session.injected else None
+    fault_caption = CHAPTERS[2].shown_caption
+    captions_before_fault = []
+
+    def record_caption(_: int) -> None:
+        if not session.injected:
+            captions_before_fault.append(session.captions[-1])
+
+    session.on_wait = record_caption
     await play_demo(session, auto=False)
-    assert before[-1] == before[0]
-    assert CHAPTERS[2].shown_caption not in session.captions
+
+    assert captions_before_fault[-1] == f"Next: {fault_caption}"
+    assert fault_caption not in session.captions
     assert session.captions[-1] == ""
 
 
 async def test_kill_switch_ends_the_demo() -> None:
     session = DemoSession()
     session.on_wait = lambda number: session.kill() if number == 4 else None
-    code, _, demo = await play_demo(session)
-    assert code == ExitCode.INTERRUPTED
-    assert demo.deviations == ["the kill switch ended the demo; press A to re-arm"]
+    result = await play_demo(session)
+
+    assert result.code == ExitCode.INTERRUPTED
+    assert result.demo.deviations == ["the kill switch ended the demo; press A to re-arm"]
     assert session.live == []
 
 
@@ -356,8 +394,9 @@ async def test_fault_stays_hidden_until_the_audience_has_guessed() -> None:
             messages.extend(session.demo.answer(text) for text in ("kil tikv1", "kill tikv", "kill", "kill  tikv1"))
 
     session.on_wait = answer_as_audience
-    code, lines, _ = await play_demo(session, auto=False, script="game-master")
-    assert code == ExitCode.OK
+    result = await play_demo(session, auto=False, script="game-master")
+
+    assert result.code == ExitCode.OK
     assert diagnosis_hidden == [False, False, False, True, False, False, False]
     assert messages == [
         "unknown fault type kil; kill?",
@@ -365,7 +404,7 @@ async def test_fault_stays_hidden_until_the_audience_has_guessed() -> None:
         ANSWER_FORM,
         "kill tikv1: recorded",
     ]
-    assert (6, "It was game-master on tikv1, so the audience's guess, kill tikv1, was wrong.") in lines
+    assert (6, "It was game-master on tikv1, so the audience's guess, kill tikv1, was wrong.") in result.lines
 
 
 async def test_caption_names_the_chosen_target() -> None:
@@ -390,6 +429,7 @@ async def test_quitting_after_recovery_counts_as_completed(stop_wait: int, code:
     demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda *_: None, auto=False))
     with pytest.raises(asyncio.CancelledError):
         await demo.run()
+
     assert demo.summarize_end(ExitCode.INTERRUPTED).code == code
 
 
@@ -402,15 +442,16 @@ async def test_the_caption_says_that_space_starts_a_stopped_store(monkeypatch: p
     monkeypatch.setattr(GuidedDemo, "_is_healthy", lambda _: start.called)
     session = DemoSession()
     await play_demo(session, auto=False)
+
     assert "tikv1 is not running. Press Space to start it." in session.captions
 
 
 async def test_an_automatic_demo_names_the_command_for_a_stopped_store(monkeypatch: pytest.MonkeyPatch) -> None:
     stopped = [SimpleNamespace(service="tikv1", name="lab-tikv1-1")]
     monkeypatch.setattr("console.demo.guided_demo.list_stopped_instances", AsyncMock(return_value=stopped))
-    code, lines, _ = await play_demo(DemoSession(level=Level.YELLOW))
-    assert code == ExitCode.NOT_RUN
-    assert any("`docker start lab-tikv1-1`" in line for _, line in lines)
+    result = await play_demo(DemoSession(level=Level.YELLOW))
+    assert result.code == ExitCode.NOT_RUN
+    assert any("`docker start lab-tikv1-1`" in line for line in result.output)
 
 
 @pytest.mark.thorough
@@ -420,13 +461,18 @@ def test_caption_and_result_follow_a_recovery_whose_wait_was_skipped() -> None:
             demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda *_: None))
             running = asyncio.create_task(demo.run())
             await asyncio.sleep(1)
+
+            # Advance through the demo, and skip the wait for recovery in the second-to-last chapter.
             while not session.view().chapter.caption.startswith("The fault is reverted, but"):
                 chapter = session.view().chapter
                 if chapter.waiting or chapter.number == chapter.total - 1:
                     demo.next_chapter()
                 await asyncio.sleep(0.5)
+
+            # The cluster recovers while the result is shown.
             await asyncio.sleep(30)
             assert session.view().chapter.caption.endswith("the cluster is healthy.")
+
             await demo.abort()
             assert demo.summarize_end(await running).code == ExitCode.OK
 

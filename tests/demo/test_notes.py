@@ -10,22 +10,22 @@ from console.demo.notes import NotesFile, follow_demo
 from console.model.view import Chapter
 
 
+def follow_steps(folder: Path, steps: list, **options) -> list[str]:
+    """Follow a demo that takes its next step whenever the follower sleeps, and return the printed lines."""
+    printed = list[str]()
+    remaining = iter(steps)
+    follow_demo(folder, printed.append, sleep=lambda _: next(remaining)(), **options)
+    return printed
+
+
 def test_the_notes_follow_the_demo_to_its_end(tmp_path: Path) -> None:
     notes = NotesFile(tmp_path)
-    printed = list[str]()
-    steps = iter(
-        [
-            lambda: notes.write_chapter(
-                Chapter(
-                    3, 7, "Fault", "A store is killed.", waiting=False, notes="Ask who sees it.", following="Detection"
-                )
-            ),
-            lambda: notes.write_chapter(Chapter(7, 7, "Report", "The results.")),
-            notes.write_end,
-        ]
-    )
-    # Each time the follower sleeps, the demo takes its next step.
-    follow_demo(tmp_path, printed.append, sleep=lambda _: next(steps)())
+    fault = Chapter(3, 7, "Fault", "A store is killed.", waiting=False, notes="Ask who sees it.", following="Detection")
+    report = Chapter(number=7, total=7, title="Report", caption="The results.")
+    steps = [lambda: notes.write_chapter(fault), lambda: notes.write_chapter(report), notes.write_end]
+
+    printed = follow_steps(tmp_path, steps)
+
     text = "\n".join(printed)
     assert "3/7  Fault" in text
     assert "notes  Ask who sees it." in text
@@ -37,22 +37,22 @@ def test_the_notes_follow_the_demo_to_its_end(tmp_path: Path) -> None:
 
 def test_notes_clock_updates_in_place(tmp_path: Path) -> None:
     notes = NotesFile(tmp_path)
-    printed = list[str]()
     clock_lines = list[str]()
-    steps = iter(
-        [lambda: notes.write_chapter(Chapter(3, 7, "Fault", "A store is killed.")), lambda: None, notes.write_end]
-    )
-    follow_demo(tmp_path, printed.append, print_clock=clock_lines.append, sleep=lambda _: next(steps)())
+    chapter = Chapter(number=3, total=7, title="Fault", caption="A store is killed.")
+    steps = [lambda: notes.write_chapter(chapter), lambda: None, notes.write_end]
+    follow_steps(tmp_path, steps, print_clock=clock_lines.append)
+
     assert clock_lines == ["00:00  Fault"]
 
 
 def test_unwritable_folder_disables_only_the_notes(tmp_path: Path) -> None:
     folder = tmp_path / "gone"
     notes = NotesFile(folder)
-    notes.write_chapter(Chapter(1, 7, "Health", "Well."))
+    notes.write_chapter(Chapter(number=1, total=7, title="Health", caption="Well."))
     assert not folder.exists()
+
     folder.mkdir()
-    notes.write_chapter(Chapter(2, 7, "Load", "Clients write."))
+    notes.write_chapter(Chapter(number=2, total=7, title="Load", caption="Clients write."))
     assert '"Load"' in (folder / "demo-notes.json").read_text()
 
 
@@ -62,7 +62,6 @@ def test_unwritable_folder_disables_only_the_notes(tmp_path: Path) -> None:
 def test_malformed_notes_file_is_ignored(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "demo-notes.json").write_bytes(content)
     notes = NotesFile(tmp_path)
-    printed = list[str]()
-    steps = iter([lambda: notes.write_chapter(Chapter(7, 7, "Report", "The results.")), notes.write_end])
-    follow_demo(tmp_path, printed.append, sleep=lambda _: next(steps)())
+    chapter = Chapter(number=7, total=7, title="Report", caption="The results.")
+    printed = follow_steps(tmp_path, [lambda: notes.write_chapter(chapter), notes.write_end])
     assert printed[-1].endswith("the demo has ended")

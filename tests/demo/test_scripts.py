@@ -44,9 +44,10 @@ def test_script_plays_to_its_end(name: str) -> None:
     assert played.code == 0
     assert not [line for line in lines if line.startswith(("deviation", "the cluster is not healthy yet"))]
     assert any(line.startswith(EXPECTED_LINES[name]) for line in lines), lines
-    assert [c.number for _, c, line in played.lines if not line] == list(
-        range(1, len(load_scripts()[name].chapter) + 1)
-    )
+
+    started_chapters = [chapter.number for _, chapter, line in played.lines if not line]
+    chapter_count = len(load_scripts()[name].chapter)
+    assert started_chapters == list(range(1, chapter_count + 1))
     assert not played.frames[-1].active
 
 
@@ -58,9 +59,11 @@ def test_every_script_has_a_test_case() -> None:
 def test_demo_compares_detection_with_pd_and_ends_on_summary() -> None:
     frames = [view for view in play_demo(load_scripts()["store-kill"], seed=2).frames if view.chapter]
     captions = {view.chapter.caption for view in frames}
-    assert any(c.startswith("The console detected the fault") and c.endswith("has not noticed yet.") for c in captions)
-    assert any("control plane, took" in c for c in captions)
-    assert all(c.endswith((".", "?")) and ". " not in c for c in captions), "one sentence each"
+    assert any(
+        text.startswith("The console detected the fault") and text.endswith("has not noticed yet.") for text in captions
+    )
+    assert any("control plane, took" in text for text in captions)
+    assert all(text.endswith((".", "?")) and ". " not in text for text in captions), "one sentence each"
     assert all(view.cluster.consistency.is_running for view in frames if view.active)
     assert frames[-1].focus == "card"
     assert frames[-1].chapter.caption.endswith("no data lost or corrupted.")
@@ -75,12 +78,10 @@ def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
     assert played.code == 0
     assert "the cluster has recovered" in lines
     assert any(line.startswith("diagnosis vs. injected fault: type ✓ component ✓") for line in lines), lines
-    secret = next(
-        v.latest_record
-        for v in played.frames
-        if v.latest_record and v.latest_record.title == "a hidden fault" and v.latest_record.diagnosed
-    )
-    assert any(at for _, at in secret.lanes)
+
+    records = [view.latest_record for view in played.frames if view.latest_record]
+    hidden_fault = next(record for record in records if record.title == "a hidden fault" and record.diagnosed)
+    assert any(detected_at for _, detected_at in hidden_fault.lanes)
 
 
 @pytest.mark.thorough
@@ -94,7 +95,8 @@ def test_self_ending_fault_has_ended_in_every_view() -> None:
 
 
 def test_scripts_use_only_existing_fault_types() -> None:
-    injected_types = {p.kind for s in load_scripts().values() for p in s.chapter if p.does is ChapterAct.INJECT}
+    chapters = [chapter for script in load_scripts().values() for chapter in script.chapter]
+    injected_types = {chapter.kind for chapter in chapters if chapter.does is ChapterAct.INJECT}
     assert injected_types <= {*KINDS, GAME_MASTER}
 
 
@@ -113,6 +115,7 @@ def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, message: 
     path.write_text(text)
     with pytest.raises(ScriptError) as raised:
         read_script(path)
+
     assert str(path) in str(raised.value)
     assert message in str(raised.value)
     assert "\n" not in str(raised.value)
@@ -141,6 +144,7 @@ def test_a_mistake_in_a_chapter_is_named_with_its_number(tmp_path: Path, text: s
     path.write_text(f'title = "x"\n[[chapter]]\ndoes = "health"\n[[chapter]]\n{text}\n')
     with pytest.raises(ScriptError) as raised:
         read_script(path)
+
     assert str(raised.value).startswith(f"{path}: chapter 2: ")
     assert message in str(raised.value)
     assert "\n" not in str(raised.value)
@@ -151,8 +155,10 @@ def test_example_script_in_manual_runs_to_completion(tmp_path: Path) -> None:
     manual = (Path(__file__).parents[2] / "docs/reference/demos-and-drills.md").read_text(encoding="utf-8")
     path = tmp_path / "mine.toml"
     path.write_text(manual.partition("```toml\n")[2].partition("```")[0], encoding="utf-8")
+
     played = play_demo(read_script(path), seed=1)
-    assert (played.code, played.demo.deviations) == (0, [])
+    assert played.code == 0
+    assert played.demo.deviations == []
 
 
 @pytest.mark.parametrize("option", [["--live"], ["--project", "lab"]])

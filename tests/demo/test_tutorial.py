@@ -23,8 +23,8 @@ async def _wait_for_step(session: Session, number: int, text: str = "") -> None:
 
 
 async def _inject(session: Session, kind: str) -> None:
-    done = await session.operations.inject(InjectionRequest(kind, "tikv1", {}, None))
-    assert not isinstance(done, Refusal), done
+    result = await session.operations.inject(InjectionRequest(kind, "tikv1", {}, duration_s=None))
+    assert not isinstance(result, Refusal), result
 
 
 async def _finish_lesson() -> list[str]:
@@ -33,18 +33,24 @@ async def _finish_lesson() -> list[str]:
         lesson = asyncio.create_task(tutorial.run())
         await _wait_for_step(session, 1)
         await asyncio.sleep(10)  # time for the monitoring to begin
+
+        # The wrong fault does not complete step 1.
         await _inject(session, "pause")
         await _wait_for_step(session, 1, "You injected pause, but this step needs kill")
         await asyncio.sleep(1)  # time for the engine to pause the container
         await session.operations.revert_all("", disarm=False)
         await asyncio.sleep(30)  # time for the cluster to recover
+
+        # Kill a store, diagnose it and revert.
         await _inject(session, "kill")
         await _wait_for_step(session, 3)  # PD has reported the store by then
         session.diagnose()
         await _wait_for_step(session, 4)
         await session.operations.revert_all("", disarm=False)
         await _wait_for_step(session, 5)
-        await session.operations.inject(InjectionRequest("pause", "pd-leader", {}, None))
+
+        # Pause the PD leader, use the kill switch and re-arm.
+        await session.operations.inject(InjectionRequest("pause", "pd-leader", {}, duration_s=None))
         await _wait_for_step(session, 6)
         await session.operations.revert_all("kill switch", disarm=True)
         await _wait_for_step(session, 7)

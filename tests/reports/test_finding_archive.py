@@ -26,12 +26,15 @@ async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) 
     (tmp_path / "history-set.jsonl").write_text("{}\n")
     settings = {"../tikv0": {"s3": {"secret-access-key": "hunter2hunter2"}, "lease": "9s"}}
     evidence = Evidence(settings, {"tikv0": LOG}, ("db-7.example.org",), ("the log of pd0 (no file)",))
+
     write_archive(tmp_path, run, run.experiment.raw, "chaos-console experiment run experiment.yaml", evidence)
     files = read_archive(tmp_path / ARCHIVE_NAME)
     assert sorted(files) == [
         *("README.md", "experiment.yaml", "history-set.jsonl", "logs/tikv0.log"),
         *("report.md", "settings/___tikv0.json", "versions.json"),
     ]
+
+    # Private data is removed, and other data is kept.
     everything = "\n".join(files.values())
     for private in (
         "hunter2",
@@ -53,6 +56,8 @@ async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) 
         "Missing: the log of pd0",
     ):
         assert expected in files["README.md"]
+
+    # The archived experiment is valid and identical to the original.
     repeated = check_experiment(parse_document(files["experiment.yaml"].encode(), "experiment.yaml", "an experiment"))
     assert repeated.raw == run.experiment.raw
 

@@ -32,19 +32,21 @@ def to_wall_time(t: float) -> float:
 
 @pytest.mark.thorough
 def test_report_from_real_recording_has_fault_and_onset(record: FlightRecord) -> None:
-    (killed,) = (o for o in record.iterate_source("lab") if o.kind == "inject")
-    found = build_incident_report(record, to_wall_time(killed.t), None, ["tikv0", "tikv1", "tikv2"])
-    assert found.diagnosis.fault == "kill"
-    assert abs(found.began_wall - to_wall_time(killed.t)) < 2
-    assert found.impact.source == "client"
-    assert "injected" in found.injector[0][1]
+    (killed,) = (obs for obs in record.iterate_source("lab") if obs.kind == "inject")
+    report = build_incident_report(
+        record, to_wall_time(killed.t), over_wall=None, components=["tikv0", "tikv1", "tikv2"]
+    )
+    assert report.diagnosis.fault == "kill"
+    assert abs(report.began_wall - to_wall_time(killed.t)) < 2
+    assert report.impact.source == "client"
+    assert "injected" in report.injector[0][1]
 
 
 @pytest.mark.thorough
 def test_gaps_of_a_record_are_reported(record: FlightRecord) -> None:
     with pytest.raises(NotRecordedError, match="the recording covers a different time range"):
-        build_incident_report(record, to_wall_time(-3600), None, [])
+        build_incident_report(record, to_wall_time(-3600), over_wall=None, components=[])
     with pytest.raises(NotRecordedError, match="found no such incident"):
-        build_incident_report(record, to_wall_time(15), None, ["pd0"])
+        build_incident_report(record, to_wall_time(15), over_wall=None, components=["pd0"])
     with pytest.raises(NotRecordedError, match="has no start time"):
-        build_incident_report(FlightRecord(RECORD_PATH), 0.0, None, [])
+        build_incident_report(FlightRecord(RECORD_PATH), began_wall=0.0, over_wall=None, components=[])

@@ -63,6 +63,11 @@ def map_by_name(rows: list[Kpi]) -> dict[str, Kpi]:
     return {r.name: r for r in rows}
 
 
+def calculate_by_name(days: int, *, runs=(), histories=(), watched=(), faults=()) -> dict[str, Kpi]:
+    """Calculate the KPIs of the first `days` days. Each history is a ticket with its entries."""
+    return map_by_name(calculate_kpis(0.0, days * DAY_S, runs, histories, watched, faults))
+
+
 def test_kpis_without_data_neither_pass_nor_fail() -> None:
     rows = calculate_kpis(0.0, DAY_S, runs=[], histories=[], watched_times=[])
     assert {r.result for r in rows} == {KpiResult.NO_DATA}
@@ -91,68 +96,68 @@ def test_kpis_without_data_neither_pass_nor_fail() -> None:
 def test_uptime_covers_watched_time_and_excludes_injections(entries: list[tuple[str, float]], uptime: float) -> None:
     histories = [(build_ticket(), build_history(*entries))]
     two_consoles = [build_watched_time(), build_watched_time(HOUR_S, DAY_S)]
-    rows = map_by_name(calculate_kpis(0.0, 2 * DAY_S, [], histories, two_consoles))
+    rows = calculate_by_name(days=2, histories=histories, watched=two_consoles)
     assert rows["uptime tikv1"].value == pytest.approx(uptime)
     assert rows["uptime tikv2"].value == 100.0
 
 
+KILL_TIKV1 = FaultTime("f1", "kill", "lab", frozenset({"tikv1"}), began_wall=DAY_S, ended_wall=DAY_S + 60)
+OPENED_DURING_KILL = TicketEntry(DAY_S + 2, "ann", "opened", "")
+ENDED_AFTER_KILL = TicketEntry(DAY_S + 70, "ann", "over", format_end(lasted_s=68.0, missed_operations=1234.0))
+
+
 def test_injection_of_another_process_is_no_incident() -> None:
     """Its ticket may have been written by a console that knew nothing of the injection."""
-    fault = FaultTime("f1", "kill", "lab", frozenset({"tikv1"}), DAY_S, DAY_S + 60)
-    entries = [
-        *build_history(("opened", DAY_S + 2)),
-        TicketEntry(DAY_S + 70, "ann", "over", format_end(lasted_s=68.0, missed_operations=1234.0)),
-    ]
-    histories = [(build_ticket(), entries)]
-    assert list_outages(histories, 2 * DAY_S, [fault]) == []
-    other = replace(fault, components=frozenset({"tikv2"}))
-    (outage,) = list_outages(histories, 2 * DAY_S, [other])
-    assert (outage.lost, outage.ended - outage.began) == (1234.0, 68.0)
-    open_ticket = replace(build_ticket(state=TicketState.OPEN), began_wall=DAY_S + 2)
-    rows = map_by_name(calculate_kpis(0.0, 2 * DAY_S, [], [(open_ticket, entries[:1])], [], [fault]))
+    histories = [(build_ticket(), [OPENED_DURING_KILL, ENDED_AFTER_KILL])]
+    assert list_outages(histories, 2 * DAY_S, [KILL_TIKV1]) == []
+
+
+def test_outage_counts_during_an_injection_into_another_store() -> None:
+    histories = [(build_ticket(), [OPENED_DURING_KILL, ENDED_AFTER_KILL])]
+    kill_tikv2 = replace(KILL_TIKV1, components=frozenset({"tikv2"}))
+    (outage,) = list_outages(histories, 2 * DAY_S, [kill_tikv2])
+    assert outage.lost == 1234.0
+    assert outage.ended - outage.began == 68.0
+
+
+def test_open_ticket_of_an_injected_fault_is_not_counted() -> None:
+    ticket = replace(build_ticket(state=TicketState.OPEN), began_wall=DAY_S + 2)
+    rows = calculate_by_name(days=2, histories=[(ticket, [OPENED_DURING_KILL])], faults=[KILL_TIKV1])
     assert rows["open critical tickets"].value == 0
 
 
 def test_slowness_is_not_downtime() -> None:
-    rows = map_by_name(
-        calculate_kpis(
-            0.0,
-            2 * DAY_S,
-            [],
-            [(build_ticket(symptom="slow"), build_history(("opened", DAY_S)))],
-            [build_watched_time()],
-        )
-    )
+    histories = [(build_ticket(symptom="slow"), build_history(("opened", DAY_S)))]
+    rows = calculate_by_name(days=2, histories=histories, watched=[build_watched_time()])
     assert rows["uptime tikv1"].value == 100.0
     assert rows["mean time between incidents"].value == 48.0
 
 
 def test_percentiles_are_values_that_were_measured() -> None:
     runs = [build_run(detection=float(n), recovery=None) for n in range(1, 41)]
-    rows = map_by_name(calculate_kpis(0.0, DAY_S, runs, histories=[], watched_times=[]))
-    assert (rows["detection p50"].value, rows["detection p95"].value) == (20.0, 38.0)
-    assert (rows["detection p50"].result, rows["detection p95"].result) == (KpiResult.PASS, KpiResult.FAIL)
+    rows = calculate_by_name(days=1, runs=runs)
+    assert rows["detection p50"].value == 20.0
+    assert rows["detection p95"].value == 38.0
+    assert rows["detection p50"].result == KpiResult.PASS
+    assert rows["detection p95"].result == KpiResult.FAIL
     assert rows["recovery p95"].result is KpiResult.NO_DATA
 
 
 def test_inconclusive_hypotheses_are_not_counted() -> None:
     runs = [build_run(), build_run(), build_run("HYPOTHESIS_REJECTED"), build_run("EXPERIMENT_FAILED")]
-    rows = map_by_name(calculate_kpis(0.0, DAY_S, runs, histories=[], watched_times=[]))
-    assert rows["hypotheses confirmed"].value == pytest.approx(200 / 3)
+    rows = calculate_by_name(days=1, runs=runs)
+    assert rows["hypotheses confirmed"].value == pytest.approx(100 * 2 / 3)
 
 
 def test_an_open_critical_ticket_fails() -> None:
     histories = [(build_ticket(state=TicketState.HELD), build_history(("opened", 1.0), ("over", 2.0)))]
-    assert map_by_name(calculate_kpis(0.0, DAY_S, [], histories, []))["open critical tickets"].result is KpiResult.FAIL
+    rows = calculate_by_name(days=1, histories=histories)
+    assert rows["open critical tickets"].result is KpiResult.FAIL
 
 
 def test_unwatched_time_does_not_count_as_free_of_incidents() -> None:
-    assert (
-        map_by_name(calculate_kpis(0.0, DAY_S, [], [], [build_watched_time(0.0, HOUR_S)]))[
-            "mean time between incidents"
-        ].result
-        is KpiResult.NO_DATA
-    )
+    rows = calculate_by_name(days=1, watched=[build_watched_time(ended=HOUR_S)])
+    assert rows["mean time between incidents"].result is KpiResult.NO_DATA
     assert list_outages([], DAY_S) == []
 
 
@@ -162,19 +167,25 @@ def test_user_count_and_drill_kpis() -> None:
     attempts = [
         build_attempt("ann", points=points, seconds=9.0, answer="kill", at_wall=HOUR_S) for points in (100, 100, 20)
     ]
-    rows = map_by_name(count_people(0.0, DAY_S, logins, attempts))
-    assert (rows["people on this machine"].value, rows["people on this machine"].result) == (2, KpiResult.COUNT)
+    rows = map_by_name(count_people(since=0.0, until=DAY_S, logins=logins, attempts=attempts))
+
+    assert rows["people on this machine"].value == 2
+    assert rows["people on this machine"].result == KpiResult.COUNT
     assert rows["drills passed"].value == pytest.approx(66.7, abs=0.1)
     assert rows["drills passed"].result is KpiResult.FAIL
     assert rows["time to a first passed drill"].value == pytest.approx(9 / 60)
-    assert map_by_name(count_people(DAY_S, 2 * DAY_S, [], []))["drills passed"].result is KpiResult.NO_DATA
+
+
+def test_drill_kpi_has_no_data_without_attempts() -> None:
+    rows = map_by_name(count_people(since=DAY_S, until=2 * DAY_S, logins=[], attempts=[]))
+    assert rows["drills passed"].result is KpiResult.NO_DATA
 
 
 async def test_a_login_is_counted_once_an_hour(tmp_path: Path) -> None:
     async with open_database(tmp_path, repair=True) as db:
         for n in range(3):
             await append(db, f"pid {n}", "inject", {})
-        hours = await list_login_hours(db, 0.0, 1e12)
+        hours = await list_login_hours(db, since=0.0, until=1e12)
     assert len({login.login for login in hours}) == 1
     assert len(hours) <= 2, "the hour may change during the test"
 
@@ -183,4 +194,6 @@ def test_each_occurrence_has_its_own_first_acknowledgement() -> None:
     history = build_history(
         ("opened", 0.0), ("acknowledged", 5.0), ("acknowledged", 8.0), ("over", 9.0), ("back", 20.0)
     )
-    assert [o.acknowledged for o in list_outages([(build_ticket(), history)], DAY_S)] == [5.0, None]
+    first, second = list_outages([(build_ticket(), history)], DAY_S)
+    assert first.acknowledged == 5.0
+    assert second.acknowledged is None

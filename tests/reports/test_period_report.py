@@ -21,17 +21,17 @@ from tests.support.builders import build_exit_incident
 DAY_S = 86400.0
 
 
-def build_run(n: int, status: str, rollback: str = "COMPLETE", why: str = "so it was") -> StoredRun:
-    """Return a 60s run on day `n`, with detection after 0.5 * n seconds and recovery after 10s."""
-    values = (f"r{n}", "N-1 | x", "n1.yaml", "Infrastructure", "db-failure", 1, status, rollback, why, "lab", "LIVE")
-    return StoredRun(*values, DAY_S * n, DAY_S * n + 60, 0.5 * n, 10.0, "/tmp/x", {})
+def build_run(day: int, status: str, rollback: str = "COMPLETE", why: str = "so it was") -> StoredRun:
+    """Return a 60s run on the given day, with detection after 0.5 * day seconds and recovery after 10s."""
+    values = (f"r{day}", "N-1 | x", "n1.yaml", "Infrastructure", "db-failure", 1, status, rollback, why, "lab", "LIVE")
+    return StoredRun(*values, DAY_S * day, DAY_S * day + 60, 0.5 * day, 10.0, "/tmp/x", {})
 
 
 def test_report_has_counts_findings_and_actions() -> None:
     runs = [
-        build_run(1, "HYPOTHESIS_CONFIRMED"),
-        build_run(2, "HYPOTHESIS_REJECTED", why="errors <= 1% did not hold: 7%"),
-        build_run(3, "EXPERIMENT_FAILED", "PARTIAL", "tikv1 <did> not come back"),
+        build_run(day=1, status="HYPOTHESIS_CONFIRMED"),
+        build_run(day=2, status="HYPOTHESIS_REJECTED", why="errors <= 1% did not hold: 7%"),
+        build_run(day=3, status="EXPERIMENT_FAILED", rollback="PARTIAL", why="tikv1 <did> not come back"),
     ]
     text = build_period_report(runs, ReportPeriod(DAY_S, 4 * DAY_S))
     assert "Experiments run: 3" in text
@@ -61,6 +61,7 @@ def test_report_lists_incident_impact_cause_and_lessons() -> None:
         for n in (0.0, 900.0)
     ]
     text = build_period_report([], ReportPeriod(DAY_S, 4 * DAY_S), [*slow, crash], previous_outages=[], demo_count=2)
+
     assert "3 incidents, 11min total, about 41,300 missed operations. Previous period: no incidents." in text
     assert "- **kill of tikv1**: Fri 02 Jan 01:00 UTC, 43s, about 41,200 missed operations, ticket T1" in text
     assert "  - cause: it was &lt;b>killed" in text
@@ -95,6 +96,7 @@ def test_report_has_time_to_acknowledge_and_resolve() -> None:
         UnplannedOutage("tikv2", "exited", sunday_noon, until),
     ]
     text = build_period_report([], ReportPeriod(monday_noon, until), outages)
+
     assert "- Acknowledged: 1 of 2, after 45s" in text
     assert "- Ended: 1 of 2, after 10min (median; max 10min)" in text
     assert "local time): 1" in text
@@ -116,7 +118,10 @@ def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, caps
 
 
 def test_report_flags_simulated_runs_and_low_coverage() -> None:
-    runs = [build_run(1, "HYPOTHESIS_CONFIRMED"), replace(build_run(2, "HYPOTHESIS_CONFIRMED"), mode="SIMULATED")]
+    runs = [
+        build_run(day=1, status="HYPOTHESIS_CONFIRMED"),
+        replace(build_run(day=2, status="HYPOTHESIS_CONFIRMED"), mode="SIMULATED"),
+    ]
     text = build_period_report(runs, ReportPeriod(0.0, 7 * DAY_S, watched_s=60.0))
     assert "Experiments run: 2 (1 on simulated clusters)" in text
     assert "(less than 1% of the period)" in text

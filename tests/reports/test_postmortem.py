@@ -35,12 +35,12 @@ HISTORY = [
     TicketEntry(INCIDENT_START + 9, "bob@box", "note", "restarted it | <b>by hand</b>"),
     TicketEntry(INCIDENT_START + 30, "ann@box", "over", "well again after 30.0s"),
 ]
-KILL_HYPOTHESIS = Hypothesis("kill", "tikv1", 0.9, ("exited",), (), "docker inspect")
-OOM_HYPOTHESIS = Hypothesis("memory", "tikv1", 0.05, (), ("OOMKilled is false",))
+KILL_HYPOTHESIS = Hypothesis("kill", "tikv1", confidence=0.9, supporting=("exited",), against=(), test="docker inspect")
+OOM_HYPOTHESIS = Hypothesis("memory", "tikv1", confidence=0.05, supporting=(), against=("OOMKilled is false",))
 STALL = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, began=0.0, ended=12.345, baseline_ops=1000.0)
 INCIDENT_REPORT = IncidentReport(
     began_wall=INCIDENT_START, lasted_s=30.0, detected=(("docker", 0.0), ("workload", 1.0)),
-    findings=((0.0, Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 0, 0, "container tikv1 exited")),),
+    findings=((0.0, Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=0, seen=0, text="container tikv1 exited")),),
     diagnosis=Diagnosis("kill", "tikv1", 0.9, "killed", (KILL_HYPOTHESIS, OOM_HYPOTHESIS), "Start it again."),
     impact=ImpactSummary(Source.CLIENT, (STALL,)), injector=((-0.1, "kill on tikv1: injected"),),
 )  # fmt: skip
@@ -56,7 +56,7 @@ def test_postmortem_has_the_facts_and_names_no_person() -> None:
     assert not {"ann@box", "bob@box"} & set(text.split())
     assert "<b>" not in text, "a note is untrusted text"
     assert "restarted it \\|" in text
-    assert "injected" not in text.lower(), "before the reveal nothing is given away"
+    assert "injected" not in text.lower(), "the injection stays secret until it is revealed"
 
 
 def test_postmortem_names_the_injection_after_the_reveal() -> None:
@@ -68,7 +68,9 @@ def test_postmortem_names_the_injection_after_the_reveal() -> None:
 
 def test_postmortem_without_recording_marks_unknowns() -> None:
     text = build_postmortem(
-        PostmortemCase(replace(TICKET, over_wall=None), HISTORY[:1], None, "there is no flight record of it")
+        PostmortemCase(
+            replace(TICKET, over_wall=None), HISTORY[:1], report=None, why_no_report="there is no flight record of it"
+        )
     )
     for expected in ("Not measured", "Unknown: there is no flight record", "still open", "No throughput was recorded"):
         assert expected in text, expected

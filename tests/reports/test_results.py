@@ -88,7 +88,9 @@ def test_each_run_outcome_has_its_junit_element(
     run = asyncio.run(run_experiment(FakeWorld(**world_options)))
     root, page = report_run(run, tmp_path)
     (verdict,) = root.findall(".//testcase[@name='verdict']")
-    assert [child.tag for child in verdict] == [*filter(None, [junit_tag]), "system-out"]
+    expected_tags = [junit_tag, "system-out"] if junit_tag else ["system-out"]
+
+    assert [child.tag for child in verdict] == expected_tags
     assert run.outage in verdict.findtext("system-out", "")
     for count, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error")):
         assert root.get(count) == str(len(root.findall(f".//{tag}")))
@@ -108,6 +110,7 @@ def test_markup_is_escaped_in_junit(tmp_path: Path) -> None:
         verdicts=(CriterionVerdict("logged_secrets = 0", "0", passed=True),),
     )
     root, page = report_run(run, tmp_path)
+
     assert root[0].get("name") == MARKUP
     assert root.find(".//testcase[@name='logged_secrets = 0']") is not None
     assert page.texts.count(MARKUP) == 5
@@ -139,14 +142,14 @@ def test_interrupted_run_overwrites_previous_junit_file(tmp_path: Path) -> None:
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        collect_results("x", junit, None, interrupt)
+        collect_results("x", junit, html=None, work=interrupt)
     assert parse_junit(junit).findtext(".//error") == "interrupted"
 
 
 def test_unwritable_path_fails_before_run(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(CommandError, match="failed to write"):
-        collect_results("x", tmp_path / "file" / "junit.xml", None, lambda _: pytest.fail("it ran"))
+        collect_results("x", tmp_path / "file" / "junit.xml", html=None, work=lambda _: pytest.fail("it ran"))
 
 
 async def test_stopped_campaign_reports_outage_and_skipped_runs(campaign_session: CampaignSession) -> None:
@@ -156,13 +159,16 @@ async def test_stopped_campaign_reports_outage_and_skipped_runs(campaign_session
     }
     await begin_campaign(campaign_session, build_campaign(budget={"time": 120}))
     await create_runner(campaign_session).run()
+
     record = await read_campaign_record(campaign_session)
     results = Results("")
     results.add_campaign(record)
     root = fromstring(build_junit(results))
     outage = "Nothing was served for 10 s (domain-n-1)"
+
     assert [suite.get("name") for suite in root if suite.get("skipped") == "1"] == ["tier-storage"]
     assert "time budget" in root.findtext(".//failure", "")
     assert outage in Page(build_page(results)).texts
     assert build_report(record).splitlines()[4] == f"**{outage}.**"
-    assert (to_data(record)["outage"], to_data(record)["outage_s"]) == (outage, 10.0)
+    assert to_data(record)["outage"] == outage
+    assert to_data(record)["outage_s"] == 10.0

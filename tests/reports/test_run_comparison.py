@@ -51,18 +51,27 @@ async def store_series(home: Path, name: str, version: str, recoveries: list[flo
 
 async def test_single_runs_are_compared_by_outcome_only(tmp_path: Path) -> None:
     db, confirmed, rejected = await store_two_runs(tmp_path)
-    found = await Reports(db).compare(rejected.id, confirmed.id)
-    rows = {r.name: r for r in found.rows}
-    assert (rows["status"].first, rows["status"].second, rows["status"].better) == ("CONFIRMED", "REJECTED", False)
-    assert (rows["rollback"].difference, rows["rollback"].better) == ("", None)
+    comparison = await Reports(db).compare(rejected.id, confirmed.id)
+    rows = {r.name: r for r in comparison.rows}
+
+    assert rows["status"].first == "CONFIRMED"
+    assert rows["status"].second == "REJECTED"
+    assert rows["status"].better is False
+    assert rows["rollback"].difference == ""
+    assert rows["rollback"].better is None
     ops = rows["throughput fault, ops/s"]
-    assert (ops.first, ops.second, ops.difference, ops.better) == ("800", "100", "-700", None)
+    assert ops.first == "800"
+    assert ops.second == "100"
+    assert ops.difference == "-700"
+    assert ops.better is None
     criterion = rows["throughput >= 50%"]
-    assert (criterion.first, criterion.second, criterion.better) == ("PASS", "FAIL", False)
-    assert len(found.series[0]) == len(confirmed.samples)
-    assert found.is_worse is None
-    assert "estimating noise requires 3 runs per side" in to_markdown(found)
-    assert "| status | CONFIRMED | REJECTED | differs, worse |" in to_markdown(found)
+    assert criterion.first == "PASS"
+    assert criterion.second == "FAIL"
+    assert criterion.better is False
+    assert len(comparison.series[0]) == len(confirmed.samples)
+    assert comparison.is_worse is None
+    assert "estimating noise requires 3 runs per side" in to_markdown(comparison)
+    assert "| status | CONFIRMED | REJECTED | differs, worse |" in to_markdown(comparison)
     await db.close()
 
 
@@ -70,26 +79,34 @@ async def test_single_runs_are_compared_by_outcome_only(tmp_path: Path) -> None:
 def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    asyncio.run(store_series(tmp_path, "old", "8.5.5", [10, 12, 14]))
-    asyncio.run(store_series(tmp_path, "same", "8.5.6", [13, 15, 16]))
-    asyncio.run(store_series(tmp_path, "slow", "8.5.7", [30, 31, 35], loss=0.4))
+    asyncio.run(store_series(tmp_path, "old", "8.5.5", recoveries=[10, 12, 14]))
+    asyncio.run(store_series(tmp_path, "same", "8.5.6", recoveries=[13, 15, 16]))
+    asyncio.run(store_series(tmp_path, "slow", "8.5.7", recoveries=[30, 31, 35], loss=0.4))
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
 
     def compare(first: str, second: str) -> tuple[int, str]:
         return run_cli(["experiment", "compare", first, second, "--fail-if-worse"]), capsys.readouterr().out
 
+    # Any run ID selects its whole series.
     code, text = compare("old1", "same2")
     assert code == ExitCode.OK
     assert "| versions | TiKV 8.5.5, PD 8.5.5 | TiKV 8.5.6, PD 8.5.5 | differs |" in text
     assert "| time to recover | 12s (10 to 14) | 15s (13 to 16) | within noise |" in text
     assert "| longest outage |" in text
     assert "baseline" not in text
+
     code, text = compare("old0", "slow0")
     assert code == ExitCode.CHECK_FAILED
     assert "The second is worse in time to recover and throughput during the fault vs. baseline." in text
-    assert compare("slow0", "old0")[0] == ExitCode.OK
-    assert compare("old0,old1", "slow0")[0] == ExitCode.NOT_RUN  # too few runs to estimate noise
-    assert compare("old0", "old1")[0] == ExitCode.NOT_RUN  # both belong to one series
+
+    code, _ = compare("slow0", "old0")  # an improvement
+    assert code == ExitCode.OK
+
+    code, _ = compare("old0,old1", "slow0")  # too few runs to estimate noise
+    assert code == ExitCode.NOT_RUN
+
+    code, _ = compare("old0", "old1")  # both belong to one series
+    assert code == ExitCode.NOT_RUN
 
 
 async def test_runs_are_listed_newest_first_and_missing_report_is_noted(tmp_path: Path) -> None:
@@ -98,6 +115,7 @@ async def test_runs_are_listed_newest_first_and_missing_report_is_noted(tmp_path
     entries = await reports.list_runs()
     assert [e.id for e in entries] == [rejected.id, confirmed.id]
     assert await reports.read_report(confirmed.id) == ("# A report", "red")
+
     (line,) = await reports.read_report(rejected.id)
     assert "failed to read" in line
     assert await reports.read_report("nothing") == ("no run nothing",)
@@ -121,6 +139,7 @@ def test_compare_command_prints_the_table(
 
     confirmed, rejected = asyncio.run(store_runs())
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+
     assert run_cli(["experiment", "compare", confirmed, rejected]) == ExitCode.OK
     assert "| rollback | COMPLETE | COMPLETE |  |" in capsys.readouterr().out
     assert run_cli(["experiment", "compare", confirmed, "zzz"]) == ExitCode.USAGE
@@ -130,19 +149,29 @@ def test_compare_command_prints_the_table(
 async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Path) -> None:
     """A run is listed from its start, regardless of outcome."""
     db, confirmed, rejected = await store_two_runs(tmp_path)
+
+    # Add an interrupted run at 300s.
     place = started_runs.RunLocation("lab", "SIMULATED", "lab1", "console1", "/tmp/flight.jsonl")
     await started_runs.add_begun_run(db, "r9", confirmed.experiment, place, 300.0, str(tmp_path / "r9"))
     await started_runs.record_failure(db, "r9", "the process was ended")
+
+    # Add a finished campaign at 400s.
     planned = Campaign("Every night", "", (CampaignItem("n-1", {}, confirmed.experiment),), Budget(), (), "c.yaml")
     where = ("lab", "SIMULATED", "lab1")
     stored = StoredCampaign(
         "c1", "Every night", "c.yaml", "", Budget(), (), {}, *where, 400.0, None, CampaignState.DONE, ""
     )
     await campaigns.add_campaign(db, stored, planned)
+
     reports = Reports(db)
-    entries = await reports.list_runs()
-    assert [(e.id, e.status) for e in entries][:2] == [("c1", "DONE"), ("r9", "INTERRUPTED")]
-    assert [e.id for e in entries][2:] == [rejected.id, confirmed.id]
+    campaign, interrupted, *finished = await reports.list_runs()
+
+    assert campaign.id == "c1"
+    assert campaign.status == "DONE"
+    assert interrupted.id == "r9"
+    assert interrupted.status == "INTERRUPTED"
+    assert [run.id for run in finished] == [rejected.id, confirmed.id]
+
     text = "\n".join(await reports.read_report("r9"))
     assert "**INTERRUPTED**: the process was ended." in text
     assert "- nothing" in text

@@ -12,22 +12,29 @@ HOUR_S = 3600.0
 
 def build_minutes(lab: str = "lab", slow: tuple[int, ...] = ()) -> list[ClientMinute]:
     """Return an hour of minutes with 1,000 requests each; in a slow one a request takes 400 ms and 10 fail."""
-    return [
-        ClientMinute(lab, n, 400.0 if n in slow else 4.0, 990 if n in slow else 1000, 10 * (n in slow))
-        for n in range(60)
-    ]
+    minutes = [ClientMinute(lab, minute, answer_ms=4.0, operations=1000, failed=0) for minute in range(60)]
+    for minute in slow:
+        minutes[minute] = ClientMinute(lab, minute, answer_ms=400.0, operations=990, failed=10)
+    return minutes
 
 
 def test_kpis_have_no_data_without_requests() -> None:
-    assert {k.result for k in measure_service(0.0, HOUR_S, [])} == {KpiResult.NO_DATA}
+    assert {kpi.result for kpi in measure_service(since=0.0, until=HOUR_S, minutes=[])} == {KpiResult.NO_DATA}
 
 
-def test_two_slow_minutes_per_hour_pass_and_seven_fail() -> None:
-    latency, error_rate = measure_service(0.0, HOUR_S, build_minutes(slow=(3, 4)))
-    assert (latency.value, latency.result) == (4.0, KpiResult.PASS)
-    assert (round(error_rate.value or 0, 4), error_rate.result) == (0.0333, KpiResult.PASS)
-    latency, error_rate = measure_service(0.0, HOUR_S, build_minutes(slow=(3, 4, 5, 6, 7, 8, 9)))
-    assert (latency.value, latency.result, error_rate.result) == (400.0, KpiResult.FAIL, KpiResult.FAIL)
+def test_two_slow_minutes_per_hour_pass() -> None:
+    latency, error_rate = measure_service(since=0.0, until=HOUR_S, minutes=build_minutes(slow=(3, 4)))
+    assert latency.value == 4.0
+    assert latency.result == KpiResult.PASS
+    assert round(error_rate.value, 4) == 0.0333  # 20 of 60,000 requests, in percent
+    assert error_rate.result == KpiResult.PASS
+
+
+def test_seven_slow_minutes_per_hour_fail() -> None:
+    latency, error_rate = measure_service(since=0.0, until=HOUR_S, minutes=build_minutes(slow=(3, 4, 5, 6, 7, 8, 9)))
+    assert latency.value == 400.0
+    assert latency.result == KpiResult.FAIL
+    assert error_rate.result == KpiResult.FAIL
 
 
 def test_minutes_with_an_injected_fault_do_not_count() -> None:
@@ -45,5 +52,9 @@ def test_fault_excludes_pd_latency_but_not_chat_latency() -> None:
         ResponseTime(at_wall=250, lab="lab", service="PD", answer_ms=900),
         ResponseTime(at_wall=250, lab="", service="chat", answer_ms=2500),
     ]
-    kpis = measure_answers(0.0, HOUR_S, select_quiet_minutes(latency, [fault]))
-    assert [(k.value, k.result) for k in kpis] == [(3, KpiResult.PASS), (2500, KpiResult.FAIL)]
+    pd, chat = measure_answers(since=0.0, until=HOUR_S, answers=select_quiet_minutes(latency, [fault]))
+
+    assert pd.value == 3
+    assert pd.result == KpiResult.PASS
+    assert chat.value == 2500
+    assert chat.result == KpiResult.FAIL

@@ -17,12 +17,14 @@ from tests.ui.screen_data import build_ticket
 
 DAY_S = 86400.0
 OUTAGE_BAR_COLOR = "#c0392b"
-KPIS = [Kpi("uptime <b>tikv0", 99.2, "%", "≥ 99.9%", KpiResult.FAIL, "100h")]
+KPIS = [Kpi("uptime <b>tikv0", value=99.2, unit="%", target="≥ 99.9%", result=KpiResult.FAIL, n="100h")]
 
 
 def build_week() -> PeriodFigures:
     entries = [TicketEntry(2 * DAY_S, "ann", "opened", ""), TicketEntry(2 * DAY_S + 600, "ann", "over", "")]
-    return PeriodFigures(0.0, 7 * DAY_S, runs=[], histories=[(build_ticket(1), entries)], watched=[], kpis=KPIS)
+    return PeriodFigures(
+        since=0.0, until=7 * DAY_S, runs=[], histories=[(build_ticket(1), entries)], watched=[], kpis=KPIS
+    )
 
 
 def test_email_has_text_html_and_its_plot() -> None:
@@ -46,10 +48,10 @@ def test_plain_text_table_has_aligned_columns() -> None:
 
 
 def test_the_plot_counts_by_day() -> None:
-    chart = draw_outage_chart(build_week().outages, 0.0, 7 * DAY_S)
+    chart = draw_outage_chart(build_week().outages, since=0.0, until=7 * DAY_S)
     assert "10min" in chart
     assert chart.count(OUTAGE_BAR_COLOR) == 1
-    assert draw_outage_chart([], 0.0, 7 * DAY_S).count(OUTAGE_BAR_COLOR) == 0
+    assert draw_outage_chart([], since=0.0, until=7 * DAY_S).count(OUTAGE_BAR_COLOR) == 0
 
 
 def test_kpi_table_has_no_raw_html() -> None:
@@ -57,9 +59,8 @@ def test_kpi_table_has_no_raw_html() -> None:
 
 
 def test_unmonitored_week_is_marked_in_subject() -> None:
-    assert build_subject(PeriodFigures(0.0, 7 * DAY_S, runs=[], histories=[], watched=[], kpis=[])).endswith(
-        ": not monitored, no target measured"
-    )
+    week = PeriodFigures(since=0.0, until=7 * DAY_S, runs=[], histories=[], watched=[], kpis=[])
+    assert build_subject(week).endswith(": not monitored, no target measured")
 
 
 def test_simulated_week_is_marked_in_subject_and_title() -> None:
@@ -69,10 +70,12 @@ def test_simulated_week_is_marked_in_subject_and_title() -> None:
 
 
 def test_missed_targets_are_named_before_the_summary() -> None:
-    interval = Kpi("mean time between incidents", 0.05, "h", "≥ 24h", KpiResult.FAIL, "2 in 0.1h")
+    interval = Kpi(
+        "mean time between incidents", value=0.05, unit="h", target="≥ 24h", result=KpiResult.FAIL, n="2 in 0.1h"
+    )
     head = build_text(replace(build_week(), kpis=[interval])).partition("## Summary")[0]
     assert "- Target missed: mean time between incidents is 3.0min (target ≥ 24h)" in head
 
 
 def test_a_large_count_has_no_exponent() -> None:
-    assert Kpi("acts", 12345.0, "", "-", KpiResult.COUNT, "").value_text == "12,345"
+    assert Kpi("acts", value=12345.0, unit="", target="-", result=KpiResult.COUNT, n="").value_text == "12,345"

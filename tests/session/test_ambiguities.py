@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Ambiguity, Diagnosis
 from console.model.incident import Incident
@@ -14,56 +16,52 @@ def build_diagnosed_incident(
     between: tuple[str, str] | None = CONTRADICTION, probe: str = "port", ended: float | None = None
 ) -> DiagnosedIncident:
     ambiguity = None if between is None else Ambiguity(between, "tikv1", "ask its port", probe)
-    diagnosis = Diagnosis("loss", "tikv1", 0.5, "", (), "", ambiguity=ambiguity)
-    return DiagnosedIncident(Incident("i1", 1.0, 1.0, (), ("tikv1",), ended), diagnosis)
-
-
-def list_due(*steps: tuple[float, DiagnosedIncident], blind: bool = False) -> list[bool]:
-    """Return, for each (time, incident) step, whether a deciding test is due."""
-    schedule = DecidingTestSchedule()
-    return [schedule.claim_next_due([incident], t, blind=blind) is not None for t, incident in steps]
-
-
-def test_lasting_ambiguity_is_tested_once() -> None:
-    assert list_due(
-        (0, build_diagnosed_incident()),
-        (1, build_diagnosed_incident()),
-        (MIN_AMBIGUITY_S, build_diagnosed_incident()),
-        (20, build_diagnosed_incident()),
-    ) == [
-        False,
-        False,
-        True,
-        False,
-    ]
-
-
-def test_swap_of_two_close_hypotheses_changes_nothing() -> None:
-    assert list_due(
-        (0, build_diagnosed_incident()), (MIN_AMBIGUITY_S, build_diagnosed_incident(CONTRADICTION[::-1]))
-    ) == [
-        False,
-        True,
-    ]
-
-
-def test_resolved_ambiguity_resets_its_timer() -> None:
-    assert (
-        list_due(
-            (0, build_diagnosed_incident()),
-            (2, build_diagnosed_incident(between=None)),
-            (MIN_AMBIGUITY_S, build_diagnosed_incident()),
-        )
-        == [False] * 3
+    diagnosis = Diagnosis("loss", "tikv1", confidence=0.5, narrative="", hypotheses=(), action="", ambiguity=ambiguity)
+    return DiagnosedIncident(
+        Incident("i1", began=1.0, opened=1.0, findings=(), components=("tikv1",), ended=ended), diagnosis
     )
 
 
-def test_manual_or_ended_ambiguity_is_not_tested() -> None:
-    for incident in (build_diagnosed_incident(probe=""), build_diagnosed_incident(ended=3.0)):
-        assert list_due((0, incident), (MIN_AMBIGUITY_S, incident)) == [False, False]
+def claim_test(schedule: DecidingTestSchedule, incident: DiagnosedIncident, now: float, *, blind: bool = False) -> bool:
+    """Claim a deciding test, and return whether one was due."""
+    return schedule.claim_next_due([incident], now, blind=blind) is not None
 
 
-def test_data_plane_mode_does_not_query_the_engine() -> None:
-    steps = ((0, build_diagnosed_incident(probe="state")), (MIN_AMBIGUITY_S, build_diagnosed_incident(probe="state")))
-    assert list_due(*steps, blind=True) == [False, False]
-    assert list_due(*steps) == [False, True]
+def test_lasting_ambiguity_is_tested_once() -> None:
+    schedule = DecidingTestSchedule()
+    assert not claim_test(schedule, build_diagnosed_incident(), now=0)
+    assert not claim_test(schedule, build_diagnosed_incident(), now=1)
+    assert claim_test(schedule, build_diagnosed_incident(), now=MIN_AMBIGUITY_S)
+    assert not claim_test(schedule, build_diagnosed_incident(), now=20)
+
+
+def test_swap_of_two_close_hypotheses_changes_nothing() -> None:
+    schedule = DecidingTestSchedule()
+    swapped = build_diagnosed_incident(between=CONTRADICTION[::-1])
+    assert not claim_test(schedule, build_diagnosed_incident(), now=0)
+    assert claim_test(schedule, swapped, now=MIN_AMBIGUITY_S)
+
+
+def test_resolved_ambiguity_resets_its_timer() -> None:
+    schedule = DecidingTestSchedule()
+    resolved = build_diagnosed_incident(between=None)
+    assert not claim_test(schedule, build_diagnosed_incident(), now=0)
+    assert not claim_test(schedule, resolved, now=2)
+    assert not claim_test(schedule, build_diagnosed_incident(), now=MIN_AMBIGUITY_S)
+
+
+@pytest.mark.parametrize(
+    "incident", [build_diagnosed_incident(probe=""), build_diagnosed_incident(ended=3.0)], ids=["manual", "ended"]
+)
+def test_manual_or_ended_ambiguity_is_not_tested(incident: DiagnosedIncident) -> None:
+    schedule = DecidingTestSchedule()
+    assert not claim_test(schedule, incident, now=0)
+    assert not claim_test(schedule, incident, now=MIN_AMBIGUITY_S)
+
+
+@pytest.mark.parametrize(("blind", "is_due"), [(True, False), (False, True)], ids=["data-plane mode", "normal mode"])
+def test_data_plane_mode_does_not_query_the_engine(blind: bool, is_due: bool) -> None:
+    schedule = DecidingTestSchedule()
+    needs_engine = build_diagnosed_incident(probe="state")
+    assert not claim_test(schedule, needs_engine, now=0, blind=blind)
+    assert claim_test(schedule, needs_engine, now=MIN_AMBIGUITY_S, blind=blind) is is_due

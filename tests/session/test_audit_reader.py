@@ -21,9 +21,12 @@ async def test_audit_rows_are_plain_text_with_their_details(tmp_path: Path) -> N
     await audit.append(db, "ann", "revert", {"ids": ["9f"], "outcome": "COMPLETE"})
     reader = AuditReader(db)
     entries = await reader.list_rows()
+
     assert [e.text for e in entries] == [
         "ids 9f · outcome COMPLETE", "armed the console: again", "id 9f · kind kill · target tikv1",
     ]  # fmt: skip
+
+    # The details of the injection link to its revert in row 3, but not to the unrelated row 2.
     details = "\n".join(await reader.read_row(1))
     assert '"target": "tikv1"' in details
     assert details.partition("rows of the same request:")[2].startswith("\n3  ")
@@ -46,8 +49,11 @@ async def test_kpi_has_series_over_window(tmp_path: Path) -> None:
     await watch_log.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
     kpis = await KpiReader(db, "LIVE").list_kpis(days=14)
     uptime = next(k for k in kpis if k.name == "uptime tikv0")
-    assert (uptime.value, uptime.result) == (100.0, KpiResult.PASS)
+
+    assert uptime.value == 100.0
+    assert uptime.result == KpiResult.PASS
     assert uptime.course == (*(None,) * 11, 100.0, 100.0, 100.0)  # only the last 3 days were watched
+
     simulated = await KpiReader(db, "SIMULATED").list_kpis(days=14)
     assert [k.name for k in simulated if k.value is not None] == [
         "people on this machine",

@@ -19,22 +19,23 @@ TRANSPORT_NAMES = {name for name in vars(Transport) if not name.startswith("_")}
 DEMO_NAMES = {name for name in vars(Demo) if not name.startswith("_")}
 
 
-def list_capabilities(session: SessionApi) -> tuple[bool, bool, bool]:
-    """Return whether the session can act, can move in time, and has a demo."""
-    return session.live is not None, session.transport is not None, session.demo is not None
+def list_capabilities(session: SessionApi) -> list[str]:
+    """`live` acts on the cluster, `transport` controls playback, and `demo` navigates chapters."""
+    return [name for name in ("live", "transport", "demo") if getattr(session, name) is not None]
 
 
 def test_replay_has_only_playback_capability() -> None:
     session = ReplaySession(read_record(RECORD))
-    assert list_capabilities(session) == (False, True, False)
+    assert list_capabilities(session) == ["transport"]
     assert not {name for name in LIVE_NAMES | DEMO_NAMES if hasattr(session, name)}
 
 
 async def test_live_session_has_operations_and_accepts_demo(tmp_path: Path) -> None:
     session = await open_session(Options(sim=True, record=False, home=tmp_path))
     try:
-        assert list_capabilities(session) == (True, False, False)
+        assert list_capabilities(session) == ["live"]
         assert not {name for name in LIVE_NAMES | TRANSPORT_NAMES | DEMO_NAMES if hasattr(session, name)}
+
         demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda _, __: None, auto=True))
         session.set_demo(demo)
         assert session.demo is demo
@@ -45,7 +46,7 @@ async def test_live_session_has_operations_and_accepts_demo(tmp_path: Path) -> N
 async def test_pd_only_session_is_read_only(tmp_path: Path) -> None:
     session = await open_session(Options(pd=("http://127.0.0.1:9",), record=False, home=tmp_path))
     try:
-        assert list_capabilities(session) == (False, False, False)
+        assert list_capabilities(session) == []
         assert session.view().read_only
     finally:
         await session.close("the test is over")

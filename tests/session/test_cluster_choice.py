@@ -1,4 +1,7 @@
-"""Test that colocated clusters are distinguished by cluster ID, and that one can be selected."""
+"""Test that colocated clusters are distinguished by cluster ID, and that one can be selected.
+
+`servers` has a mock PD for each of two clusters, east and west, which share the Compose project "shop".
+"""
 
 from __future__ import annotations
 
@@ -70,24 +73,26 @@ async def find_clusters(containers: list[InstanceFacts]) -> Any:
 
 
 async def test_each_cluster_has_its_members_stores_and_clients(servers: dict[str, TestServer]) -> None:
-    clusters = await find_clusters([c for site, server in servers.items() for c in build_site(site, server)])
+    clusters = await find_clusters(build_site("east", servers["east"]) + build_site("west", servers["west"]))
     west = choose_cluster(clusters, "shop", "west-kv")
     assert west.components == {"west-pd0", "west-pd1", "west-kv", "west-load"}
     assert [m.service for m in west.members] == ["west-pd0", "west-pd1"]
+
     with pytest.raises(OpenError, match="has 2 clusters, east-pd0 and west-pd0; choose one with `--project shop --c"):
         choose_cluster(clusters, "shop", "")
 
 
 async def test_members_with_one_id_are_one_cluster(servers: dict[str, TestServer]) -> None:
-    assert await find_clusters([*build_site("east", servers["east"]), *build_site("west", servers["east"])]) == []
+    same_pd = servers["east"]
+    assert await find_clusters(build_site("east", same_pd) + build_site("west", same_pd)) == []
 
 
 def test_another_process_sees_only_the_chosen_members(servers: dict[str, TestServer]) -> None:
-    containers = [c for site, server in servers.items() for c in build_site(site, server)]
+    containers = build_site("east", servers["east"]) + build_site("west", servers["west"])
     project = ComposeProject("shop:west-pd0,west-pd1", ())
     project.record_listing("", containers)
     seen = project.list_recorded()
-    assert [c.service for c in seen if c.role is Role.PD] == ["west-pd0", "west-pd1"]
+    assert [container.service for container in seen if container.role is Role.PD] == ["west-pd0", "west-pd1"]
 
 
 async def test_addresses_of_two_clusters_are_refused(servers: dict[str, TestServer]) -> None:

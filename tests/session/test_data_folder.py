@@ -71,8 +71,12 @@ def test_symlinks_in_the_data_directory_are_not_followed(tmp_path: Path, name: s
     (get_state_dir() / name).symlink_to(outside)
     with suppress(OSError, StorageError):  # every writer but that of the theme reports the error
         WRITERS[name]()
+
     assert outside.exists() == target_exists
-    assert not target_exists or (list(outside.iterdir()) == [] if outside.is_dir() else outside.read_text() == "theirs")
+    if outside.is_dir():
+        assert list(outside.iterdir()) == []
+    elif target_exists:
+        assert outside.read_text() == "theirs"
 
 
 def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,6 +91,7 @@ def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pyte
         (temporary / "chaos-sim-link").symlink_to(foreign_directory)
         (temporary / "chaos-sim-inner").mkdir()
         (temporary / "chaos-sim-inner" / "docker.sock").symlink_to(foreign_directory / "docker.sock")
+
         _remove_leftovers()
         assert (foreign_directory / "docker.sock").exists()
         assert not (temporary / "chaos-sim-dead").exists()

@@ -41,8 +41,11 @@ class FakeDiagnoser:
 def build_diagnosed_incident(
     incident: str, component: str, ended: float | None = None, severity: str = "warning"
 ) -> DiagnosedIncident:
-    diagnosis = Diagnosis("pause", component, 0.9, "", (), "", severity=severity)
-    return DiagnosedIncident(Incident(incident, 1.0, 1.0, (), (component,), ended, cause_ended=ended), diagnosis)
+    diagnosis = Diagnosis("pause", component, confidence=0.9, narrative="", hypotheses=(), action="", severity=severity)
+    return DiagnosedIncident(
+        Incident(incident, began=1.0, opened=1.0, findings=(), components=(component,), ended=ended, cause_ended=ended),
+        diagnosis,
+    )
 
 
 async def inspect_nothing(component: str) -> ComponentDetails:
@@ -52,6 +55,10 @@ async def inspect_nothing(component: str) -> ComponentDetails:
 def create_policy(pipeline: FakePipeline, diagnoser: FakeDiagnoser) -> DiagnosisPolicy:
     policy: Any = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, inspect_nothing, Path())  # type: ignore[arg-type] # mocks
     return policy  # type: ignore[no-any-return] # it is one
+
+
+def poll_new_incident_ids(policy: DiagnosisPolicy, now: float) -> list[str]:
+    return [diagnosed.incident.id for diagnosed in policy.follow_incidents(now)]
 
 
 @pytest.fixture(autouse=True)
@@ -71,8 +78,10 @@ def test_diagnose_defaults_to_newest_open_incident(requested_id: str, expected_i
         build_diagnosed_incident("i3", "pd0", ended=9.0),
     )
     message = create_policy(pipeline, diagnoser).diagnose_now(requested_id)
+
     assert diagnoser.diagnosed_ids == expected_ids
-    assert expected_ids or "unknown incident i9 (available: i1, i2, i3)" in message
+    if not expected_ids:
+        assert "unknown incident i9 (available: i1, i2, i3)" in message
 
 
 def test_new_incident_does_not_interrupt_streaming_diagnosis() -> None:
@@ -82,11 +91,15 @@ def test_new_incident_does_not_interrupt_streaming_diagnosis() -> None:
     policy = create_policy(pipeline, diagnoser)
     policy.diagnose_now("i1")
     diagnoser.diagnosed_ids.clear()
+
+    # A critical incident opens while the first diagnosis is streaming.
     pipeline.diagnosed += (build_diagnosed_incident("i2", "tikv2", severity="critical"),)
-    assert policy.follow_incidents(10.0) == []
+    assert poll_new_incident_ids(policy, now=10.0) == []
     assert diagnoser.diagnosed_ids == []
+
+    # The first diagnosis finishes.
     diagnoser.run = DiagnosisRun("i1", "a-model", DiagnosisStatus.DONE, started=1.0)
-    assert [j.incident.id for j in policy.follow_incidents(11.0)] == ["i2"]
+    assert poll_new_incident_ids(policy, now=11.0) == ["i2"]
     assert diagnoser.diagnosed_ids == ["i2"]
 
 
@@ -102,14 +115,18 @@ def test_worst_open_incident_is_shown_and_then_the_next() -> None:
     diagnoser = FakeDiagnoser()
     pipeline = FakePipeline(build_diagnosed_incident("i1", "tikv1", severity="critical"))
     policy = create_policy(pipeline, diagnoser)
-    assert [j.incident.id for j in policy.follow_incidents(10.0)] == ["i1"]
+    assert poll_new_incident_ids(policy, now=10.0) == ["i1"]
+
+    # A less severe incident opens.
     diagnoser.run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, started=2.0)
     pipeline.diagnosed = (*pipeline.diagnosed, build_diagnosed_incident("i2", "pd0"))
-    assert [j.incident.id for j in policy.follow_incidents(11.0)] == ["i2"]
+    assert poll_new_incident_ids(policy, now=11.0) == ["i2"]
     assert diagnoser.diagnosed_ids == ["i1"]
+
+    # The critical incident ends.
     pipeline.diagnosed = (
         build_diagnosed_incident("i1", "tikv1", ended=12.0, severity="critical"),
         pipeline.diagnosed[1],
     )
-    assert policy.follow_incidents(13.0) == []
+    assert poll_new_incident_ids(policy, now=13.0) == []
     assert diagnoser.diagnosed_ids == ["i1", "i2"]

@@ -41,12 +41,13 @@ async def test_port_test_sends_a_request() -> None:
         listener.bind(("127.0.0.1", 0))
         directory = ComponentAddresses()
         directory.status_urls["tikv1"] = f"http://127.0.0.1:{listener.getsockname()[1]}"
+
         assert (await run_test("port", directory=directory)).count("ConnectError") == 4
     assert "no known address for tikv1" in await run_test("port")
 
 
 async def test_metrics_test_uses_the_last_scrape() -> None:
-    metrics = StoreMetrics(0.0, {}, {"append_s": 0.5, "append_n": 10.0, "net_n/4": 10.0})
+    metrics = StoreMetrics(at=0.0, values={}, rates={"append_s": 0.5, "append_n": 10.0, "net_n/4": 10.0})
     cluster = Cluster(t=4.0, stores={"tikv1": Store("tikv1", metrics=metrics)})
     assert "append 50.0ms" in await run_test("metrics", cluster)
     assert "no metrics available" in await run_test("metrics")

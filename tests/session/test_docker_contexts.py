@@ -37,7 +37,7 @@ def use_context(name, host):
 
 
 @pytest.fixture(params=["running", "stopped"])
-async def reason(request, socket_path):
+async def fallback_reason(request, socket_path):
     """Run or stop an engine without containers, and yield what the console must say about it."""
 
     async def respond(request):
@@ -53,15 +53,15 @@ async def reason(request, socket_path):
     await runner.cleanup()
 
 
-async def test_local_context_falls_back_and_says_why(tmp_path, reason):
+async def test_local_context_falls_back_and_says_why(tmp_path, fallback_reason):
     session = await open_session(Options(home=tmp_path, record=False))
     why_simulated = session.view().why_simulated
     await session.close("over")
-    assert reason in why_simulated
+    assert fallback_reason in why_simulated
 
 
 @pytest.mark.parametrize("named_by", ["DOCKER_CONTEXT", "DOCKER_HOST", "--live", "--project", "--engine", "TCP"])
-async def test_named_cluster_never_falls_back(tmp_path, monkeypatch, socket_path, reason, named_by):
+async def test_named_cluster_never_falls_back(tmp_path, monkeypatch, socket_path, fallback_reason, named_by):
     variables = {"DOCKER_CONTEXT": "desktop-linux", "DOCKER_HOST": f"unix://{socket_path}"}
     options = {"--live": {"sim": False}, "--project": {"project": "lab"}, "--engine": {"address": "a=desktop-linux"}}
     if named_by in variables:
@@ -82,6 +82,8 @@ async def test_denied_socket_allows_the_fallback_unless_named(socket_path, must_
         server.bind(socket_path)
         server.listen()
         os.chmod(socket_path, 0)
+
+        # Root ignores file permissions, so switch to an unprivileged user.
         if os.geteuid() == 0:
             for path in Path(socket_path).parent.rglob("*"):
                 os.chown(path, NOBODY_UID, -1)

@@ -1,4 +1,7 @@
-"""Test that faults injected by another process reach the recording, UI and event sinks."""
+"""Test that faults injected by another process reach the recording, UI and event sinks.
+
+Each test writes to `session.other_journal` as the other process would. `session.actor.refresh()` polls the journal.
+"""
 
 from __future__ import annotations
 
@@ -63,6 +66,9 @@ class LocalSession:
     reported: EventSink
     tracker: FaultTracker
 
+    def update_records(self) -> None:
+        self.tracker.update(self.actor.injections, diagnosed=(), run=None, cluster=Cluster())
+
     def list_recorded(self) -> list[Observation]:
         self.recording.close()
         return list(read_record(self.recording.path).observations)
@@ -109,14 +115,18 @@ async def test_foreign_injection_starts_the_timer_and_its_revert_stops_it(sessio
     injection = build_injection(began_ago=3600.0, state=InjectionState.VERIFIED)
     await session.other_journal.begin(replace(injection, expires_wall=time.time() + 300))
     await session.actor.refresh()
-    session.tracker.update(session.actor.injections, (), None, Cluster())
-    timer = session.tracker.records[-1]
-    assert timer is not None
-    assert (timer.title, timer.before, timer.running) == ("kill tikv1", True, True)
+    session.update_records()
+
+    record = session.tracker.records[-1]
+    assert record is not None
+    assert record.title == "kill tikv1"
+    assert record.before is True
+    assert record.running is True
+
     await session.other_journal.transition(injection, InjectionEvent.REVERT_BEGAN)
     await session.other_journal.transition(injection, InjectionEvent.RECOVERED)
     await session.actor.refresh()
-    session.tracker.update(session.actor.injections, (), None, Cluster())
+    session.update_records()
     (record,) = session.tracker.records
     assert not record.running
     assert record.reverted == record.ended <= record.verified <= NOW
@@ -133,9 +143,11 @@ async def test_foreign_revert_is_dated_from_the_journal_without_its_verification
     # NOW is 30s after the injection, so the revert began 12s ago and was verified 1s ago.
     session.operations._resources.clock.wall = lambda: injection.began_wall + 30
     await session.actor.refresh()
-    session.tracker.update(session.actor.injections, (), None, Cluster())
+    session.update_records()
+
     (record,) = session.tracker.records
-    assert (record.reverted, record.verified) == (pytest.approx(NOW - 12), pytest.approx(NOW - 1))
+    assert record.reverted == pytest.approx(NOW - 12)
+    assert record.verified == pytest.approx(NOW - 1)
 
 
 async def test_foreign_injection_and_its_revert_are_in_the_flight_record(session: LocalSession) -> None:
@@ -144,18 +156,23 @@ async def test_foreign_injection_and_its_revert_are_in_the_flight_record(session
     await session.actor.refresh()
     await session.other_journal.transition(injection, InjectionEvent.EFFECT_FOUND)
     await session.actor.refresh()
+
+    # The watchdog reverts the fault. Polling twice must not duplicate any event.
     await session.other_journal.transition(
         injection, InjectionEvent.REVERT_BEGAN, "its console exited, so the watchdog reverts it"
     )
     await session.other_journal.transition(injection, InjectionEvent.RECOVERED, "put back")
     await session.actor.refresh()
     await session.actor.refresh()
+
     (begun,) = [e for e in session.reported.events if isinstance(e, RevertBegun)]
     assert begun.reason == "its console exited, so the watchdog reverts it"
-    seen = session.list_recorded()
-    assert sorted((o.src, o.kind) for o in seen) == [(LAB, k) for k in ("inject", "injected", "revert", "reverted")]
-    assert {o.data["id"] for o in seen} == {"x1"}
-    assert all(o.data["kind"] == "kill" and o.data["target"] == "tikv1" for o in seen)
+    observations = session.list_recorded()
+    assert sorted((o.src, o.kind) for o in observations) == [
+        (LAB, k) for k in ("inject", "injected", "revert", "reverted")
+    ]
+    assert {obs.data["id"] for obs in observations} == {"x1"}
+    assert all(obs.data["kind"] == "kill" and obs.data["target"] == "tikv1" for obs in observations)
 
 
 async def test_foreign_injection_is_dated_from_its_start(session: LocalSession) -> None:
@@ -166,7 +183,8 @@ async def test_foreign_injection_is_dated_from_its_start(session: LocalSession) 
     assert reported.elsewhere
     assert reported.t == NOW
     assert reported.began < NOW - 4.9
-    session.tracker.update(session.actor.injections, (), None, Cluster())
+
+    session.update_records()
     assert list_marks(session.tracker.records) == ((reported.began, "fault"),)
 
 
@@ -200,9 +218,13 @@ async def test_injection_between_two_journal_reads_is_reported_once(
         injection = await session.other_journal.transition(injection, event)
     await session.actor.refresh()
     await session.actor.refresh()
-    session.tracker.update(session.actor.injections, (), None, Cluster())
-    assert [record.title for record in session.tracker.records if record.is_external and not record.running] == titles
-    assert sum(isinstance(event, Injected) for event in session.reported.events) == len(titles)
+    session.update_records()
+
+    ended_records = [record for record in session.tracker.records if record.is_external and not record.running]
+    injected_events = [event for event in session.reported.events if isinstance(event, Injected)]
+
+    assert [record.title for record in ended_records] == titles
+    assert len(injected_events) == len(titles)
     assert not session.actor.live
 
 
@@ -212,8 +234,9 @@ async def test_stuck_injection_is_still_live(session: LocalSession) -> None:
     await session.actor.refresh()
     await session.other_journal.transition(injection, InjectionEvent.NOT_RECOVERED, "its port stays silent")
     await session.actor.refresh()
+
     assert [i.state for i in session.actor.live] == [InjectionState.PARTIAL]
-    assert [o.kind for o in session.list_recorded()] == ["inject", "injected"]
+    assert [obs.kind for obs in session.list_recorded()] == ["inject", "injected"]
 
 
 async def test_revert_of_another_process_gets_a_grace_period(session: LocalSession) -> None:
@@ -223,6 +246,9 @@ async def test_revert_of_another_process_gets_a_grace_period(session: LocalSessi
     await session.actor.refresh()
     await session.other_journal.transition(injection, InjectionEvent.REVERT_BEGAN)
     await session.actor.refresh()
+
     assert session.actor.list_due() == []
+
+    # Let the grace period elapse.
     session.actor._scheduler._next_action_at["x1"] -= OTHER_PROCESS_GRACE_S
     assert [i.id for i in session.actor.list_due()] == ["x1"]

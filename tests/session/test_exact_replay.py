@@ -26,7 +26,7 @@ FAULTS = st.tuples(st.sampled_from(KINDS), st.sampled_from(["tikv0", "tikv2", "p
 
 
 @settings(max_examples=12, phases=[Phase.generate])
-@given(st.integers(0, 1000), st.booleans(), st.lists(FAULTS, min_size=1, max_size=2))
+@given(seed=st.integers(0, 1000), blind=st.booleans(), faults=st.lists(FAULTS, min_size=1, max_size=2))
 def test_replay_finds_the_incidents_of_its_session(
     seed: int, blind: bool, faults: list[tuple[str, str, float]]
 ) -> None:

@@ -38,7 +38,7 @@ async def test_session_falls_back_to_simulation_without_an_engine(tmp_path: Path
     try:
         assert session.resources.mode is Mode.SIMULATED
         assert "no Docker engine found" in session.view().why_simulated
-        assert any("using a simulated cluster: no Docker engine" in e.text for e in session.timeline.events)
+        assert any("using a simulated cluster: no Docker engine" in event.text for event in session.timeline.events)
     finally:
         await session.close("over")
 
@@ -60,7 +60,8 @@ async def test_explicit_simulation_has_no_fallback_reason(tmp_path: Path) -> Non
 async def test_detached_command_keeps_no_recording_or_history(tmp_path: Path, detached: bool) -> None:
     session = await open_session(Options(home=tmp_path / "home", sim=True, detached=detached))
     resources = session.resources
-    assert (resources.recording is None, resources.keeps_history) == (detached, not detached)
+    assert (resources.recording is None) == detached
+    assert resources.keeps_history == (not detached)
     await session.close("over")
 
 
@@ -74,6 +75,7 @@ async def test_unreachable_explicit_engine_is_an_error(
     overrides = {"address": url} if name == "argument" else {}
     with pytest.raises(OpenError, match=r"is unavailable: .*the engine socket does not exist") as refused:
         await open_session(build_options(tmp_path, **overrides))
+
     assert refused.value.code is ExitCode.UNREACHABLE
 
 
@@ -98,7 +100,9 @@ async def test_served_simulation_is_marked_as_simulated(tmp_path: Path) -> None:
     server = SimServer(seed=2)
     try:
         session = await open_session(build_options(tmp_path, address=server.start().docker_host, read_only=True))
-        assert (session.resources.mode, session.resources.embedded) == (Mode.SIMULATED, False)
+        assert session.resources.mode == Mode.SIMULATED
+        assert session.resources.embedded is False
+
         await session.close("over")
         with pytest.raises(OpenError, match=r"no project 'other'.*available: tikvlab"):
             await open_session(build_options(tmp_path, address=server.addresses.docker_host, project="other"))

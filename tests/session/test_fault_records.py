@@ -1,4 +1,8 @@
-"""Test the fault records, and the timeline that shows them."""
+"""Test the fault records, and the timeline that shows them.
+
+Times are seconds on the session clock. By default, injection x1 kills tikv1 at 10s, and incident i1 is on tikv1.
+A record's `lanes` hold the time at which each source detected the fault.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +31,8 @@ from console.util.structs import replace
 from tests.ui import fakes
 
 
-def update(tracker: FaultTracker, *facts, now: float = 100.0) -> None:
-    """Update the tracker. `facts` are the injections, the diagnosed incidents, and the diagnosis run or None."""
-    tracker.update(*facts, Cluster(t=now))
+def update(tracker: FaultTracker, injections, incidents, run: DiagnosisRun | None = None, now: float = 100.0) -> None:
+    tracker.update(injections, incidents, run, Cluster(t=now))
 
 
 def build_injection(t: float = 10.0, service: str = "tikv1", id_: str = "x1") -> Injection:
@@ -42,6 +45,9 @@ def build_diagnosis(fault: str, component: str, confidence: float = 0.95) -> Dia
 
 
 KILL = build_diagnosis("kill", "tikv1")
+MODEL_RUN = DiagnosisRun(
+    "i1", "a model", DiagnosisStatus.DONE, started=11.0, first_text=11.2, finished=13.0, diagnosis=KILL
+)
 
 
 def build_incident(
@@ -67,111 +73,127 @@ def build_foreign_injection() -> Injection:
 
 def test_record_has_injection_time_and_per_signal_detection_times() -> None:
     tracker = FaultTracker()
-    update(tracker, [build_injection()], [build_incident(10.1, docker=10.2, probe=10.5)], None)
+    update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2, probe=10.5)])
+
     record = tracker.records[-1]
-    assert (record.began, record.running) == (10.0, True)
+    assert record.began == 10.0
+    assert record.running is True
     assert dict(record.lanes) == {"docker": 10.2, "probe": 10.5, "pd": None, "workload": None}
 
 
 def test_incident_of_another_component_or_time_is_ignored() -> None:
     tracker = FaultTracker()
-    update(
-        tracker,
-        [build_injection()],
-        [build_incident(3.0, docker=3.0), build_incident(11.0, "tikv2", id_="i2", docker=11.0)],
-        None,
-    )
-    assert all(at is None for _, at in tracker.latest_injected.lanes)
+    too_early = build_incident(began=3.0, docker=3.0)
+    other_store = build_incident(began=11.0, component="tikv2", id_="i2", docker=11.0)
+
+    update(tracker, [build_injection()], [too_early, other_store])
+
+    assert all(detected_at is None for _, detected_at in tracker.latest_injected.lanes)
 
 
 def test_revert_and_recovery_are_timed_separately() -> None:
     tracker = FaultTracker()
-    update(tracker, [build_injection()], [build_incident(10.1, docker=10.2)], None)
-    tracker.take(FaultRemoved(30.0, build_injection()))
-    run = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL)
-    update(tracker, [build_injection()], [build_incident(10.1, ended=41.0, docker=10.2)], run)
+    update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2)])
+    tracker.take(FaultRemoved(t=30.0, injection=build_injection()))
+    update(tracker, [build_injection()], [build_incident(began=10.1, ended=41.0, docker=10.2)], MODEL_RUN)
+
     record = tracker.records[-1]
-    assert (record.first_token, record.diagnosed, record.reverted, record.healthy) == (11.2, 13.0, 30.0, 41.0)
+    assert record.first_token == 11.2
+    assert record.diagnosed == 13.0
+    assert record.reverted == 30.0
+    assert record.healthy == 41.0
     assert not record.running
 
 
 def test_repeated_diagnosis_keeps_the_first_time() -> None:
     tracker = FaultTracker()
-    incidents = [build_incident(10.1, docker=10.2)]
-    update(
-        tracker,
-        [build_injection()],
-        incidents,
-        DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL),
-    )
-    update(
-        tracker,
-        [build_injection()],
-        incidents,
-        DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 27.0, first_text=27.2, finished=28.0, diagnosis=KILL),
-    )
-    assert (tracker.records[-1].first_token, tracker.records[-1].diagnosed) == (11.2, 13.0)
+    incidents = [build_incident(began=10.1, docker=10.2)]
+    second_run = replace(MODEL_RUN, started=27.0, first_text=27.2, finished=28.0)
+
+    update(tracker, [build_injection()], incidents, MODEL_RUN)
+    update(tracker, [build_injection()], incidents, second_run)
+
+    assert tracker.records[-1].first_token == 11.2
+    assert tracker.records[-1].diagnosed == 13.0
 
 
 def test_a_correct_model_diagnosis_outlasts_its_run() -> None:
     tracker = FaultTracker()
-    misdiagnosed = replace(build_incident(10.1, docker=10.2), diagnosis=build_diagnosis("loss", "tikv1", 0.5))
-    answer = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, finished=13.0, diagnosis=KILL)
+    misdiagnosed = replace(
+        build_incident(began=10.1, docker=10.2), diagnosis=build_diagnosis("loss", "tikv1", confidence=0.5)
+    )
+    answer = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, started=11.0, finished=13.0, diagnosis=KILL)
     update(tracker, [build_injection()], [misdiagnosed], answer)
-    later = build_incident(60.1, "tikv2", id_="i2", docker=60.2)
-    later_run = DiagnosisRun("i2", "rules", DiagnosisStatus.DONE, 61.0, finished=61.0, diagnosis=later.diagnosis)
-    update(tracker, [build_injection(), build_injection(60.0, "tikv2", "x2")], [misdiagnosed, later], later_run)
+
+    # The diagnosis of a second fault replaces the model's run.
+    later = build_incident(began=60.1, component="tikv2", id_="i2", docker=60.2)
+    later_run = DiagnosisRun(
+        "i2", "rules", DiagnosisStatus.DONE, started=61.0, finished=61.0, diagnosis=later.diagnosis
+    )
+    update(
+        tracker,
+        [build_injection(), build_injection(t=60.0, service="tikv2", id_="x2")],
+        [misdiagnosed, later],
+        later_run,
+    )
+
     record = tracker.records[0]
-    assert (record.diagnosed, describe_result(record)[0]) == (13.0, "detected in 0.2s, correctly diagnosed")
+    result, _ = describe_result(record)
+
+    assert record.diagnosed == 13.0
+    assert result == "detected in 0.2s, correctly diagnosed"
     assert "diagnosed: kill on tikv1" in [event.text for event in list_record_events(record, [])]
 
 
 def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:
     """The first fault's incident goes on when the second fault begins, and so does its diagnosis."""
     tracker = FaultTracker()
-    incidents = [build_incident(10.1, docker=10.2)]
-    first = DiagnosisRun("i1", "a model", DiagnosisStatus.DONE, 11.0, first_text=11.2, finished=13.0, diagnosis=KILL)
-    update(tracker, [build_injection()], incidents, first)
-    update(tracker, [build_injection(), build_injection(20.0, id_="x2")], [build_incident(10.1, docker=20.2)], first)
-    assert (tracker.records[-1].began, tracker.records[-1].first_token, tracker.records[-1].diagnosed) == (
-        20.0,
-        None,
-        None,
-    )
+    update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2)], MODEL_RUN)
+
+    injections = [build_injection(), build_injection(t=20.0, id_="x2")]
+    update(tracker, injections, [build_incident(began=10.1, docker=20.2)], MODEL_RUN)
+
+    record = tracker.records[-1]
+    assert record.began == 20.0
+    assert record.first_token is None
+    assert record.diagnosed is None
 
 
 def test_second_fault_on_the_same_component_is_timed_by_its_own_findings() -> None:
     """Both faults belong to one incident, which had not ended when the second one began."""
-    both = build_incident(10.1, docker=10.2, probe=10.5, pd=25.0)
-    docker, probe, pd = both.incident.findings
+    tracker = FaultTracker()
+    diagnosed = build_incident(began=10.1, docker=10.2, probe=10.5, pd=25.0)
+    update(tracker, [build_injection()], [diagnosed])
+
+    # After a second kill at 40s, Docker has a new finding, and the probe's finding recurs.
+    docker, probe, pd = diagnosed.incident.findings
     probe = replace(probe, cleared=30.0, again=41.5, times=2)
     exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=40.1, seen=40.2, text="text")
-    tracker = FaultTracker()
-    update(tracker, [build_injection()], [both], None)
-    both = replace_findings(both, docker, probe, pd, exited)
-    update(tracker, [build_injection(), build_injection(40.0, id_="x2")], [both], None)
+    diagnosed = replace_findings(diagnosed, docker, probe, pd, exited)
+    update(tracker, [build_injection(), build_injection(t=40.0, id_="x2")], [diagnosed])
+
     assert dict(tracker.records[-1].lanes) == {"docker": 40.2, "probe": 41.5, "pd": None, "workload": None}
 
 
 def test_findings_of_the_revert_do_not_time_the_fault() -> None:
     tracker = FaultTracker()
-    update(tracker, [build_injection()], [build_incident(10.1, probe=10.5)], None)
-    tracker.take(FaultRemoved(14.0, build_injection()))
-    update(tracker, [build_injection()], [build_incident(10.1, probe=10.5, docker=14.2, workload=15.0)], None)
+    update(tracker, [build_injection()], [build_incident(began=10.1, probe=10.5)])
+    tracker.take(FaultRemoved(t=14.0, injection=build_injection()))
+    update(tracker, [build_injection()], [build_incident(began=10.1, probe=10.5, docker=14.2, workload=15.0)])
     assert {lane for lane, at in tracker.records[-1].lanes if at is not None} == {"probe"}
 
 
 def test_external_fault_is_timed_from_its_onset() -> None:
     tracker = FaultTracker()
-    update(tracker, [], [build_incident(7.5, docker=8.0)], None)
+    update(tracker, [], [build_incident(began=7.5, docker=8.0)])
     assert tracker.records[-1].began == 7.5
     assert tracker.records[-1].injections == ()
 
 
 def test_newer_injection_becomes_latest_record() -> None:
     tracker = FaultTracker()
-    update(tracker, [build_injection()], [], None)
-    update(tracker, [build_injection(), build_injection(50.0, "tikv2", "x2")], [], None)
+    update(tracker, [build_injection()], [])
+    update(tracker, [build_injection(), build_injection(t=50.0, service="tikv2", id_="x2")], [])
     assert tracker.records[-1].began == 50.0
 
 
@@ -179,54 +201,55 @@ def test_newer_injection_becomes_latest_record() -> None:
 def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: bool) -> None:
     """The cluster may show the fault before the journal is read."""
     tracker = FaultTracker()
-    incidents = [build_incident(10.1, docker=10.2)]
-    update(tracker, [], incidents if is_seen_first else [], None)
+    incidents = [build_incident(began=10.1, docker=10.2)]
+    update(tracker, [], incidents if is_seen_first else [])
     tracker.take(Injected(t=10.0, began=10.0, injection=build_injection(), shown=build_injection(), elsewhere=True))
-    update(tracker, [build_foreign_injection()], incidents, None)
+    update(tracker, [build_foreign_injection()], incidents)
+
     record = tracker.records[-1]
-    assert (record.title, record.began, record.before, dict(record.lanes)["docker"]) == (
-        "kill tikv1",
-        10.0,
-        False,
-        10.2,
-    )
+    assert record.title == "kill tikv1"
+    assert record.began == 10.0
+    assert record.before is False
+    assert dict(record.lanes)["docker"] == 10.2
 
 
 def test_a_fault_from_before_the_session_is_marked() -> None:
     tracker = FaultTracker()
     tracker.take(Injected(t=0.0, began=0.0, injection=build_injection(), shown=build_injection(), elsewhere=True))
-    update(tracker, [build_foreign_injection()], [build_incident(0.0, docker=0.3)], None)
-    assert (tracker.records[-1].title, tracker.records[-1].before, tracker.records[-1].incident) == (
-        "kill tikv1",
-        True,
-        "i1",
-    )
+    update(tracker, [build_foreign_injection()], [build_incident(began=0.0, docker=0.3)])
+
+    assert tracker.records[-1].title == "kill tikv1"
+    assert tracker.records[-1].before is True
+    assert tracker.records[-1].incident == "i1"
 
 
 @pytest.mark.parametrize("was_detected", [True, False])
 def test_external_incident_after_revert_gets_new_record(was_detected: bool) -> None:
     tracker = FaultTracker()
-    first = [build_incident(10.1, ended=25.0, docker=10.2)] * was_detected
-    update(tracker, [build_injection()], first, None)
-    tracker.take(FaultRemoved(20.0, build_injection()))
+    first = [build_incident(began=10.1, ended=25.0, docker=10.2)] if was_detected else []
+    update(tracker, [build_injection()], first)
+    tracker.take(FaultRemoved(t=20.0, injection=build_injection()))
+
+    # tikv1 fails again at 60s without an injection, and is diagnosed twice.
     reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
-    incidents = [*first, build_incident(60.0, id_="i2", docker=60.3)]
+    incidents = [*first, build_incident(began=60.0, id_="i2", docker=60.3)]
     for finished in (61.0, 70.0):
-        update(
-            tracker,
-            reverted,
-            incidents,
-            DiagnosisRun("i2", "a model", DiagnosisStatus.DONE, finished, finished=finished, diagnosis=KILL),
-        )
+        run = DiagnosisRun("i2", "a model", DiagnosisStatus.DONE, started=finished, finished=finished, diagnosis=KILL)
+        update(tracker, reverted, incidents, run)
+
     record = tracker.records[-1]
-    assert (record.title, record.began, record.running, record.reverted) == ("kill tikv1", 60.0, True, None)
-    assert (record.first_token, record.diagnosed) == (None, 61.0)
+    assert record.title == "kill tikv1"
+    assert record.began == 60.0
+    assert record.running is True
+    assert record.reverted is None
+    assert record.first_token is None
+    assert record.diagnosed == 61.0
     assert tracker.latest_injected.title == "kill tikv1"
 
 
 def test_catch_up_snapshots_get_no_separate_record() -> None:
     tracker = FaultTracker()
-    absence = build_incident(10.1, ended=25.0, docker=10.2)
+    absence = build_incident(began=10.1, ended=25.0, docker=10.2)
     snapshots = Finding(
         Vantage.PROBE,
         Symptom.SNAPSHOTS_NEEDED,
@@ -236,58 +259,66 @@ def test_catch_up_snapshots_get_no_separate_record() -> None:
         text="text",
         fault=FaultType.LONG_ABSENCE,
     )
-    tracker.take(FaultRemoved(20.0, build_injection()))
+    tracker.take(FaultRemoved(t=20.0, injection=build_injection()))
     reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
-    update(tracker, reverted, [absence, replace_findings(build_incident(25.0, id_="i2"), snapshots)], None)
+    update(tracker, reverted, [absence, replace_findings(build_incident(began=25.0, id_="i2"), snapshots)])
+
     assert [record.title for record in tracker.records] == ["kill tikv1"]
 
 
 def test_a_confident_diagnosis_on_another_component_is_a_separate_failure() -> None:
     tracker = FaultTracker()
-    incidents = [build_incident(10.1, docker=10.2), build_incident(15.0, "tikv2", id_="i2", probe=15.5)]
-    update(tracker, [build_injection()], incidents, None)
+    incidents = [
+        build_incident(began=10.1, docker=10.2),
+        build_incident(began=15.0, component="tikv2", id_="i2", probe=15.5),
+    ]
+    update(tracker, [build_injection()], incidents)
     assert [(record.injection, record.incident) for record in tracker.records] == [("x1", "i1"), ("", "i2")]
 
 
 @pytest.mark.parametrize(("id_", "began"), [("i1", 30.0), ("i2", 30.0)], ids=["same incident", "merged into another"])
 def test_external_fault_record_follows_revised_incident(id_: str, began: float) -> None:
     tracker = FaultTracker()
-    update(tracker, [], [build_incident(30.5, "tikv0", workload=31.0)], None)
-    update(tracker, [], [build_incident(30.0, id_=id_, workload=31.0, docker=32.0)], None)
+    update(tracker, [], [build_incident(began=30.5, component="tikv0", workload=31.0)])
+    update(tracker, [], [build_incident(began=30.0, id_=id_, workload=31.0, docker=32.0)])
+
     record = tracker.records[-1]
-    assert (record.title, record.began, record.running, dict(record.lanes)["docker"]) == (
-        "kill tikv1",
-        began,
-        True,
-        32.0,
-    )
+    assert record.title == "kill tikv1"
+    assert record.began == began
+    assert record.running is True
+    assert dict(record.lanes)["docker"] == 32.0
 
 
 def test_late_heartbeat_is_a_signal_but_not_pd_detection() -> None:
     tracker = FaultTracker()
-    incident = build_incident(10.1, docker=10.2)
+    incident = build_incident(began=10.1, docker=10.2)
     late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="text")
     disconnected = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
-    for findings, noticed in (((late,), None), ((late, disconnected), 29.0)):
-        update(tracker, [build_injection()], [replace_findings(incident, *findings)], None)
-        assert (dict(tracker.records[-1].lanes)["pd"], tracker.records[-1].pd_noticed) == (15.0, noticed)
+
+    update(tracker, [build_injection()], [replace_findings(incident, late)])
+    assert dict(tracker.records[-1].lanes)["pd"] == 15.0
+    assert tracker.records[-1].pd_noticed is None
+
+    update(tracker, [build_injection()], [replace_findings(incident, late, disconnected)])
+    assert dict(tracker.records[-1].lanes)["pd"] == 15.0
+    assert tracker.records[-1].pd_noticed == 29.0
 
 
 @pytest.mark.parametrize(("kind", "pd_sees"), [("kill", True), ("isolate-clients", False)])
 def test_pd_visibility_depends_on_fault_type(kind: str, pd_sees: bool) -> None:
     tracker = FaultTracker()
-    update(tracker, [replace(build_injection(), kind=kind)], [], None)
+    update(tracker, [replace(build_injection(), kind=kind)], [])
     assert tracker.records[-1].pd_sees is pd_sees
 
 
 def build_view(injection: Injection, *diagnosed: DiagnosedIncident) -> View:
     tracker = FaultTracker()
-    update(tracker, [injection], diagnosed, None)
+    update(tracker, [injection], diagnosed)
     return fakes.build_view(fault_records=tracker.records)
 
 
 def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
-    incident = build_incident(10.1, docker=10.2)
+    incident = build_incident(began=10.1, docker=10.2)
     injection = build_injection()
     assert build_view(injection, incident).find_cause("i1") == injection
     assert build_view(replace(injection, state=InjectionState.REVERTED), incident).find_cause("i1") is None
@@ -296,7 +327,9 @@ def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
 
 def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> None:
     exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=40.0, seen=40.1, text="text", fault=FaultType.KILL)
-    view = build_view(replace(build_injection(), kind="duplicate"), replace_findings(build_incident(40.0), exited))
+    view = build_view(
+        replace(build_injection(), kind="duplicate"), replace_findings(build_incident(began=40.0), exited)
+    )
     assert view.find_cause("i1") is None
     assert [record.title for record in view.fault_records] == ["duplicate tikv1", "kill tikv1"]
 
@@ -304,70 +337,84 @@ def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> No
 def build_uncertain_incident(began: float, component: str | None, id_: str, **detected_at: float) -> DiagnosedIncident:
     diagnosed = build_incident(began, component or "cluster", id_=id_, **detected_at)
     incident = replace(diagnosed.incident, components=(component,) if component else ())
-    return DiagnosedIncident(incident, build_diagnosis("unknown", component or "cluster", 0.4))
+    return DiagnosedIncident(incident, build_diagnosis("unknown", component or "cluster", confidence=0.4))
 
 
 def test_record_merges_incidents_and_prefers_known_cause() -> None:
     tracker = FaultTracker()
-    run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 13.0)
-    vague = build_uncertain_incident(10.5, None, "i1", workload=12.6)
-    named = build_incident(20.0, id_="i2", probe=23.6)
-    update(tracker, [build_injection()], [vague], run, now=14.0)
-    assert (tracker.records[0].detected, tracker.records[0].diagnosed) == (12.6, None)
-    update(tracker, [build_injection()], [vague, named], run, now=24.0)
+    run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, started=13.0)
+    unknown_cause = build_uncertain_incident(began=10.5, component=None, id_="i1", workload=12.6)
+    known_cause = build_incident(began=20.0, id_="i2", probe=23.6)
+    update(tracker, [build_injection()], [unknown_cause], run, now=14.0)
+
+    assert tracker.records[0].detected == 12.6
+    assert tracker.records[0].diagnosed is None
+
+    update(tracker, [build_injection()], [unknown_cause, known_cause], run, now=24.0)
     (record,) = tracker.records
-    assert (record.detected, record.diagnosed, record.incident) == (12.6, 24.0, "i2")
-    view = fakes.build_view(diagnosis=run, verdicts={"i1": vague.diagnosis, "i2": named.diagnosis})
+    assert record.detected == 12.6
+    assert record.diagnosed == 24.0
+    assert record.incident == "i2"
+    view = fakes.build_view(diagnosis=run, verdicts={"i1": unknown_cause.diagnosis, "i2": known_cause.diagnosis})
     assert apply_records(view, tracker.records).diagnosis.diagnosis.fault == "kill"
 
 
 def test_a_slow_store_eviction_is_a_side_effect_of_the_earlier_fault_on_that_store() -> None:
     tracker = FaultTracker()
     hang = replace(build_injection(), kind="disk-hang", state=InjectionState.REVERTED)
-    held = Finding(
+    eviction = Finding(
         Vantage.PD, Symptom.HELD_AS_SLOW, "tikv1", onset=55.0, seen=55.0, text="text", fault=FaultType.EVICTION
     )
     incidents = [
-        build_incident(10.1, ended=35.0, probe=12.0),
-        build_incident(50.0, "tikv2", id_="i2", docker=50.1),
-        replace_findings(build_incident(55.0, id_="i3"), held),
+        build_incident(began=10.1, ended=35.0, probe=12.0),
+        build_incident(began=50.0, component="tikv2", id_="i2", docker=50.1),
+        replace_findings(build_incident(began=55.0, id_="i3"), eviction),
     ]
-    tracker.take(FaultRemoved(30.0, hang))
-    update(tracker, [hang, build_injection(50.0, "tikv2", "x2")], incidents, None)
-    assert [build_outcome(record).side_effects for record in tracker.records] == [
-        ("slow-store eviction on tikv1",),
-        (),
-    ]
-    assert tracker.records[0].healthy is None
+    tracker.take(FaultRemoved(t=30.0, injection=hang))
+    update(tracker, [hang, build_injection(t=50.0, service="tikv2", id_="x2")], incidents)
+
+    hang_record, kill_record = tracker.records
+    assert build_outcome(hang_record).side_effects == ("slow-store eviction on tikv1",)
+    assert build_outcome(kill_record).side_effects == ()
+    assert hang_record.healthy is None
 
 
 def test_an_uncertain_symptom_on_another_component_is_a_side_effect() -> None:
-    incidents = (build_incident(10.1, docker=10.2), build_uncertain_incident(15.0, "tikv2", "i2", probe=16.0))
+    incidents = (
+        build_incident(began=10.1, docker=10.2),
+        build_uncertain_incident(began=15.0, component="tikv2", id_="i2", probe=16.0),
+    )
     (record,) = build_view(build_injection(), *incidents).fault_records
     assert build_outcome(record).side_effects == ("degradation on tikv2",)
 
 
 def test_a_slow_revert_is_dated_when_it_took_effect() -> None:
     tracker = FaultTracker()
-    tracker.take(RevertBegun(30.0, [build_injection()], ""))
-    tracker.take(RevertBegun(34.0, [build_injection()], "this console joins the revert of another process"))
-    tracker.take(FaultRemoved(38.0, build_injection()))
-    update(tracker, [build_injection()], [build_incident(10.1, ended=31.0, docker=10.2)], None)
-    assert (tracker.records[0].reverted, tracker.records[0].healthy) == (31.0, 31.0)
+    tracker.take(RevertBegun(t=30.0, injections=[build_injection()], reason=""))
+    tracker.take(
+        RevertBegun(t=34.0, injections=[build_injection()], reason="this console joins the revert of another process")
+    )
+    tracker.take(FaultRemoved(t=38.0, injection=build_injection()))
+    update(tracker, [build_injection()], [build_incident(began=10.1, ended=31.0, docker=10.2)])
+
+    assert tracker.records[0].reverted == 31.0
+    assert tracker.records[0].healthy == 31.0
 
 
 def test_a_fault_is_not_healthy_before_its_revert() -> None:
     tracker = FaultTracker()
-    tracker.take(RevertBegun(49.0, [build_injection()], ""))
-    tracker.take(FaultRemoved(49.6, build_injection()))
-    update(tracker, [build_injection()], [build_incident(10.1, ended=39.9, docker=10.2)], None)
-    assert (tracker.records[0].reverted, tracker.records[0].healthy) == (49.6, 49.6)
+    tracker.take(RevertBegun(t=49.0, injections=[build_injection()], reason=""))
+    tracker.take(FaultRemoved(t=49.6, injection=build_injection()))
+    update(tracker, [build_injection()], [build_incident(began=10.1, ended=39.9, docker=10.2)])
+
+    assert tracker.records[0].reverted == 49.6
+    assert tracker.records[0].healthy == 49.6
 
 
 def list_lines(injections: list[Injection], *diagnosed: DiagnosedIncident) -> list[tuple[float, str]]:
     tracker = FaultTracker()
     timeline = Timeline()
-    update(tracker, injections, diagnosed, None)
+    update(tracker, injections, diagnosed)
     timeline.set_records(tracker.records)
     return [(event.t, event.text) for event in timeline.events]
 
@@ -376,7 +423,7 @@ def test_events_are_sorted_by_time() -> None:
     timeline = Timeline()
     for t, text in ((1.0, "a"), (3.0, "c"), (2.0, "b")):
         timeline.add_event(t, "x", text)
-    assert [e.text for e in timeline.events] == ["a", "b", "c"]
+    assert [event.text for event in timeline.events] == ["a", "b", "c"]
 
 
 def test_the_timeline_is_bounded_and_clean() -> None:
@@ -385,20 +432,20 @@ def test_the_timeline_is_bounded_and_clean() -> None:
         timeline.add_event(float(n), "x", "\x1b[31m[bold]text[/bold]\n")
     assert len(timeline.events) == MAX_EVENTS
     assert timeline.events[0].text == "[bold]text[/bold] "
+
     timeline.add_event(0.0, "x", "late")
     assert len(timeline.events) == MAX_EVENTS
 
 
 def test_two_causes_have_a_record_each() -> None:
     tracker = FaultTracker()
-    injections = [replace(build_injection(), kind="latency"), build_injection(20.0, "pd2", "x2")]
-    update(
-        tracker,
-        injections,
-        [build_incident(10.1, probe=11.5), build_incident(20.0, "pd2", id_="i2", docker=20.1)],
-        None,
-    )
-    assert [(t.title, t.incident, t.detected) for t in tracker.records] == [
+    injections = [replace(build_injection(), kind="latency"), build_injection(t=20.0, service="pd2", id_="x2")]
+    incidents = [
+        build_incident(began=10.1, probe=11.5),
+        build_incident(began=20.0, component="pd2", id_="i2", docker=20.1),
+    ]
+    update(tracker, injections, incidents)
+    assert [(record.title, record.incident, record.detected) for record in tracker.records] == [
         ("latency tikv1", "i1", 11.5),
         ("kill pd2", "i2", 20.1),
     ]
@@ -407,22 +454,22 @@ def test_two_causes_have_a_record_each() -> None:
 def test_crash_during_injected_fault_gets_separate_record() -> None:
     tracker = FaultTracker()
     exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", onset=15.0, seen=15.1, text="text", fault=FaultType.CRASH)
-    crashed = replace_findings(build_incident(15.0, "tikv2", id_="i2"), exited)
-    update(tracker, [build_injection()], [build_incident(10.1, docker=10.2), crashed], None)
+    crashed = replace_findings(build_incident(began=15.0, component="tikv2", id_="i2"), exited)
+    update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2), crashed])
     assert [record.title for record in tracker.records] == ["kill tikv1", "kill tikv2"]
 
 
 def test_timeline_separates_late_heartbeat_from_disconnected() -> None:
     late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="no heartbeat")
     disconnected = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0, text="Disconnected")
-    assert list_lines([], replace_findings(build_incident(10.1), late, disconnected)) == [
+    assert list_lines([], replace_findings(build_incident(began=10.1), late, disconnected)) == [
         (15, "no heartbeat"),
         (29, "Disconnected"),
     ]
 
 
 def test_no_recovery_is_reported_while_the_fault_lasts() -> None:
-    lines = list_lines([build_injection()], build_incident(10.1, ended=20.0, docker=10.2))
+    lines = list_lines([build_injection()], build_incident(began=10.1, ended=20.0, docker=10.2))
     assert lines[-1] == (20.0, "no symptoms on tikv1; fault still active")
 
 
@@ -453,14 +500,14 @@ def test_timeline_does_not_repeat_pd_prefix() -> None:
     text = "PD reports tikv1 as Disconnected"
     disconnected = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", onset=10.0, seen=29.0, text=text)
     late = replace(disconnected, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")
-    lines = list_lines([], replace_findings(build_incident(10.1), late, disconnected))
+    lines = list_lines([], replace_findings(build_incident(began=10.1), late, disconnected))
     assert lines == [(15, "no heartbeat"), (29, text)]
 
 
 @pytest.mark.parametrize(("service", "pd_sees"), [("tikv1", True), ("tidb0", False)])
 def test_pd_is_not_expected_to_notice_a_tidb_server(service: str, pd_sees: bool) -> None:
     tracker = FaultTracker()
-    update(tracker, [build_injection(service=service)], [build_incident(10.1, service, docker=10.2)], None)
+    update(tracker, [build_injection(service=service)], [build_incident(began=10.1, component=service, docker=10.2)])
     assert tracker.records[-1].pd_sees is pd_sees
 
 
@@ -472,8 +519,9 @@ def test_pd_is_not_expected_to_notice_a_tidb_server(service: str, pd_sees: bool)
 def test_end_of_errors_during_a_stall_is_no_recovery(stall_ended: int, is_ongoing: bool, is_listed: bool) -> None:
     stall = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, began=10, ended=stall_ended, is_ongoing=is_ongoing)
     errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, began=15, ended=16, errors=1)
-    record = FaultRecord("pause tidb0", 10, impact=ImpactSummary(Source.CLIENT, (stall, errors)))
+    record = FaultRecord("pause tidb0", began=10, impact=ImpactSummary(Source.CLIENT, (stall, errors)))
     texts = [event.text for event in list_record_events(record, [])]
+
     assert "clients failing" in texts
     assert ("clients succeeding again after 1 error" in texts) is is_listed
 
@@ -482,5 +530,7 @@ def test_end_of_errors_during_a_stall_is_no_recovery(stall_ended: int, is_ongoin
 def test_the_reported_role_outranks_the_name(service: str, role: Role, pd_sees: bool) -> None:
     tracker = FaultTracker()
     cluster = Cluster(t=100.0, instances={service: Instance(service, service, role)})
-    tracker.update([build_injection(service=service)], [build_incident(10.1, service, docker=10.2)], None, cluster)
+    tracker.update(
+        [build_injection(service=service)], [build_incident(began=10.1, component=service, docker=10.2)], None, cluster
+    )
     assert tracker.records[-1].pd_sees is pd_sees

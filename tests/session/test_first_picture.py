@@ -30,6 +30,7 @@ async def test_preflight_runs_after_first_frame_and_before_injection(tmp_path, m
         await has_begun.wait()
         assert session.cluster.leader is not None
         assert not injecting.done()
+
         may_end.set()
         result = await injecting
         assert isinstance(result, Refusal)
@@ -49,10 +50,8 @@ async def test_region_list_triggers_update_only_on_leader_change(tmp_path):
         return session.news != before
 
     try:
-        assert [
-            triggers_update(0.1, leader=1, size_mb=10),
-            triggers_update(0.2, leader=1, size_mb=20),
-            triggers_update(0.3, leader=2, size_mb=20),
-        ] == [True, False, True]
+        assert triggers_update(t=0.1, leader=1, size_mb=10)
+        assert not triggers_update(t=0.2, leader=1, size_mb=20)
+        assert triggers_update(t=0.3, leader=2, size_mb=20)
     finally:
         await session.close("the test is over")

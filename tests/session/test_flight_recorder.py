@@ -14,11 +14,11 @@ from tests.util.secret_shapes import PASSWORD_TEXTS
 
 
 def test_simultaneous_sessions_get_separate_recordings(tmp_path: Path) -> None:
-    a = Recording(tmp_path, "lab", {}, megabytes=1)
-    b = Recording(tmp_path, "lab", {}, megabytes=1)
-    assert a.path != b.path
-    a.close()
-    b.close()
+    first = Recording(tmp_path, "lab", {}, megabytes=1)
+    second = Recording(tmp_path, "lab", {}, megabytes=1)
+    assert first.path != second.path
+    first.close()
+    second.close()
 
 
 def test_full_disk_is_reported_once_without_raising(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -70,8 +70,9 @@ def test_malformed_observation_does_not_stop_recording(tmp_path: Path, data: obj
     recording.write(Observation(1.0, "tikv\ud8000", "\udfffstatus", data))
     recording.write(Observation(2.0, "tikv1", "status", None))
     recording.close()
+
     assert errors == []
-    assert [o.src for o in read_record(recording.path).observations] == ["tikv0", "tikv1"]
+    assert [obs.src for obs in read_record(recording.path).observations] == ["tikv0", "tikv1"]
 
 
 @pytest.mark.parametrize("name", ["../../x", "a/b", "\ud800", "x" * 500, "\x1b]52;c;eA==\x07", "漢" * 100, ""])
@@ -79,7 +80,8 @@ def test_project_name_is_sanitized_in_file_name(tmp_path: Path, name: str) -> No
     recording = Recording(tmp_path / "records", name, {"cluster": {"project": name}}, megabytes=1)
     recording.write(Observation(1.0, "tikv0", "status", None))
     recording.close()
-    assert [p.parent for p in tmp_path.rglob("*.jsonl")] == [tmp_path / "records"]
+
+    assert [path.parent for path in tmp_path.rglob("*.jsonl")] == [tmp_path / "records"]
     assert recording.path.name.isascii()
     assert recording.path.name.removesuffix(".jsonl").replace("-", "").replace("_", "").isalnum()
 
@@ -90,5 +92,6 @@ def test_record_contains_no_secret(tmp_path: Path) -> None:
         recording.write(Observation(1.0, "docker", "event", {"a": [text]}))
         recording.write(Observation(1.0, text, text, {text: 1, "password": "hunter"}))
     recording.close()
+
     assert "hunter" not in recording.path.read_text()
     assert recording.path.read_text().count("\n") == 2 * len(PASSWORD_TEXTS) + 1  # plus the header

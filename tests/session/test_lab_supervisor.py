@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass, field
@@ -69,7 +70,7 @@ class FakeSession:
 
     reported: list[SessionEvent] = field(default_factory=list)
     work: list[Coroutine[Any, Any, object]] = field(default_factory=list)
-    begun: list[str] = field(default_factory=list)
+    started_tasks: list[str] = field(default_factory=list)
 
     def now(self) -> float:
         return 7.0
@@ -82,12 +83,12 @@ class FakeSession:
         return due
 
     def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
-        self.begun.append(name)
+        self.started_tasks.append(name)
         work.close()
 
     @property
     def notes(self) -> list[tuple[str, str]]:
-        return [(e.tone, e.text) for e in self.reported if isinstance(e, Noted)]
+        return [(event.tone, event.text) for event in self.reported if isinstance(event, Noted)]
 
 
 @pytest.fixture
@@ -102,22 +103,22 @@ def create_supervisor(db: Database, actor: FakeActor) -> LabSupervisor:
 
 
 async def run_ticks(
-    supervisor: LabSupervisor, session: FakeSession, monkeypatch: pytest.MonkeyPatch, done: Callable[[], bool]
+    supervisor: LabSupervisor, session: FakeSession, monkeypatch: pytest.MonkeyPatch, until: Callable[[], bool]
 ) -> None:
-    """Run the supervisor loop without delays until `done` returns true."""
+    """Run the supervisor loop without delays until the condition holds."""
     count = 0
     monkeypatch.setattr("console.session.lab_supervisor.RENEW_EVERY_S", 0.0)
 
     async def count_tick(_: float) -> None:
         nonlocal count
         count += 1
-        if done() or count > MAX_TICKS:
+        if until() or count > MAX_TICKS:
             raise asyncio.CancelledError
 
     monkeypatch.setattr(lab_supervisor, "asyncio", SimpleNamespace(sleep=count_tick))
     with pytest.raises(asyncio.CancelledError):
         await supervisor.run(session)
-    assert done(), f"not within {MAX_TICKS} ticks; reported: {session.reported}"
+    assert until(), f"not within {MAX_TICKS} ticks; reported: {session.reported}"
 
 
 async def find_owner(db: Database) -> str | None:
@@ -128,13 +129,15 @@ async def find_owner(db: Database) -> str | None:
 async def test_lab_lease_is_exclusive(db: Database) -> None:
     await create_supervisor(db, FakeActor()).claim_lease()
     assert await find_owner(db) == OWN_CONSOLE
+
     second = create_supervisor(db, FakeActor(policy=Policy("other", OTHER_CONSOLE)))
-    with pytest.raises(LeaseHeldError) as held:
+    with pytest.raises(LeaseHeldError) as raised:
         await second.claim_lease()
-    refused = str(held.value)
-    assert refused.startswith(f"this lab is locked by {OWN_CONSOLE} (process {os.getpid()} of ")
-    assert "`q` in that console" in refused
-    assert "`chaos-console revert`" in refused
+    message = str(raised.value)
+    assert message.startswith(f"this lab is locked by {OWN_CONSOLE} (process {os.getpid()} of ")
+    assert "`q` in that console" in message
+    assert "`chaos-console revert`" in message
+
     await second.release_lease()
     assert await find_owner(db) == OWN_CONSOLE, "only the owner can release the lease"
 
@@ -159,6 +162,7 @@ async def test_unreleased_lease_expires(db: Database, tmp_path: Path, monkeypatc
             await second.claim_lease()
         monkeypatch.setattr(leases, "read_boot_clock", lambda: 1e12)  # long after its end
         await second.claim_lease()
+
         assert await find_owner(reopened) == OTHER_CONSOLE
     finally:
         await reopened.close()
@@ -176,9 +180,10 @@ async def test_faults_of_earlier_consoles_are_reverted(db: Database) -> None:
     supervisor = create_supervisor(db, actor)
     await supervisor.claim_lease()
     await supervisor.revert_leftovers(session)
+
     assert actor.reverted == ["old"]
     assert session.notes == [("warn", "reverting 1 injection from an earlier session")]
-    assert [e.result.injection for e in session.reported if isinstance(e, Reverted)] == ["old"]
+    assert [event.result.injection for event in session.reported if isinstance(event, Reverted)] == ["old"]
 
 
 async def test_read_only_console_reverts_nothing(db: Database) -> None:
@@ -190,7 +195,9 @@ async def test_read_only_console_reverts_nothing(db: Database) -> None:
         await read_only.claim_lease()
     await read_only.revert_leftovers(session)
     await read_only.sweep_leftovers(session)
-    assert (actor.reverted, session.reported) == ([], [])
+
+    assert actor.reverted == []
+    assert session.reported == []
     assert actor.refreshed == 1
 
 
@@ -199,13 +206,18 @@ async def test_lost_lease_is_reported_as_conflict(db: Database, monkeypatch: pyt
     session = FakeSession()
     supervisor = create_supervisor(db, actor)
     await supervisor.claim_lease()
+
+    # Another console takes over the lease.
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)
     assert await acquire_lease(db, LAB_ID, CONSOLE_LEASE, OTHER_CONSOLE, seconds=60) is None
-    await run_ticks(supervisor, session, monkeypatch, lambda: actor.refreshed > 2)
+
+    await run_ticks(supervisor, session, monkeypatch, until=lambda: actor.refreshed > 2)
     assert actor.lease_conflict.startswith(f"this lab is locked by {OTHER_CONSOLE} (process {os.getpid()} ")
-    assert [(tone, text.partition(" (")[0]) for tone, text in session.notes] == [
-        ("bad", f"the lab was taken over by {OTHER_CONSOLE}")
-    ], "said once"
+    assert len(session.notes) == 1
+    tone, text = session.notes[0]
+    assert tone == "bad"
+    assert text.partition(" (")[0] == f"the lab was taken over by {OTHER_CONSOLE}"
+
     await supervisor.release_lease()
     assert await find_owner(db) == OTHER_CONSOLE
 
@@ -216,7 +228,8 @@ async def test_a_lease_is_renewed(db: Database, monkeypatch: pytest.MonkeyPatch)
     supervisor = create_supervisor(db, actor)
     await supervisor.claim_lease()
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)  # as if the lease had expired
-    await run_ticks(supervisor, session, monkeypatch, lambda: actor.refreshed > 1)
+    await run_ticks(supervisor, session, monkeypatch, until=lambda: actor.refreshed > 1)
+
     assert await find_owner(db) == OWN_CONSOLE
     assert session.reported == []
 
@@ -227,24 +240,22 @@ async def test_journal_is_reloaded_after_external_write(
     """Checking for changes is cheap and reloading is not."""
     actor = FakeActor()
     session = FakeSession()
-    count = 0
     supervisor = create_supervisor(db, actor)
-    other = await Database.open_in(tmp_path)
-    refreshed = []
+    other_connection = await Database.open_in(tmp_path)
 
-    def count_refreshes() -> bool:
-        nonlocal count
-        count += 1
-        refreshed.append(actor.refreshed)
-        return count > 4
+    async def run_five_ticks() -> None:
+        ticks = itertools.count(1)
+        await run_ticks(supervisor, session, monkeypatch, until=lambda: next(ticks) >= 5)
 
-    await run_ticks(supervisor, session, monkeypatch, count_refreshes)
-    assert refreshed[-1] == 1, "the first time, and not again"
-    assert await acquire_lease(other, LAB_ID, "watch", OTHER_CONSOLE, seconds=60) is None
-    count = 0
-    await run_ticks(supervisor, session, monkeypatch, count_refreshes)
-    assert refreshed[-1] == 2
-    await other.close()
+    await run_five_ticks()
+    assert actor.refreshed == 1, "an unchanged journal is loaded only once"
+
+    # Any write on another connection counts as a change.
+    assert await acquire_lease(other_connection, LAB_ID, "watch", OTHER_CONSOLE, seconds=60) is None
+
+    await run_five_ticks()
+    assert actor.refreshed == 2
+    await other_connection.close()
 
 
 async def test_due_reverts_do_not_block_supervisor_loop(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -255,8 +266,11 @@ async def test_due_reverts_do_not_block_supervisor_loop(db: Database, monkeypatc
         raise AssertionError("the supervisor must not await a revert")
 
     session.work = [revert(), revert()]
-    await run_ticks(create_supervisor(db, FakeActor()), session, monkeypatch, lambda: len(session.begun) == 2)
-    assert session.begun == ["revert 0", "revert 1"]
+    await run_ticks(
+        create_supervisor(db, FakeActor()), session, monkeypatch, until=lambda: len(session.started_tasks) == 2
+    )
+
+    assert session.started_tasks == ["revert 0", "revert 1"]
 
 
 @pytest.mark.parametrize("error", [StorageError("disk full"), EngineError("the engine is away")])
@@ -266,7 +280,7 @@ async def test_failed_tick_is_reported_and_loop_continues(
     failures = [error]
     actor = FakeActor(fail=lambda: failures.pop() if failures else None)
     session = FakeSession()
-    await run_ticks(create_supervisor(db, actor), session, monkeypatch, lambda: actor.refreshed == 3)
+    await run_ticks(create_supervisor(db, actor), session, monkeypatch, until=lambda: actor.refreshed == 3)
     assert session.notes == [("warn", str(error))]
 
 
@@ -282,6 +296,7 @@ async def test_leftovers_without_a_journal_entry_are_reported(db: Database, monk
     supervisor = create_supervisor(db, FakeActor(live=(build_injection("mine", OWN_CONSOLE),)))
     await supervisor.claim_lease()
     await supervisor.sweep_leftovers(session)
+
     assert sweep_calls == [({"mine"}, {"c" * 64})]
     assert session.notes == [
         (
@@ -302,6 +317,7 @@ async def test_failed_sweep_is_reported(db: Database, monkeypatch: pytest.Monkey
     supervisor = create_supervisor(db, FakeActor())
     await supervisor.claim_lease()
     await supervisor.sweep_leftovers(session)
+
     assert session.notes == [("warn", "failed to scan for leftover faults: no answer")]
 
 
@@ -327,4 +343,5 @@ async def test_periodic_sweep_removes_late_helpers(db: Database, monkeypatch: py
     await supervisor.claim_lease()
     await supervisor.sweep_leftovers(session)
     await supervisor.keep_sweeping(session)
+
     assert session.notes == [("warn", "found helper container chx, not used by any active injection; removed")]

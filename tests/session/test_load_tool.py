@@ -64,7 +64,10 @@ async def test_sysbench_is_measured_and_restarted_after_losing_its_connection(tm
         subprocess.run([*command.split(), "prepare"], check=True, capture_output=True)  # noqa: ASYNC221
         async with open_session(tmp_path, f"{command} run") as session:
             assert await session.operations.set_load(on=True) == "load on: sysbench"
+
             await wait_until(session, lambda: len(session.cluster.workload.intervals) >= 3)
+
+            # Drop sysbench's connection.
             server.run("KILL USER bench")
             await wait_until(session, lambda: "sysbench restarted" in list_events(session))
             (downtime,) = session.cluster.load_tool.downtimes
@@ -74,6 +77,8 @@ async def test_sysbench_is_measured_and_restarted_after_losing_its_connection(tm
             assert await session.operations.toggle_load() == "load off: sysbench"
             rates = [interval.ops for interval in session.cluster.workload.intervals]
             recording = session.resources.recording.path
+
+    # The recording has the same rates, and no file has the password.
     lines = [obs.data for obs in read_record(recording).iterate_source("load tool") if obs.kind == "line"]
     assert rates == [row.ops for row in map(parse_interval, lines) if row is not None]
     assert not any(b"hunter2" in path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())  # noqa: ASYNC240
@@ -96,7 +101,8 @@ async def test_startup_errors_are_reported_and_not_retried(
         monkeypatch.setattr(load_tool_controller, "FIRST_REPORT_TIMEOUT_S", 2.0)
     async with open_session(tmp_path, command) as session:
         assert message in await session.operations.set_load(on=True)
-        assert (session.cluster.load_tool.phase, session.view().load_on) == (ToolPhase.FAILED, False)
+        assert session.cluster.load_tool.phase == ToolPhase.FAILED
+        assert session.view().load_on is False
 
 
 async def test_tool_that_continues_without_a_worker_is_restarted(tmp_path: Path) -> None:
@@ -104,6 +110,7 @@ async def test_tool_that_continues_without_a_worker_is_restarted(tmp_path: Path)
     async with open_session(tmp_path, build_script(script)) as session:
         await session.load_tool.start()
         await wait_until(session, lambda: session.cluster.load_tool.is_down)
+
         failure = session.cluster.load_tool.failure
         assert (
             failure.describe()
@@ -126,8 +133,13 @@ async def test_placeholders_are_filled_and_the_session_ends_all_descendants(tmp_
     async with open_session(tmp_path, build_script(script)) as session:
         session.resources.settings.sql.address = "[::1]:4001"
         await session.load_tool.start()
-        pid, pd, *sql = (tmp_path / "out").read_text().split()
-        assert (is_alive(int(pid)), pd.count("127.0.0.1:"), sql) == (True, 3, ["[::1]:4001", "::1", "4001"])
+
+        pid, pd, sql, sql_host, sql_port = (tmp_path / "out").read_text().split()
+        assert is_alive(int(pid))
+        assert pd.count("127.0.0.1:") == 3
+        assert sql == "[::1]:4001"
+        assert sql_host == "::1"
+        assert sql_port == "4001"
     assert not is_alive(int(pid))
 
 
@@ -157,6 +169,7 @@ def test_tool_ends_when_the_console_is_killed(tmp_path: Path) -> None:
     deadline = time.monotonic() + TIMEOUT_S
     while is_alive(pid) and time.monotonic() < deadline:
         time.sleep(0.1)
+
     assert not is_alive(pid)
 
 

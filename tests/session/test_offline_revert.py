@@ -1,4 +1,7 @@
-"""Test reverts from another terminal: a failure in one lab, at any step, does not stop the others' reverts."""
+"""Test reverts from another terminal: a failure in one lab, at any step, does not stop the others' reverts.
+
+The `labs` fixture has two mock labs, "first" and "second". Each has one active injection, whose ID is the lab's name.
+"""
 
 from __future__ import annotations
 
@@ -121,20 +124,27 @@ async def map_states(labs: TwoLabs) -> dict[str, InjectionState]:
 
 async def test_all_labs_are_reverted_and_disarmed(labs: TwoLabs) -> None:
     report = await revert_labs(injection=None)
-    assert [r.injection for r in report.results] == ["first", "second"]
+    assert [result.injection for result in report.results] == ["first", "second"]
     assert report == RevertReport(report.results, disarmed=["first", "second"])
-    assert [(await read_arming(labs.db, lab)).disarmed for lab in (FIRST_LAB, SECOND_LAB)] == [True, True]
+
+    for lab in (FIRST_LAB, SECOND_LAB):
+        arming = await read_arming(labs.db, lab)
+        assert arming.disarmed
     assert [r.action for r in await audit.read_rows(labs.db)] == ["revert", "revert"]
     assert set(labs.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
 async def test_revert_can_select_one_project_or_injection(labs: TwoLabs) -> None:
-    assert [r.injection for r in (await revert_labs(injection=None, project="second", disarm=False)).results] == [
-        "second"
-    ]
-    assert [r.injection for r in (await revert_labs("first")).results] == ["first"]
-    assert not (await read_arming(labs.db, FIRST_LAB)).disarmed, "reverting one fault does not disarm"
-    assert (await revert_labs("second")).results == [], "it is already reverted"
+    by_project = await revert_labs(injection=None, project="second", disarm=False)
+    assert [result.injection for result in by_project.results] == ["second"]
+
+    by_injection = await revert_labs(injection="first")
+    arming = await read_arming(labs.db, FIRST_LAB)
+    assert [result.injection for result in by_injection.results] == ["first"]
+    assert not arming.disarmed, "reverting one fault does not disarm"
+
+    already_reverted = await revert_labs(injection="second")
+    assert already_reverted.results == []
 
 
 async def test_silent_engine_does_not_stop_other_reverts(labs: TwoLabs) -> None:
@@ -156,6 +166,7 @@ async def test_engine_without_certificates_is_reported_unreachable(
 
     monkeypatch.setattr(docker_platform, "find_endpoints", refuse_first)
     report = await revert_labs(injection=None)
+
     assert labs.reverted == ["second"]
     assert report.unreachable == ["first: the certificates of first are gone"]
 
@@ -177,6 +188,7 @@ async def test_failed_disarm_does_not_prevent_the_revert(labs: TwoLabs, monkeypa
     failing_disarm = fail_for_first(labs, set_disarmed, lambda db, lab, *_: str(lab), "read-only")
     monkeypatch.setattr(offline_revert, "set_disarmed", failing_disarm)
     report = await revert_labs(injection=None)
+
     assert labs.reverted == ["first", "second"]
     assert report.write_errors == ["first: failed to disarm: read-only"]
     assert (await read_arming(labs.db, SECOND_LAB)).disarmed
@@ -184,8 +196,12 @@ async def test_failed_disarm_does_not_prevent_the_revert(labs: TwoLabs, monkeypa
 
 async def test_failed_audit_write_does_not_prevent_the_revert(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     labs.broken = "audit"
-    monkeypatch.setattr(audit, "append", fail_for_first(labs, audit.append, lambda *a: str(a[3]["lab"]), "disk full"))
+    failing_append = fail_for_first(
+        labs, audit.append, lambda db, actor, action, details, *_: str(details["lab"]), "disk full"
+    )
+    monkeypatch.setattr(audit, "append", failing_append)
     report = await revert_labs(injection=None)
+
     assert labs.reverted == ["first", "second"]
     assert report.write_errors == ["first: audit log: disk full"]
 
@@ -203,6 +219,7 @@ async def test_simulations_of_dead_consoles_are_closed_first(labs: TwoLabs) -> N
     await remember_lab(labs.db, lab, "unix:///gone.sock", "sim")
     await Journal(labs.db, lab).begin(Injection("sunk", lab, "kill", (), undo={"container": "c"}))
     report = await revert_labs(injection=None)
+
     assert labs.reverted == ["first", "second"]
     assert not report.unreachable
     assert [i.id for i in await list_injections(everything=False)] == []
@@ -220,11 +237,17 @@ async def test_arming_needs_a_reason_and_names_what_it_armed(labs: TwoLabs) -> N
 
 async def test_labs_with_same_name_are_distinguished(labs: TwoLabs) -> None:
     """All stopped simulated clusters share one line."""
-    for lab, url in (("e/lab", "unix:///a.sock"), ("f/lab", "unix:///b.sock"), (f"{EMBEDDED_PREFIX}1/lab", "unix:///c.sock"),
-                     (f"{EMBEDDED_PREFIX}2/lab", "unix:///d.sock")):  # fmt: skip
+    url_by_lab = {
+        "e/lab": "unix:///a.sock",
+        "f/lab": "unix:///b.sock",
+        f"{EMBEDDED_PREFIX}1/lab": "unix:///c.sock",
+        f"{EMBEDDED_PREFIX}2/lab": "unix:///d.sock",
+    }
+    for lab, url in url_by_lab.items():
         await remember_lab(labs.db, lab, url, "lab")
         await set_disarmed(labs.db, lab, disarmed=True, reason="kill switch", actor="somebody")
     armed = await arm_labs("looked at", project=None)
+
     assert armed == [
         "armed: lab at unix:///a.sock",
         "armed: lab at unix:///b.sock",

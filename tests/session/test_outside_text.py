@@ -71,13 +71,15 @@ async def test_hostile_names_are_sanitized_and_recorded(session: Session, name: 
     view = session.view()
     texts = [*view.cluster.stores, *view.cluster.members, *view.cluster.instances, *(e.text for e in view.timeline)]
     shown = "".join(texts)
+
     assert "hunter" not in shown
     assert not set(shown) & {"\x1b", "\x07", "\u202e"}
     assert shown.encode().decode() == shown  # raises on a lone surrogate
+
     await session.close("over")
     recording = read_record(Path(view.record_path))
     assert len(recording.observations) >= len(build_observations(name))
-    assert "recording stopped" not in " ".join(e.text for e in session.view().timeline)
+    assert "recording stopped" not in " ".join(event.text for event in session.view().timeline)
 
 
 def test_container_details_are_sanitized() -> None:
@@ -85,9 +87,9 @@ def test_container_details_are_sanitized() -> None:
         "Name": "/half \ud800", "Id": "\udcff" * 20, "Config": {"Env": ["A=hunter"], "Cmd": ["--password", "hunter2"],
         "Labels": {"DB_PASS": "hunter3", "chaos-console.\ud800": "\x1b[2J"}}, "State": {"Status": "\ud800"},
     }  # fmt: skip
-    shown = instance_details.format_inspection(inspected) + json.dumps(
-        instance_details.build_rows(parse_container(inspected, EngineEndpoint("", ""))), ensure_ascii=False
-    )
-    assert shown.encode()
+    rows = instance_details.build_rows(parse_container(inspected, EngineEndpoint("", "")))
+    shown = instance_details.format_inspection(inspected) + json.dumps(rows, ensure_ascii=False)
+
+    assert shown.encode()  # raises on a lone surrogate
     assert "hunter" not in shown
     assert "\x1b" not in shown

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.thorough
 
 
 async def isolate_store_and_kill_pd_leader(delay_s: float) -> View:
-    async with open_virtual_session(1, limit=3) as session:
+    async with open_virtual_session(seed=1, limit=3) as session:
         await asyncio.sleep(15)
         await session.operations.inject(InjectionRequest("isolate-peers", "tikv0", duration_s=120))
         await asyncio.sleep(delay_s)
@@ -29,4 +29,5 @@ def test_pd_outage_is_not_assigned_to_isolated_store(delay_s: float) -> None:
     view = run_in_virtual_time(isolate_store_and_kill_pd_leader(delay_s))
     assert [record.kind for record in view.fault_records if record.impact.blocked_s] == ["kill"]
     state = build_cluster_status(view).state
-    assert (state.summary, state.details) == ("1 PD member down", ("1 store isolated",))
+    assert state.summary == "1 PD member down"
+    assert state.details == ("1 store isolated",)

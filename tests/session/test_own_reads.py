@@ -47,12 +47,19 @@ async def wait_for_pause(session: Session, reason: str) -> bool:
     return await session.wait_until(lambda: session.view().cluster.reads.pause_reason == reason, TIMEOUT_S)
 
 
+async def pause_instance(session: Session, name: str) -> None:
+    """Pause a container directly, without an injection."""
+    container_id = session.view().cluster.instances[name].id
+    await session.operations.actor.lab.find_control("").pause(container_id)
+
+
 async def test_read_probes_run_by_default_and_detect_paused_store(tmp_path: Path) -> None:
     with SimServer(speed=1.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
             assert await wait_for_healthy_round(session)
             assert len({read.store for read in session.view().cluster.reads.rounds[-1].served}) == 3
-            await session.operations.actor.lab.find_control("").pause(session.view().cluster.instances["tikv1"].id)
+
+            await pause_instance(session, "tikv1")
             assert await session.wait_until(lambda: bool(is_read_stalled(session.view().cluster)), TIMEOUT_S)
             cluster = session.view().cluster
             assert set(cluster.reads.rounds[-1].stalled) == {cluster.stores["tikv1"].pd.id}
@@ -71,6 +78,7 @@ async def test_read_probes_are_opt_in_where_faults_are_not_allowed(tmp_path: Pat
             assert server.call(lambda world: {region.awake_until for region in world.raft.regions.values()}) == {0.0}
             assert session.set_own_reads(is_wanted=True) == "read probes on"
             assert await wait_for_healthy_round(session)
+
             session.set_own_reads(is_wanted=False)
             assert await wait_for_pause(session, TURNED_OFF)
 
@@ -88,8 +96,8 @@ async def test_tso_stalls_until_paused_pd_leader_is_replaced(tmp_path: Path) -> 
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
             assert await wait_for_timestamp(session)
             assert await session.wait_until(lambda: session.view().cluster.leader is not None, TIMEOUT_S)
-            cluster = session.view().cluster
-            await session.operations.actor.lab.find_control("").pause(cluster.instances[cluster.leader].id)
+
+            await pause_instance(session, session.view().cluster.leader)
             assert await session.wait_until(lambda: bool(is_tso_stalled(session.view().cluster)), TIMEOUT_S)
             assert await wait_for_timestamp(session)
 

@@ -24,16 +24,26 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 async def test_key_writes_the_postmortem_and_the_ticket_has_its_path(db: Database, tmp_path: Path) -> None:
     message, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
     (path,) = (tmp_path / "postmortems").iterdir()
-    assert (message, tone) == ("drafted post-mortem for T1; see the last ticket entry for the path", "good")
+    assert message == "drafted post-mortem for T1; see the last ticket entry for the path"
+    assert tone == "good"
     assert "failed to read its recording" in path.read_text()
+
     last = (await tickets.list_entries(db, "T1"))[-1]
-    assert (last.what, last.text) == ("postmortem", str(path))
-    assert "postmortem" not in (await draft_postmortem(db, "T1"))[1].split("## Sources")[0]
+    assert last.what == "postmortem"
+    assert last.text == str(path)
+
+    draft = (await draft_postmortem(db, "T1"))[1]
+    body, _, _ = draft.partition("## Sources")
+    assert "postmortem" not in body, "a new draft must not list the previous one as an event"
 
 
 async def test_unwritable_postmortem_is_a_one_line_warning(db: Database, tmp_path: Path) -> None:
     (tmp_path / "postmortems").symlink_to(tmp_path)
     message, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
-    assert (tone, "symbolic link" in message) == ("warn", True)
+    assert tone == "warn"
+    assert "symbolic link" in message
+
+
+async def test_postmortem_of_an_unknown_ticket_is_an_error(db: Database) -> None:
     with pytest.raises(tickets.TicketError, match="ticket 'T9' not found"):
         await write_postmortem(db, "ann", "T9")

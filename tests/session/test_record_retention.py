@@ -21,15 +21,20 @@ from console.storage.tickets import IncidentSnapshot, record_incident
 DAY_S = 86_400
 
 
+def set_age(path: Path, seconds: float) -> None:
+    modified = time.time() - seconds
+    os.utime(path, (modified, modified))
+
+
 def write_records(folder: Path, days_old: dict[str, float], size: int = 1) -> None:
     for name, days in days_old.items():
         path = folder / f"{name}.jsonl"
         path.write_bytes(b"x" * size)
-        os.utime(path, (time.time() - days * DAY_S,) * 2)
+        set_age(path, days * DAY_S)
 
 
 def list_records(folder: Path) -> list[str]:
-    return sorted(p.stem for p in folder.iterdir())
+    return sorted(path.stem for path in folder.iterdir())
 
 
 @pytest.mark.parametrize(
@@ -53,12 +58,15 @@ def test_oldest_recordings_are_removed_with_all_parts(
 
 def test_open_or_referenced_recording_is_kept(tmp_path: Path) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
-    os.utime(recording.path, (time.time() - 60 * DAY_S,) * 2)
-    write_records(tmp_path, {"20260101": 60, "20260102": 60})
-    remove_old_records(tmp_path, RecordSettings(), {str(tmp_path / "20260101.jsonl")})
+    set_age(recording.path, 60 * DAY_S)
+    write_records(tmp_path, days_old={"20260101": 60, "20260102": 60})
+    referenced = {str(tmp_path / "20260101.jsonl")}
+
+    remove_old_records(tmp_path, RecordSettings(), referenced)
     assert list_records(tmp_path) == ["20260101", recording.path.stem]
+
     recording.close()
-    os.utime(recording.path, (time.time() - 60 * DAY_S,) * 2)
+    set_age(recording.path, 60 * DAY_S)
     remove_old_records(tmp_path, RecordSettings(), ())
     assert list_records(tmp_path) == []
 
@@ -92,22 +100,30 @@ def write_record(folder: Path, name: str, count: int, age_s: float) -> Path:
         writer.write(Observation(float(t), "console", "tick", {"lag_ms": 0.0}))
     writer.close()
     for part in list_parts(writer.path):
-        os.utime(part, (time.time() - age_s,) * 2)
+        set_age(part, age_s)
     return writer.path
 
 
 def test_finished_recordings_are_compressed_and_open_by_old_name(tmp_path: Path) -> None:
-    ended, locked, fresh = (write_record(tmp_path, n, 200, age) for n, age in (("a", 900), ("b", 900), ("c", 0)))
+    ended = write_record(tmp_path, "a", count=200, age_s=900)
+    locked = write_record(tmp_path, "b", count=200, age_s=900)
+    fresh = write_record(tmp_path, "c", count=200, age_s=0)
     before = [list(read_record(part).observations) for part in list_parts(ended)]
     lock = lock_record(locked)
     (tmp_path / ".a.jsonl.part").write_bytes(b"x" * 9000)  # of a process that was killed
+
     compress_ended_records(tmp_path)
     os.close(lock)
+
     assert len(before) > 1
-    assert [{p.suffix for p in list_parts(r)} for r in (ended, locked, fresh)] == [{".gz"}, {".jsonl"}, {".jsonl"}]
+    assert {part.suffix for part in list_parts(ended)} == {".gz"}
+    assert {part.suffix for part in list_parts(locked)} == {".jsonl"}
+    assert {part.suffix for part in list_parts(fresh)} == {".jsonl"}
     assert [list(read_record(part.with_suffix("")).observations) for part in list_parts(ended)] == before
     assert [p.name for p in record.list_records(tmp_path)] == ["a.jsonl.gz", "b.jsonl", "c.jsonl"]
     assert not list(tmp_path.glob(".*"))
+
+    # A reference to the uncompressed name still protects the recording.
     remove_old_records(tmp_path, RecordSettings(keep=1), {str(ended)})
     assert [p.name for p in record.list_records(tmp_path)] == ["a.jsonl.gz"]
 
@@ -118,5 +134,6 @@ def test_open_recording_compresses_full_parts_and_is_kept(tmp_path: Path, monkey
     for t in range(300):  # 1.2 MB, which fills one part
         recording.write(Observation(float(t), "ycsb", "line", "x" * 4000), cleaned=True)
     remove_old_records(tmp_path, RecordSettings(keep=1), ())
-    assert [p.suffix for p in list_parts(recording.path)] == [".gz", ".jsonl"]
+
+    assert [path.suffix for path in list_parts(recording.path)] == [".gz", ".jsonl"]
     recording.close()

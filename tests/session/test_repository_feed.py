@@ -41,12 +41,15 @@ def build_event(at: float, text: str, kind: str = "push") -> RepositoryEvent:
 
 
 async def test_every_running_console_gets_an_event_once(db: Database) -> None:
-    await watch_news.add_event(db, "a", build_event(1.0, "before they came"))
+    await watch_news.add_event(db, "a", build_event(at=1.0, text="before they came"))
     sessions = [FeedSession(db), FeedSession(db)]
     for session in sessions:
         await session.feed.report_new_events()
-    assert await watch_news.add_event(db, "b", build_event(105.0, "ci failed", "workflow_run"))
-    assert not await watch_news.add_event(db, "b", build_event(106.0, "the same"))
+
+    # Event "b" is delivered twice, and each console polls twice.
+    assert await watch_news.add_event(db, "b", build_event(at=105.0, text="ci failed", kind="workflow_run"))
+    assert not await watch_news.add_event(db, "b", build_event(at=106.0, text="the same"))
+
     for session in sessions:
         await session.feed.report_new_events()
         await session.feed.report_new_events()
@@ -54,6 +57,7 @@ async def test_every_running_console_gets_an_event_once(db: Database) -> None:
 
 
 async def test_evidence_has_only_changes_before_the_incident(db: Database) -> None:
+    # The incident begins at 100s.
     for at, text in ((-7 * 3600.0, "long ago"), (-500.0, "<telemetry> two gRPC threads"), (105.0, "afterwards")):
         await watch_news.add_event(db, text, build_event(at, text))
     changes = await FeedSession(db).feed.list_changes_before(build_diagnosed_incident())
@@ -64,7 +68,7 @@ async def test_evidence_has_only_changes_before_the_incident(db: Database) -> No
 
 
 async def test_repository_changes_are_hidden_during_a_drill(db: Database) -> None:
-    await watch_news.add_event(db, "a", build_event(1.0, "drill: kill tikv1"))
+    await watch_news.add_event(db, "a", build_event(at=1.0, text="drill: kill tikv1"))
     assert await FeedSession(db).feed.list_changes_before(build_diagnosed_incident())
     for session in (FeedSession(db, hidden=True), FeedSession(db, embedded=True), FeedSession(None)):
         assert await session.feed.list_changes_before(build_diagnosed_incident()) == ()

@@ -86,11 +86,13 @@ async def test_pd_password_is_never_shown_or_written(url: str, tmp_path: Path) -
     log.start_logging(home, debug=True)
     session = await open_session(Options(pd=(url,), home=home))
     await session.start()
+
     assert await session.wait_until(lambda: bool(session.view().cluster.operators), 20), session.view().cluster.sources
     view = session.view()
     assert view.cluster.get_probe("pd0", "ping").reach.value == "ok", "the probe has the credentials too"
+
     session.note(f"somebody typed {PASSWORD}")
-    shown = [view.project, *(e.text for e in session.view().timeline)]
+    shown = [view.project, *(event.text for event in session.view().timeline)]
     await session.close("over")
     assert not [text for text in shown if PASSWORD in text or ENCODED_PASSWORD in text]
     assert list_leaking_files(home) == []

@@ -25,9 +25,9 @@ async def test_unconfigured_services_are_absent_without_an_error(
     monkeypatch.setattr(
         ServiceChecks, "_build_local_service", lambda _, name, at, __, ___: service_checks._CheckedService(name, at)
     )
-    found = await check_services(Settings(), tmp_path)
-    assert {s.standing for s in found.values()} == {ServiceState.ABSENT}
-    assert len(found) == 11  # every supported service
+    services = await check_services(Settings(), tmp_path)
+    assert {s.standing for s in services.values()} == {ServiceState.ABSENT}
+    assert len(services) == 11  # every supported service
 
 
 @pytest.mark.thorough
@@ -45,13 +45,15 @@ async def test_configured_services_are_checked(tmp_path: Path) -> None:
             github=GitHubSettings("ann/shop", api=down),
             alerts=[AlertRoute("board", "env:MAIL"), AlertRoute("gone", "env:NOWHERE")],
         )
-        found = await check_services(settings, tmp_path, MAIL=mail, ANTHROPIC_API_KEY="k", ANTHROPIC_BASE_URL=up)
-    states = {name: found[name].standing.value for name in found}
+        services = await check_services(settings, tmp_path, MAIL=mail, ANTHROPIC_API_KEY="k", ANTHROPIC_BASE_URL=up)
+    states = {name: services[name].standing.value for name in services}
+
     assert states["Prometheus"] == states["Discord"] == states["Anthropic"] == states["e-mail"] == "up"
     assert states["Grafana"] == states["Loki"] == states["GitHub"] == "down"
     assert states["PagerDuty"] == states["Slack"] == "not configured"
-    assert "returned HTTP 502" in found["Grafana"].detail
-    assert not [a for a in unauthorized.asked if "x-api-key" in {h.lower() for h in a.headers}]
+    assert "returned HTTP 502" in services["Grafana"].detail
+    sent_headers = {name.lower() for request in unauthorized.asked for name in request.headers}
+    assert "x-api-key" not in sent_headers
 
 
 @pytest.mark.thorough
@@ -60,12 +62,17 @@ async def test_service_state_time_outlives_a_session(tmp_path: Path, monkeypatch
     server = LocalHttp(LocalResponse(200), LocalResponse(200), LocalResponse(500))
     with serve_http(server) as url:
         settings = Settings(services=ServiceSettings(prometheus=url))
-        first = (await check_services(settings, tmp_path))["Prometheus"].since_wall
+        first = await check_services(settings, tmp_path)
         monkeypatch.setattr(time, "time", lambda: began + 1000)
-        assert (await check_services(settings, tmp_path))["Prometheus"].since_wall == first
-        assert (await check_services(settings, tmp_path))["Prometheus"] == ServiceStatus(
-            "Prometheus", ServiceState.DOWN, began + 1000, 0.0, f"{url.removeprefix('http://')}: returned HTTP 500"
-        )
+        still_up = await check_services(settings, tmp_path)
+        down = await check_services(settings, tmp_path)
+
+    assert still_up["Prometheus"].since_wall == first["Prometheus"].since_wall
+    detail = f"{url.removeprefix('http://')}: returned HTTP 500"
+    assert down["Prometheus"] == ServiceStatus(
+        "Prometheus", ServiceState.DOWN, since_wall=began + 1000, for_s=0.0, detail=detail
+    )
+
     (tmp_path / "services.json").write_text("{")
     assert await check_services(settings, tmp_path / "nowhere")
 
@@ -73,6 +80,6 @@ async def test_service_state_time_outlives_a_session(tmp_path: Path, monkeypatch
 @pytest.mark.thorough
 async def test_custom_pagerduty_url_is_checked(tmp_path: Path) -> None:
     with serve_http(LocalHttp(baseline=LocalResponse(405))) as url:
-        found = await check_services(Settings(alerts=[AlertRoute("pager", f"pagerduty:key@{url}")]), tmp_path)
-    assert found["PagerDuty"].standing is ServiceState.UP
-    assert "127.0.0.1" in found["PagerDuty"].detail
+        services = await check_services(Settings(alerts=[AlertRoute("pager", f"pagerduty:key@{url}")]), tmp_path)
+    assert services["PagerDuty"].standing is ServiceState.UP
+    assert "127.0.0.1" in services["PagerDuty"].detail

@@ -71,30 +71,32 @@ def test_failing_sink_does_not_stop_the_others(logged: pytest.LogCaptureFixture)
     sinks.add_sink(after)
     for event in (NOTE_EVENT, Reverted(2.0, KILL_REVERT)):
         sinks.emit(event)
+
     assert before.reported == after.reported == [NOTE_EVENT, Reverted(2.0, KILL_REVERT)]
-    (log_record,) = logged.records
-    assert "sink BrokenSink failed" in log_record.getMessage(), "once, not at every event"
+    (log_record,) = logged.records  # The failure is logged once, not for every event.
+    assert "sink BrokenSink failed" in log_record.getMessage()
     assert log_record.exc_info is not None
 
 
 def test_log_has_a_line_for_each_action(logged: pytest.LogCaptureFixture) -> None:
-    run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 1.0)
+    run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, started=1.0)
     ended = cast(Run, SimpleNamespace(id="r1", status=Status.CONFIRMED, rollback=Outcome.COMPLETE))
     events: list[SessionEvent] = [
         IncidentChanged(1.0, IncidentChange.OPENED, build_incident()),
         Injected(t=1.0, began=0.9, injection=KILL_INJECTION, shown=KILL_INJECTION),
         Refused(1.0, "kill", "tikv2", Refusal("BLAST_RADIUS", "one is enough")),
-        RevertBegun(2.0, [KILL_INJECTION], "duration expired"),
-        RevertBegun(2.0, [], "quit"),
-        FaultRemoved(2.0, KILL_INJECTION),
+        RevertBegun(t=2.0, injections=[KILL_INJECTION], reason="duration expired"),
+        RevertBegun(t=2.0, injections=[], reason="quit"),
+        FaultRemoved(t=2.0, injection=KILL_INJECTION),
         Reverted(3.0, KILL_REVERT),
-        DiagnosisDone(3.0, run),
-        RunEnded(4.0, ended),
+        DiagnosisDone(t=3.0, run=run),
+        RunEnded(t=4.0, run=ended),
         NOTE_EVENT,
         replace(NOTE_EVENT, tone="bad"),
     ]
     for event in events:
         LogSink().take(event)
+
     assert [(r.levelname, r.getMessage()) for r in logged.records] == [
         ("INFO", "incident i1 opened: tikv1"),
         ("INFO", "injected x1: kill on tikv1"),
@@ -114,16 +116,17 @@ def test_record_has_each_action_with_its_time(tmp_path: Path) -> None:
     for event in (
         Injected(t=10.4, began=10.0, injection=LATENCY_INJECTION, shown=KILL_INJECTION),
         NOTE_EVENT,
-        RevertBegun(20.0, [LATENCY_INJECTION, KILL_INJECTION], "quit"),
-        FaultRemoved(20.5, LATENCY_INJECTION),
+        RevertBegun(t=20.0, injections=[LATENCY_INJECTION, KILL_INJECTION], reason="quit"),
+        FaultRemoved(t=20.5, injection=LATENCY_INJECTION),
         Reverted(23.0, KILL_REVERT),
     ):
         sink.take(event)
     recording.close()
-    seen = [(o.t, o.src, o.kind, o.data) for o in read_record(recording.path).observations]
+    rows = [(obs.t, obs.src, obs.kind, obs.data) for obs in read_record(recording.path).observations]
     latency: dict[str, Any] = {"kind": "latency", "target": "tikv1", "id": "x2", "params": {"delay": 50.0}}
     kill = {"kind": "kill", "target": "tikv1", "id": "x1"}
-    assert seen == [
+
+    assert rows == [
         (10.0, LAB, "inject", {**latency, "secret": True}),
         (10.4, LAB, "injected", latency),
         (20.0, LAB, "revert", latency),
@@ -133,8 +136,10 @@ def test_record_has_each_action_with_its_time(tmp_path: Path) -> None:
 
 
 def build_incident(*seen: Vantage, ended: float | None = None) -> Incident:
-    findings = tuple(Finding(v, Symptom.REFUSED, "tikv1", 1.0, 1.0, "text") for v in seen or (Vantage.PROBE,))
-    return Incident("i1", 1.0, 1.0, findings, ("tikv1",), ended)
+    findings = tuple(
+        Finding(v, Symptom.REFUSED, "tikv1", onset=1.0, seen=1.0, text="text") for v in seen or (Vantage.PROBE,)
+    )
+    return Incident("i1", began=1.0, opened=1.0, findings=findings, components=("tikv1",), ended=ended)
 
 
 def test_incident_is_emitted_only_when_it_changes() -> None:
@@ -152,4 +157,6 @@ def test_incident_is_emitted_only_when_it_changes() -> None:
 
 def test_incident_that_ended_unseen_is_emitted_as_ended() -> None:
     (change,) = IncidentChanges().find_changes(5.0, [build_incident(ended=4.0)])
-    assert (change.t, change.change, change.incident.id) == (5.0, IncidentChange.OVER, "i1")
+    assert change.t == 5.0
+    assert change.change == IncidentChange.OVER
+    assert change.incident.id == "i1"

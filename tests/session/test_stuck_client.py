@@ -49,9 +49,8 @@ def test_a_workload_that_is_not_running_is_never_restarted(generator: str) -> No
 def test_a_client_that_has_caught_up_with_its_target_is_not_stuck() -> None:
     cluster = build_cluster(ops_after=150)
     counters = replace(cluster.workload.counters, takes_s=1000.0, count=150_000)  # a long-term average of 150 ops/s
-    assert not is_client_stuck(
-        replace(cluster, workload=replace(cluster.workload, counters=counters)), FAULT_BEGAN, FAULT_ENDED
-    )
+    cluster = replace(cluster, workload=replace(cluster.workload, counters=counters))
+    assert not is_client_stuck(cluster, FAULT_BEGAN, FAULT_ENDED)
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """Test which incidents become tickets, and what is added to a ticket later.
 
 `build_diagnosed_incident` returns a confirmed kill of tikv1 that begins at 100s and ends at `over`.
+`session` is a ticket writer on an empty database at 110s. Its `update_tickets` runs one pass and returns all tickets.
 """
 
 from __future__ import annotations
@@ -90,15 +91,13 @@ async def session(tmp_path: Path) -> AsyncIterator[TicketSession]:
 
 def test_cause_is_the_strongest_fact_in_any_order() -> None:
     incident = build_diagnosed_incident().incident
-    assert (
-        identify_cause(incident)
-        == identify_cause(replace(incident, findings=incident.findings[::-1]))
-        == ("tikv1", "exited")
-    )
+    reversed_incident = replace(incident, findings=incident.findings[::-1])
+    assert identify_cause(incident) == ("tikv1", "exited")
+    assert identify_cause(reversed_incident) == ("tikv1", "exited")
 
 
 def build_finding(symptom: Symptom, **fields: Any) -> Finding:
-    return Finding(Vantage.PROBE, symptom, "tikv1", 100.0, 100.0, "text", **fields)
+    return Finding(Vantage.PROBE, symptom, "tikv1", onset=100.0, seen=100.0, text="text", **fields)
 
 
 def replace_incident(diagnosed: DiagnosedIncident, **fields: Any) -> DiagnosedIncident:
@@ -121,17 +120,20 @@ def replace_incident(diagnosed: DiagnosedIncident, **fields: Any) -> DiagnosedIn
     ],
 )
 def test_ticket_cause_uses_stored_symptom_names(first: Finding, second: Finding, symptom: str) -> None:
-    assert identify_cause(Incident("i1", 100.0, 100.0, (first, second), ("tikv1",))) == ("tikv1", symptom)
+    assert identify_cause(
+        Incident("i1", began=100.0, opened=100.0, findings=(first, second), components=("tikv1",))
+    ) == ("tikv1", symptom)
 
 
 @pytest.mark.parametrize("is_fatal", [True, False])
 async def test_a_memory_limit_counts_as_downtime_if_it_kills(session: TicketSession, is_fatal: bool) -> None:
-    limit, oom_exit = (build_finding(s, fault=FaultType.MEMORY) for s in (Symptom.MEMORY_LIMITED, Symptom.EXITED))
+    limit = build_finding(Symptom.MEMORY_LIMITED, fault=FaultType.MEMORY)
+    oom_exit = build_finding(Symptom.EXITED, fault=FaultType.MEMORY)
     session.incidents = [replace_incident(build_diagnosed_incident(), findings=(limit,))]
     assert await session.update_tickets() == ()
-    session.incidents = [
-        replace_incident(session.incidents[0], findings=(limit, oom_exit) if is_fatal else (limit,), ended=109.0)
-    ]
+
+    findings = (limit, oom_exit) if is_fatal else (limit,)
+    session.incidents = [replace_incident(session.incidents[0], findings=findings, ended=109.0)]
     (ticket,) = await session.update_tickets()
     assert (ticket.symptom in DOWN_SYMPTOMS) is is_fatal
 
@@ -146,29 +148,42 @@ async def test_the_same_fault_before_the_recovery_reopens_its_ticket(session: Ti
     for earlier in (first, late):
         session.incidents = [earlier, second]
         (ticket,) = await session.update_tickets()
-        assert (ticket.is_open, ticket.count, ticket.incidents) == (True, 2, ("i1", "i2"))
+        assert ticket.is_open is True
+        assert ticket.count == 2
+        assert ticket.incidents == ("i1", "i2")
 
 
 def build_unlocated_incident(id_: str, began: float, ended: float | None = None) -> DiagnosedIncident:
     stalled = Finding(Vantage.WORKLOAD, Symptom.STALLED, "", began, began, "no requests complete")
-    unknown = Diagnosis("unknown", "cluster", 0.3, "clients stall", (), "", severity="critical")
+    unknown = Diagnosis(
+        "unknown", "cluster", confidence=0.3, narrative="clients stall", hypotheses=(), action="", severity="critical"
+    )
     return DiagnosedIncident(Incident(id_, began, began, (stalled,), (), ended, is_confirmed=True), unknown)
 
 
 async def test_incidents_with_an_unknown_component_never_share_a_ticket(session: TicketSession) -> None:
-    session.incidents = [build_unlocated_incident("i1", 10.0, 30.0), build_unlocated_incident("i2", 60.0, 90.0)]
-    assert sorted(ticket.incidents for ticket in await session.update_tickets()) == [("i1",), ("i2",)]
+    session.incidents = [
+        build_unlocated_incident("i1", began=10.0, ended=30.0),
+        build_unlocated_incident("i2", began=60.0, ended=90.0),
+    ]
+    tickets = await session.update_tickets()
+    assert sorted(ticket.incidents for ticket in tickets) == [("i1",), ("i2",)]
 
 
 async def test_ticket_waits_for_component_and_accepts_it_late(session: TicketSession) -> None:
-    session.incidents = [build_unlocated_incident("i1", 100.0)]
+    session.incidents = [build_unlocated_incident("i1", began=100.0)]
     assert await session.update_tickets() == ()
+
+    # The wait for a component times out.
     session.now = 100.0 + ticket_writer.LOCATE_S
     (unlocated,) = await session.update_tickets()
+    assert unlocated.component == "cluster"
+
     session.incidents = [build_diagnosed_incident()]
     (located,) = await session.update_tickets()
-    assert unlocated.component == "cluster"
-    assert (located.id, located.component, located.symptom) == (unlocated.id, "tikv1", "exited")
+    assert located.id == unlocated.id
+    assert located.component == "tikv1"
+    assert located.symptom == "exited"
 
 
 async def test_the_same_symptom_reopens_only_the_ticket_of_the_same_fault(session: TicketSession) -> None:
@@ -181,20 +196,25 @@ async def test_the_same_symptom_reopens_only_the_ticket_of_the_same_fault(sessio
 
 
 async def test_ticket_timestamps_narrative_and_clears_action_when_over(session: TicketSession) -> None:
-    session.incidents = [diagnosed := build_diagnosed_incident()]
+    diagnosed = build_diagnosed_incident()
+    session.incidents = [diagnosed]
     (ticket,) = await session.update_tickets()
-    assert (ticket.narrative, ticket.action) == ("it was killed (As of 02:48:30 UTC.)", "start it")
+    assert ticket.narrative == "it was killed (As of 02:48:30 UTC.)"
+    assert ticket.action == "start it"
+
     session.incidents = [
         replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, narrative="It is back.", is_over=True))
     ]
     (ticket,) = await session.update_tickets()
-    assert (ticket.is_open, ticket.narrative, ticket.action) == (True, "It is back.", "")
+    assert ticket.is_open is True
+    assert ticket.narrative == "It is back."
+    assert ticket.action == ""
 
 
 async def test_minor_incident_gets_no_ticket(session: TicketSession) -> None:
     session.incidents = [
         build_diagnosed_incident("a", is_confirmed=False),
-        build_diagnosed_incident("b", "info"),
+        build_diagnosed_incident("b", severity="info"),
         build_diagnosed_incident("c", is_confirmed=False, over=101.0),
     ]
     assert await session.update_tickets() == ()
@@ -217,40 +237,48 @@ async def test_incident_confirmed_without_event_gets_ticket(
 async def test_ticket_follows_its_incident_until_it_ends(session: TicketSession) -> None:
     session.incidents = [build_diagnosed_incident()]
     (ticket,) = await session.update_tickets()
-    assert (ticket.state, ticket.incidents[-1], ticket.severity, ticket.began_wall) == (
-        TicketState.OPEN, "i1", "critical", WALL_OFFSET + 100.0,
-    )  # fmt: skip
+    assert ticket.state == TicketState.OPEN
+    assert ticket.incidents[-1] == "i1"
+    assert ticket.severity == "critical"
+    assert ticket.began_wall == WALL_OFFSET + 100.0
     assert ticket.evidence[0] == "+0.0s probe: refuses connections"
+
     session.incidents = [build_diagnosed_incident(over=105.0)]
     (ticket,) = await session.update_tickets()
-    assert (ticket.state, ticket.over_wall) == (TicketState.RESOLVED, WALL_OFFSET + 105.0)
+    assert ticket.state == TicketState.RESOLVED
+    assert ticket.over_wall == WALL_OFFSET + 105.0
 
 
 async def test_resolved_ticket_is_updated_when_the_client_impact_ends(session: TicketSession) -> None:
     ended = build_diagnosed_incident(over=105.0)
     for is_ongoing, narrative in ((True, "Clients are seeing high latency."), (False, "Clients saw high latency.")):
-        period = ImpactPeriod(ImpactType.HIGH_LATENCY, Source.CLIENT, 104.0, 109.0, is_ongoing=is_ongoing)
+        period = ImpactPeriod(ImpactType.HIGH_LATENCY, Source.CLIENT, began=104.0, ended=109.0, is_ongoing=is_ongoing)
         diagnosis = replace(ended.diagnosis, narrative=narrative)
         session.incidents = [replace(ended, diagnosis=diagnosis, impact=replace(ended.impact, periods=(period,)))]
         (ticket,) = await session.update_tickets()
-        assert (ticket.narrative, ticket.state, ticket.count) == (narrative, TicketState.RESOLVED, 1)
+
+        assert ticket.narrative == narrative
+        assert ticket.state == TicketState.RESOLVED
+        assert ticket.count == 1
 
 
 async def test_ticket_of_an_injected_fault_has_the_times_of_its_record(session: TicketSession) -> None:
     estimated = build_diagnosed_incident(over=105.0)
     for narrative in ("It was down for 7s.", "It was down for 8s."):
         shown = RecordedIncident(estimated.incident, replace(estimated.diagnosis, narrative=narrative))
-        record = FaultRecord("kill tikv1", 99.5, (KILL_INJECTION,), (shown,), reverted=107.0)
+        record = FaultRecord("kill tikv1", began=99.5, injections=(KILL_INJECTION,), incidents=(shown,), reverted=107.0)
         session.incidents = align_ended_incidents([estimated], [record])
         (ticket,) = await session.update_tickets()
-        assert (ticket.narrative, ticket.count) == (narrative, 1)
+
+        assert ticket.narrative == narrative
+        assert ticket.count == 1
         assert ticket.over_wall - ticket.began_wall == 7.5  # from the injection at 99.5s to the revert at 107s
 
 
 def test_incidents_that_share_a_fault_keep_their_own_times() -> None:
     diagnosed = [build_diagnosed_incident("i1", over=105.0), build_diagnosed_incident("i2", over=109.0)]
     shown = tuple(RecordedIncident(each.incident, each.diagnosis) for each in diagnosed)
-    record = FaultRecord("kill tikv1", 99.5, (KILL_INJECTION,), shown, reverted=120.0)
+    record = FaultRecord("kill tikv1", began=99.5, injections=(KILL_INJECTION,), incidents=shown, reverted=120.0)
     assert align_ended_incidents(diagnosed, [record]) == diagnosed
 
 
@@ -265,55 +293,75 @@ def test_incident_with_another_cause_keeps_its_own_times(fault_starts: tuple[flo
 async def test_reworded_narrative_keeps_a_model_diagnosis(session: TicketSession) -> None:
     ended = build_diagnosed_incident(over=105.0)
     session.incidents = [ended]
-    run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 106.0, diagnosis=ended.diagnosis)
-    await session.update_tickets(DiagnosisDone(107.0, run))
+    run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, started=106.0, diagnosis=ended.diagnosis)
+    await session.update_tickets(DiagnosisDone(t=107.0, run=run))
     session.incidents = [replace(ended, diagnosis=replace(ended.diagnosis, narrative="It was down for 8s."))]
     (ticket,) = await session.update_tickets()
+
     assert ticket.diagnosis["author"] == "model-x"
 
 
 async def test_ticket_names_the_injection_only_after_the_reveal(session: TicketSession) -> None:
     session.incidents = [build_diagnosed_incident()]
-    (ticket,) = await session.update_tickets(Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION))
+    (ticket,) = await session.update_tickets(
+        Injected(t=100.0, began=99.9, injection=KILL_INJECTION, shown=KILL_INJECTION)
+    )
     assert ticket.injection == ""
-    (ticket,) = await session.update_tickets(FaultRemoved(108.0, KILL_INJECTION))
+    (ticket,) = await session.update_tickets(FaultRemoved(t=108.0, injection=KILL_INJECTION))
     assert ticket.injection == "kill on tikv1 (x1)"
 
 
 async def test_diagnosis_and_run_that_precede_ticket_are_linked(session: TicketSession) -> None:
-    run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
+    run = DiagnosisRun(
+        "i1", "model-x", DiagnosisStatus.DONE, started=100.5, diagnosis=build_diagnosed_incident().diagnosis
+    )
     ended = cast(Any, SimpleNamespace(id="r1", began_wall=WALL_OFFSET, ended_wall=WALL_OFFSET + 109.0))
     session.now = 100.5
     session.incidents = [build_diagnosed_incident()]
-    assert await session.update_tickets(DiagnosisDone(100.6, run)) == (), "it has no diagnosis yet"
+
+    assert await session.update_tickets(DiagnosisDone(t=100.6, run=run)) == (), "it has no diagnosis yet"
+
     session.now = 110.0
-    (ticket,) = await session.update_tickets(RunEnded(110.0, ended))
-    assert (ticket.state, ticket.diagnosis["author"], ticket.run) == (TicketState.DIAGNOSED, "model-x", "r1")
+    (ticket,) = await session.update_tickets(RunEnded(t=110.0, run=ended))
+    assert ticket.state == TicketState.DIAGNOSED
+    assert ticket.diagnosis["author"] == "model-x"
+    assert ticket.run == "r1"
 
 
 async def test_unrequested_rule_diagnosis_is_not_stored_as_requested(session: TicketSession) -> None:
     session.incidents = [build_diagnosed_incident()]
-    run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
-    assert [t.state for t in await session.update_tickets(DiagnosisDone(100.6, run))] == [TicketState.OPEN]
+    run = DiagnosisRun(
+        "i1", "rules", DiagnosisStatus.DONE, started=100.5, diagnosis=build_diagnosed_incident().diagnosis
+    )
+    (ticket,) = await session.update_tickets(DiagnosisDone(t=100.6, run=run))
+    assert ticket.state == TicketState.OPEN
 
 
 async def test_open_tickets_of_a_dead_console_end_on_a_healthy_cluster(session: TicketSession) -> None:
     session.incidents = [build_diagnosed_incident()]
     await session.update_tickets()
-    later = TicketSession(session.db, now=1000.0)
-    assert [t.is_open for t in await later.update_tickets()] == [False]
-    assert later.now > MIN_HEALTHY_S
+
+    next_console = TicketSession(session.db, now=1000.0)
+    (ticket,) = await next_console.update_tickets()
+
+    assert ticket.is_open is False
+    assert next_console.now > MIN_HEALTHY_S
 
 
 async def test_running_console_ends_its_own_tickets(session: TicketSession) -> None:
     """The incident may not be visible from another console."""
     session.incidents = [build_diagnosed_incident()]
     await session.update_tickets()
+
+    # A lease held by a live process shows that the first console is still running.
     live_pid = os.getppid()
     values = ("lab/1", CONSOLE_LEASE, "other", live_pid, read_boot_id(), read_boot_clock(), read_boot_clock() + 60)
     await session.db.execute("INSERT INTO leases VALUES (?, ?, ?, ?, ?, ?, ?)", values)
-    later = TicketSession(session.db, now=1000.0, actor=SimpleNamespace(lab=SimpleNamespace(id="lab/1")))
-    assert [t.is_open for t in await later.update_tickets()] == [True]
+
+    other_console = TicketSession(session.db, now=1000.0, actor=SimpleNamespace(lab=SimpleNamespace(id="lab/1")))
+    (ticket,) = await other_console.update_tickets()
+
+    assert ticket.is_open is True
 
 
 async def test_database_failure_is_reported_once_and_retried(session: TicketSession, tmp_path: Path) -> None:
@@ -321,13 +369,15 @@ async def test_database_failure_is_reported_once_and_retried(session: TicketSess
     session.incidents = [build_diagnosed_incident()]
     await session.writer.write_tickets()
     await session.writer.write_tickets()
+
     (note,) = session.reported
     assert isinstance(note, Noted)
     assert "failed to write tickets" in note.text
-    again = await Database.open_in(tmp_path)
-    later = TicketSession(again, incidents=session.incidents)
+
+    reopened_db = await Database.open_in(tmp_path)
+    later = TicketSession(reopened_db, incidents=session.incidents)
     assert len(await later.update_tickets()) == 1
-    await again.close()
+    await reopened_db.close()
 
 
 async def test_unexpected_error_is_reported_once_and_writer_continues(
@@ -339,6 +389,7 @@ async def test_unexpected_error_is_reported_once_and_writer_continues(
         await session.writer.write_tickets()
         await session.writer.write_tickets()
     (note,) = session.reported
+
     assert isinstance(note, Noted)
     assert "ZeroDivisionError" in note.text
     assert len(await session.update_tickets()) == 1
@@ -347,24 +398,26 @@ async def test_unexpected_error_is_reported_once_and_writer_continues(
 async def test_diagnosis_gets_earlier_tickets_without_their_injections(session: TicketSession) -> None:
     session.incidents = [build_diagnosed_incident()]
     await session.update_tickets(
-        Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION), FaultRemoved(108.0, KILL_INJECTION)
+        Injected(t=100.0, began=99.9, injection=KILL_INJECTION, shown=KILL_INJECTION),
+        FaultRemoved(t=108.0, injection=KILL_INJECTION),
     )
     session.incidents = [build_diagnosed_incident(over=105.0)]
     await session.update_tickets()
-    again = TicketSession(session.db, now=2000.0)
-    reported = await again.writer.describe_earlier_tickets(build_diagnosed_incident("i9"))
-    assert reported == (
+
+    # A later session sees the same failure, before and after it reopens the ticket.
+    later_session = TicketSession(session.db, now=2000.0)
+    history = await later_session.writer.describe_earlier_tickets(build_diagnosed_incident("i9"))
+
+    assert history == (
         "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5s the last time; diagnosed as kill 90%",
     )
-    recurrence = replace(
-        build_diagnosed_incident("i9"),
-        incident=replace(build_diagnosed_incident("i9").incident, began=1990.0, opened=1990.0),
-    )
-    again.incidents = [recurrence]
-    await again.update_tickets()
-    assert await again.writer.describe_earlier_tickets(recurrence) == (
+
+    recurrence = replace_incident(build_diagnosed_incident("i9"), began=1990.0, opened=1990.0)
+    later_session.incidents = [recurrence]
+    await later_session.update_tickets()
+    assert await later_session.writer.describe_earlier_tickets(recurrence) == (
         "tikv1 exited: occurrence 2 since 1970-01-01 02:48",
     )
-    text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), reported).text
+    text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), history).text
     assert "EARLIER INCIDENTS LIKE IT" in text
     assert "x1" not in text

@@ -21,7 +21,7 @@ def test_kill_is_one_line_followed_by_its_effects() -> None:
     assert reported[0] == "tikv1 exited with code 137"
     assert sorted(reported[1:3]) == ["clients stalled", "diagnosed: kill on tikv1"]
     assert {text.split()[0] for text in reported[3:]} == {"PD", "PD:", "clients"}, reported
-    assert max(map(len, reported)) <= 46, "the room beside pane 3 at 120 columns"
+    assert max(map(len, reported)) <= 46, "each line must fit beside the faults pane at 120 columns"
 
 
 @pytest.mark.thorough

@@ -16,23 +16,33 @@ from console.storage.watch_news import UnsentAlert, read_unsent_alerts, write_un
 async def test_unsent_alert_is_shown_until_it_ends(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     events: list[SessionEvent] = []
-    is_drill_active = [True]
+    is_drill_active = True
     components: Any = SimpleNamespace(
         database=SimpleNamespace(path=tmp_path / "console.db"), clock=SimpleNamespace(now=lambda: 7.0), embedded=False
     )
-    feed = UnsentAlertFeed(cast(SessionResources, components), "lab", events.append, lambda: is_drill_active[0])
+    feed = UnsentAlertFeed(cast(SessionResources, components), "lab", events.append, lambda: is_drill_active)
+
+    # Another lab's alert is ignored.
     write_unsent_alerts(tmp_path, "another lab", [UnsentAlert("x", "y", time.time())])
     await feed.report_news()
-    assert (feed.message, events) == ("", [])
+
+    assert feed.message == ""
+    assert events == []
+
+    # During a drill, the alert is hidden because it would reveal the fault.
     write_unsent_alerts(tmp_path, "lab", [UnsentAlert("kill of tikv1", "oncall: error 404", time.time())])
     await feed.report_news()
-    assert (feed.message, events) == ("", []), "it would give away the fault of a drill"
-    is_drill_active[0] = False
+    assert feed.message == ""
+    assert events == []
+
+    # After the drill, it is reported once.
+    is_drill_active = False
     for _ in range(2):
         await feed.report_news()
     text = "alert not sent for kill of tikv1: oncall: error 404"
     assert feed.message == text
-    assert events == [Noted(7.0, "alerts", text, "bad")], "once"
+    assert events == [Noted(7.0, "alerts", text, "bad")]
+
     write_unsent_alerts(tmp_path, "lab", [])
     await feed.report_news()
     assert feed.message == ""
@@ -42,6 +52,7 @@ def test_old_or_damaged_unsent_alert_file_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     write_unsent_alerts(tmp_path, "lab", [UnsentAlert("old", "", time.time() - 86400)])
     assert read_unsent_alerts(tmp_path, "lab") == ()
+
     (file,) = (tmp_path / "outbox").iterdir()
     file.write_text("[{")
     assert read_unsent_alerts(tmp_path, "lab") == ()

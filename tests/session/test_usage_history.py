@@ -15,15 +15,17 @@ def build_sampled_cluster(at: float, cpu: float | None) -> Cluster:
 
 def test_samples_are_ordered_bounded_and_reset_with_container() -> None:
     history = UsageHistory()
-    for n in range(MAX_SAMPLES + 5):
-        history.add_sample(build_sampled_cluster(float(n), None if n == MAX_SAMPLES + 4 else float(n)), "lab-tikv0-1")
+    for second in range(MAX_SAMPLES + 4):
+        history.add_sample(build_sampled_cluster(at=float(second), cpu=float(second)), "lab-tikv0-1")
+    history.add_sample(build_sampled_cluster(at=MAX_SAMPLES + 4.0, cpu=None), "lab-tikv0-1")
+
     cpu, memory = history.list_series("lab-tikv0-1")
-    assert (cpu.name, cpu.values[0], cpu.values[-2:], len(cpu.values)) == (
-        "cpu",
-        5.0,  # the first five samples were dropped
-        (MAX_SAMPLES + 3.0, None),
-        MAX_SAMPLES,
-    )
+    assert cpu.name == "cpu"
+    assert len(cpu.values) == MAX_SAMPLES
+    assert cpu.values[0] == 5.0  # The first five samples were dropped.
+    assert cpu.values[-2:] == (MAX_SAMPLES + 3.0, None)
     assert set(memory.values) == {float(1 << 28)}
-    history.add_sample(build_sampled_cluster(-1.0, None), "lab-tikv0-1")
+
+    # A container without statistics loses its history.
+    history.add_sample(build_sampled_cluster(at=-1.0, cpu=None), "lab-tikv0-1")
     assert history.list_series("lab-tikv0-1") == ()

@@ -24,15 +24,16 @@ INJECTED_AT = 5.0
 
 
 def build_diagnosis(fault: str, onset: float | None = None) -> Diagnosis:
-    return Diagnosis(fault, "tikv1", 0.9, "", (), "", onset=onset)
+    return Diagnosis(fault, "tikv1", confidence=0.9, narrative="", hypotheses=(), action="", onset=onset)
 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
-    assert score_diagnosis(
-        build_diagnosis(find_answer_word(kind)), [build_injection(kind)], INJECTED_AT
-    ).is_kind_correct
-    assert not score_diagnosis(build_diagnosis("unknown"), [build_injection(kind)], INJECTED_AT).is_kind_correct
+    injections = [build_injection(kind)]
+    correct = score_diagnosis(build_diagnosis(find_answer_word(kind)), injections, INJECTED_AT)
+    unknown = score_diagnosis(build_diagnosis("unknown"), injections, INJECTED_AT)
+    assert correct.is_kind_correct
+    assert not unknown.is_kind_correct
 
 
 @pytest.mark.parametrize(
@@ -55,7 +56,8 @@ def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
 )
 def test_score_formats_marks_and_description(diagnosis, kind, marks, description) -> None:
     score = score_diagnosis(diagnosis, [build_injection(kind)], INJECTED_AT)
-    assert (score.format_marks(), score.describe_outcome()) == (marks, description)
+    assert score.format_marks() == marks
+    assert score.describe_outcome() == description
 
 
 def build_injection(kind: str = "pause") -> Injection:
@@ -71,7 +73,7 @@ def build_diagnosed_incident(
     components = () if component is None else (component,)
     return DiagnosedIncident(
         Incident("i1", began, seen, (finding,), components),
-        replace(build_diagnosis(fault, onset=began), hypotheses=(Hypothesis(fault, "tikv1", 0.9),)),
+        replace(build_diagnosis(fault, onset=began), hypotheses=(Hypothesis(fault, "tikv1", confidence=0.9),)),
     )
 
 
@@ -89,7 +91,11 @@ def test_every_revert_reports_detection_and_diagnosis() -> None:
     )
     assert line == "detected in 1.5s, correctly diagnosed"
     assert tone == "good"
-    assert score_injection(build_injection(), [build_diagnosed_incident("loss")])[1] == "warn"
+
+
+def test_misdiagnosis_is_a_warning() -> None:
+    _, tone = score_injection(build_injection(), [build_diagnosed_incident("loss")])
+    assert tone == "warn"
 
 
 @pytest.mark.parametrize(
@@ -100,26 +106,30 @@ def test_missed_fault_is_reported(others: list[DiagnosedIncident]) -> None:
     line, tone = score_injection(build_injection(), others)
     assert line.startswith("missed: pause tikv1")
     assert tone == "warn"
-    assert score_injection(build_injection("duplicate"), others)[1] == "info", "this fault has no symptoms"
+    _, tone = score_injection(build_injection("duplicate"), others)
+    assert tone == "info", "missing a fault that has no symptoms is not a warning"
 
 
 def test_fault_injected_through_one_member_is_scored_for_pd() -> None:
     stopped = replace(
         build_injection("scheduling-stopped"), targets=(Target("pd1", "c1", "lab-pd1-1", "2026-11-20T12:00:00Z"),)
     )
-    answer = build_diagnosed_incident("scheduling-stopped", "pd")
-    found = replace(answer, diagnosis=replace(answer.diagnosis, component="pd"))
-    assert score_injection(stopped, [found])[0].endswith("correctly diagnosed")
-    assert score_injection(replace(stopped, kind="kill"), [found])[0].startswith("missed")
+    incident = build_diagnosed_incident("scheduling-stopped", "pd")
+    incident = replace(incident, diagnosis=replace(incident.diagnosis, component="pd"))
+
+    line, _ = score_injection(stopped, [incident])
+    assert line.endswith("correctly diagnosed")
+
+    # A kill affects only its target, so the same incident does not match it.
+    line, _ = score_injection(replace(stopped, kind="kill"), [incident])
+    assert line.startswith("missed")
 
 
-def test_onset_may_precede_injection_but_detection_may_not() -> None:
-    assert score_injection(build_injection(), [build_diagnosed_incident("pause", began=3.2)])[0].startswith(
-        "detected in 1.5s"
-    )
-    assert score_injection(build_injection(), [build_diagnosed_incident("pause", began=3.2, seen=3.9)])[0].startswith(
-        "missed"
-    )
+@pytest.mark.parametrize(("seen", "result"), [(INJECTED_AT + 1.5, "detected in 1.5s"), (3.9, "missed")])
+def test_onset_may_precede_injection_but_detection_may_not(seen: float, result: str) -> None:
+    incident = build_diagnosed_incident("pause", began=3.2, seen=seen)
+    line, _ = score_injection(build_injection(), [incident])
+    assert line.startswith(result)
 
 
 @pytest.mark.thorough
@@ -132,6 +142,8 @@ def test_overlapping_faults_score_diagnosis_against_its_own_fault() -> None:
                 await asyncio.sleep(10)
                 await session.operations.inject(InjectionRequest(kind, target))
             await asyncio.sleep(5)
+
+            # Reverting the CPU limit does not score the diagnosis; reverting the pause does.
             await session.operations.revert(session.view().injections[1].id)
             assert session.diagnoser.run is not None
             assert session.diagnoser.run.score is None

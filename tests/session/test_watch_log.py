@@ -20,15 +20,16 @@ from tests.ui.parts import build_cluster
 async def test_watched_period_ends_when_monitoring_stops(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     pipeline = SimpleNamespace(cluster=build_cluster())
-    now = [1000.0]
-    clock = SimpleNamespace(wall=lambda: now[0])
+    now = 1000.0
+    clock = SimpleNamespace(wall=lambda: now)
     resources = SimpleNamespace(db=db, database=db, clock=clock, mode=Mode.LIVE, pipeline=pipeline)
     watch_log = WatchLog(cast(SessionResources, resources), "lab")
     for at, is_monitored in ((1060.0, True), (1120.0, True), (1180.0, False), (1240.0, True), (1300.0, True)):
-        now[0] = at
-        pipeline.cluster = replace(build_cluster()) if is_monitored else Cluster()
+        now = at
+        pipeline.cluster = build_cluster() if is_monitored else Cluster()
         await watch_log.write_entry()
-    periods = await list_watched_times(db, 0.0, 9999.0, ["LIVE"])
+    periods = await list_watched_times(db, since=0.0, until=9999.0, modes=["LIVE"])
+
     assert sorted((w.began_wall, w.until_wall) for w in periods) == [(1000.0, 1120.0), (1240.0, 1300.0)]
     assert "tikv1" in periods[0].components
     await db.close()
@@ -49,10 +50,13 @@ async def test_last_minute_of_client_traffic_is_aggregated(tmp_path: Path) -> No
         pipeline=SimpleNamespace(cluster=cluster),
     )
     await WatchLog(cast(SessionResources, resources), "lab").write_entry()
-    assert await list_minutes(db, 0.0, 9999.0, "LIVE") == [
+
+    assert await list_minutes(db, since=0.0, until=9999.0, mode="LIVE") == [
         # 300 operations at 2ms and 100 at 6ms, in the minute that contains 6030s.
         ClientMinute("lab", minute=100, answer_ms=3.0, operations=400, failed=5)
     ]
-    assert [(a.lab, a.service) for a in await list_answer_times(db, 0.0, 9999.0, "LIVE")] == [("lab", "PD")]
-    assert not await list_minutes(db, 0.0, 9999.0, "SIMULATED")
+    assert [(a.lab, a.service) for a in await list_answer_times(db, since=0.0, until=9999.0, mode="LIVE")] == [
+        ("lab", "PD")
+    ]
+    assert not await list_minutes(db, since=0.0, until=9999.0, mode="SIMULATED")
     await db.close()

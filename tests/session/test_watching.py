@@ -31,12 +31,19 @@ def test_idle_connection_delays_simulated_pd_shutdown() -> None:
     with SimServer(speed=50.0, warmup=30.0) as server:
         port = server.call(lambda world: world.pd.members["pd1"].container.ports[CLIENT_PORT])
         with socket.create_connection(("127.0.0.1", port)):
-            wait_until(lambda: server.call(lambda world: world.pd.members["pd1"].has_silent_connection()), "it")
+            wait_until(
+                lambda: server.call(lambda world: world.pd.members["pd1"].has_silent_connection()),
+                "the idle connection",
+            )
+
             stop_member(server)
-            later = server.call(lambda world: world.now) + GRACE_S
-            wait_until(lambda: server.call(lambda world: world.now) > later, "the end of the grace")
+            deadline = server.call(lambda world: world.now) + GRACE_S
+            wait_until(lambda: server.call(lambda world: world.now) > deadline, "the end of the grace period")
+
             assert is_member_running(server)
-        wait_until(lambda: not is_member_running(server), "the end of the member")
+
+        # Closing the connection lets the shutdown finish.
+        wait_until(lambda: not is_member_running(server), "pd1 to exit")
 
 
 @pytest.mark.thorough
@@ -47,6 +54,7 @@ async def test_pd_exits_cleanly_while_monitored(tmp_path: Path) -> None:
             assert await session.wait_until(
                 lambda: bool(session.view().cluster.members) and session.now() > 5, TIMEOUT_S
             )
+
             stop_member(server)
             assert await session.wait_until(lambda: session.view().cluster.instances["pd1"].died > 0, TIMEOUT_S)
             assert session.view().cluster.instances["pd1"].exit_code == 0

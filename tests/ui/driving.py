@@ -73,6 +73,12 @@ class Driver:
         line.insert_text_at_cursor(text)
         await self.wait_until_idle()
 
+    async def run_command(self, command: str) -> None:
+        """Open the `:` prompt, type the command and press enter."""
+        await self.press("colon")
+        await self.type_text(command)
+        await self.press("enter")
+
     async def wait_until_idle(self) -> None:
         """Wait until no messages are queued. This takes several pauses, because each layout can post resize events."""
         await self.pilot.pause()

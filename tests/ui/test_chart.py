@@ -1,4 +1,8 @@
-"""Test the throughput chart: scaling, scrolling, impact shading and event marks."""
+"""Test the throughput chart: scaling, scrolling, impact shading and event marks.
+
+One column is one second, so `[3_000.0] * 50 + [0.0] * 20` is 50s at 3,000 ops/s followed by a 20s stall.
+In the chart, ▒ shades a stall, ░ shades a slowdown, and ▀ is a band on the time axis.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +65,8 @@ def test_the_window_scrolls_without_rescaling(seconds: int) -> None:
 
 def test_a_summary_shows_the_whole_session() -> None:
     axis = fit_time_axis(build_intervals([3_000.0] * 600), ((603.0, ChartMark.RECOVERED),), WIDTH)
-    assert (axis.began, axis.ended) == (0, 603)
+    assert axis.began == 0
+    assert axis.ended == 603
 
 
 def test_stall_is_shaded_and_labeled_with_duration() -> None:
@@ -86,6 +91,7 @@ def test_app_availability_does_not_set_the_scale_of_its_probe_rate() -> None:
     measured = measure_impact(Cluster(t=100.0, workload=Workload(intervals)), ()).shown
     app = replace(measured, source=Source.APPLICATION, periods=(stall,))
     _, top, *_ = draw_chart(app, app.periods, (), fit_time_axis(intervals, (), WIDTH), rows=5)
+
     assert get_plain_text(top).startswith("   4 ┤───")
 
 
@@ -136,9 +142,11 @@ def test_short_chart_draws_marks() -> None:
 def test_a_recovery_is_marked_only_if_the_view_has_the_mark() -> None:
     values = [3_000.0] * 30 + [0.0] * 20 + [3_000.0] * 50
     assert "recovered" not in "".join(draw_rows(values))
+
     marks = ((40.0, ChartMark.CLUSTER_RECOVERED), (70.0, ChartMark.RECOVERED))
     mark_row = draw_rows(values, marks=marks)[0][AXIS_WIDTH:]
-    assert (mark_row.index("■ cluster recovered"), mark_row.index("✓ recovered")) == (40, 70)
+    assert mark_row.index("■ cluster recovered") == 40
+    assert mark_row.index("✓ recovered") == 70
 
 
 def test_short_chart_abbreviates_cluster_recovery_label() -> None:
@@ -151,16 +159,15 @@ def test_a_stall_is_red_and_a_slowdown_is_amber() -> None:
         build_intervals([3_000.0] * 30 + [0.0] * 20 + [1_200.0] * 20 + [3_000.0] * 30),
         incidents=(Incident("i1", began=30.0, opened=31.0, findings=()),),
     )
-    assert {(text.strip(), style) for row in lines for text, style in row if "ed" in text} == {
-        ("stalled 20s", "chip-bad"),
-        ("slowed 20s", "chip-warn"),
-    }
+    labels = {(text.strip(), style) for row in lines for text, style in row if "ed" in text}
+    assert labels == {("stalled 20s", "chip-bad"), ("slowed 20s", "chip-warn")}
 
 
 def test_errors_and_blocked_transactions_are_a_band_on_the_axis() -> None:
     blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, began=20.0, ended=31.0)
     errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, began=62.0, ended=80.0, errors=12)
     *_, above, axis = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, periods=(blocked, errors)))
+
     assert axis[20:33] == "▀" * 11 + "──"
     assert above.index("↓ txns blocked 11s") == 20
     assert axis[60:80] == "──▀▀▀ 12 errors ▀▀▀▀"
@@ -170,7 +177,8 @@ def test_labels_of_overlapping_bands_point_at_their_visible_parts() -> None:
     blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, began=40.0, ended=51.0)
     errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, began=41.0, ended=58.0, errors=15)
     *_, upper, lower, _ = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, periods=(blocked, errors)))
-    assert (lower.index("↓ txns blocked 11s"), upper.index("↓ 15 errors")) == (40, 51)
+    assert lower.index("↓ txns blocked 11s") == 40
+    assert upper.index("↓ 15 errors") == 51
 
 
 @pytest.mark.thorough
@@ -179,6 +187,7 @@ def test_marks_keep_their_order_and_labels_touch_their_glyphs(times: list[float]
     marks = sorted(zip(times, ChartMark, strict=True))
     first, second, *_ = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, marks=marks))
     columns = [first.index(draw_mark(mark)[0]) for _, mark in marks]
+
     assert columns == sorted(columns)
     for (t, mark), column in zip(marks, columns, strict=True):
         assert abs(column - min(int(t), WIDTH - 1)) <= MAX_SHIFT_COLUMNS
@@ -189,20 +198,23 @@ def test_marks_keep_their_order_and_labels_touch_their_glyphs(times: list[float]
 
 def test_second_series_is_drawn_only_near_its_points() -> None:
     intervals = build_intervals([100.0] * 100)
-    lines = draw_latencies(intervals, [(50.0, 4.0), (55.0, 8.0)], fit_time_axis(intervals, (), WIDTH), rows=12)
-    shown = [get_plain_text(row) for row in lines]
-    low, high = (next(n for n, row in enumerate(shown) if row[AXIS_WIDTH + at] == "━") for at in (52, 60))
-    assert high < low
-    assert not any(row[AXIS_WIDTH + 80] == "━" for row in shown)
+    points = [(50.0, 4.0), (55.0, 8.0)]  # (time, latency)
+    lines = draw_latencies(intervals, points, fit_time_axis(intervals, (), WIDTH), rows=12)
+
+    def list_series_rows(second: int) -> list[int]:
+        return [y for y, line in enumerate(lines) if get_plain_text(line)[AXIS_WIDTH + second] == "━"]
+
+    assert list_series_rows(second=60)[0] < list_series_rows(second=52)[0]  # Row 0 is at the top.
+    assert list_series_rows(second=80) == []
 
 
 @pytest.mark.thorough
 @given(
-    st.lists(st.floats(0, 1e7), min_size=1, max_size=200),
-    st.floats(0, 250),
-    st.integers(14, 160),
-    st.integers(0, 30),
-    st.lists(st.tuples(st.floats(-10, 260), st.sampled_from(("fault", "detected", "other")))),
+    values=st.lists(st.floats(0, 1e7), min_size=1, max_size=200),
+    now=st.floats(0, 250),
+    width=st.integers(14, 160),
+    rows=st.integers(0, 30),
+    marks=st.lists(st.tuples(st.floats(-10, 260), st.sampled_from(("fault", "detected", "other")))),
 )
 def test_every_line_has_requested_width(values, now, width, rows, marks) -> None:
     for row in draw_lines(build_intervals(values), now=now, width=width, rows=rows, marks=marks):
@@ -218,7 +230,8 @@ def test_column_average_stays_within_sample_range(values: list[float], columns: 
 
 
 def test_stall_labels_do_not_overlap() -> None:
-    rows = draw_rows([100] * 60 + ([0] * 2 + [100] * 7) * 6 + [100] * 6)
+    short_stall = [0] * 2 + [100] * 7
+    rows = draw_rows([100] * 60 + short_stall * 6 + [100] * 6)
     labels = re.findall(r"[a-z0-9][a-z0-9 ]*", "\n".join(row[AXIS_WIDTH:] for row in rows[:-1]))
     assert labels
     assert {label.strip() for label in labels} == {"stalled 2s", "2s"}
@@ -227,7 +240,7 @@ def test_stall_labels_do_not_overlap() -> None:
 @pytest.mark.parametrize(("cells", "glyph"), [("rww", "▪"), ("rwx", "x"), ("x  ", "x"), ("r-w", "─"), ("rr?", "?")])
 def test_the_data_line_shows_the_worst_result_of_the_clients(cells: str, glyph: str) -> None:
     """Each cell is one client: `r` read, `w` wrote, `x` failed, `-` is waiting, and `?` has an unknown outcome."""
-    tick = CheckTick(0.0, 1.0, tuple(cell * CELLS_PER_TICK for cell in cells))
+    tick = CheckTick(began=0.0, ended=1.0, lanes=tuple(cell * CELLS_PER_TICK for cell in cells))
     drawn = draw_check_line(CheckState("a", ticks=(tick,)), TimeAxis(began=0.0, ended=1.0, columns=1))
     assert get_plain_text(drawn)[AXIS_WIDTH:] == glyph
 
@@ -244,5 +257,7 @@ def test_the_data_line_leaves_out_the_warm_up(lanes: str, drawn: str) -> None:
     ("cells", "legend"), [("rw", ""), ("r?", "? outcome unknown"), ("x?", "x request failed · ? outcome unknown")]
 )
 def test_the_legend_explains_each_unsuccessful_mark(cells: str, legend: str) -> None:
-    check = CheckState("a", ticks=(CheckTick(0.0, 1.0, tuple(cell * CELLS_PER_TICK for cell in cells)),))
+    check = CheckState(
+        "a", ticks=(CheckTick(began=0.0, ended=1.0, lanes=tuple(cell * CELLS_PER_TICK for cell in cells)),)
+    )
     assert get_plain_text(draw_check_legend(check)) == legend

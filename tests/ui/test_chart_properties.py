@@ -84,39 +84,40 @@ def read_ops_per_level(rows: list[list[Span]]) -> float:
 
 
 def test_labels_cover_neither_the_curve_nor_the_axis(charts: list[RandomChart]) -> None:
-    for each in charts:
-        for covered, _ in each.list_covered_cells():
-            assert covered in FILLS or covered == (" ", "t"), each.seed
+    for case in charts:
+        for covered, _ in case.list_covered_cells():
+            assert covered in FILLS or covered == (" ", "t"), case.seed
 
 
 def test_label_backgrounds_do_not_extend_a_period(charts: list[RandomChart]) -> None:
-    for each in charts:
-        for covered, (_, style) in each.list_covered_cells():
-            assert covered in FILLS or not style.startswith("chip"), each.seed
+    for case in charts:
+        for covered, (_, style) in case.list_covered_cells():
+            assert covered in FILLS or not style.startswith("chip"), case.seed
 
 
 def test_band_length_matches_its_duration(charts: list[RandomChart]) -> None:
-    for each in charts:
-        (blocked,) = (period for period in each.periods if period.type is ImpactType.BLOCKED)
-        red_columns = sum(style in ("bad", "chip-bad") for _, style in each.draw()[-1])
-        assert red_columns == pytest.approx(blocked.seconds / each.axis.step_s, abs=1), each.seed
+    for case in charts:
+        (blocked,) = (period for period in case.periods if period.type is ImpactType.BLOCKED)
+        red_columns = sum(style in ("bad", "chip-bad") for _, style in case.draw()[-1])
+        assert red_columns == pytest.approx(blocked.seconds / case.axis.step_s, abs=1), case.seed
 
 
 def test_curve_matches_the_y_axis_except_in_a_marked_burst(charts: list[RandomChart]) -> None:
-    for each in charts:
-        rows = each.draw(has_periods=False)
+    for case in charts:
+        rows = case.draw(has_periods=False)
         ops_per_level = read_ops_per_level(rows)
-        burst = range(each.axis.find_column(each.burst_began - 1), each.axis.find_column(each.burst_ended + 1) + 1)
-        for column, ops in enumerate(chart.average_by_column(each.measurement.samples, each.axis)):
+        burst = range(case.axis.find_column(case.burst_began - 1), case.axis.find_column(case.burst_ended + 1) + 1)
+        for column, ops in enumerate(chart.average_by_column(case.measurement.samples, case.axis)):
             if ops is None:
                 continue
             cells = [row[chart.AXIS_WIDTH + column] for row in reversed(rows)]
             level = max(level for level, (_, style) in enumerate(cells) if style == "curve")
+
             if cells[level] == chart.CLIPPED_CELL:
-                assert column in burst, each.seed
-                assert ops > level * ops_per_level, each.seed
+                assert column in burst, case.seed
+                assert ops > level * ops_per_level, case.seed
             elif cells[level] == chart.FLOOR_CELL:
-                assert ops < ops_per_level, each.seed
+                assert ops < ops_per_level, case.seed
             else:
                 label_rounding = 0.05 * level
-                assert ops / ops_per_level == pytest.approx(level, abs=0.5 + label_rounding), each.seed
+                assert ops / ops_per_level == pytest.approx(level, abs=0.5 + label_rounding), case.seed

@@ -32,6 +32,7 @@ def test_card_lists_each_fault_with_its_measurements() -> None:
     view = play(*STEPS)[-1]
     rows = [" ".join(row.split()) for row in ClosingCard(view).format_text().splitlines()]
     stalled_s = view.verdicts[view.fault_records[0].incident].stalled_s
+
     assert rows[0] == "Chaos Console: 2 faults on a simulated TiKV cluster of 3 stores"
     assert rows[3].startswith("1 kill tikv1 22s 0.1s ")
     assert rows[3].endswith(f"stalled {stalled_s:.0f}s")
@@ -65,15 +66,17 @@ def test_summary_lists_coverage_and_read_mode_of_each_check() -> None:
     """Six faults begin 20s apart, from 10s to 110s. `recorded` is the period that a check covers."""
     first = CheckState("a", CheckPhase.ENDED, analysis=Analysis(Verdict.VALID, checked=9), recorded=(5.0, 32.0))
     second = CheckState("b", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED), recorded=(105.0, 125.0))
-    rows = read_card(*map(build_fault, range(10, 130, 20)), checks=(first, replace(second, was_stale=True)))
+    faults = [build_fault(began) for began in range(10, 130, 20)]
+    rows = read_card(*faults, checks=(first, replace(second, was_stale=True)))
     text = " ".join(rows)
+
     assert "data throughout fault 1 and during part of fault 2, with leader reads; 9 operations checked" in text
     assert any(row.startswith("data throughout fault 6, with stale follower reads") for row in rows)
     assert "unchecked faults 3 to 5" in rows
 
 
 def test_summary_separates_short_fault_from_external_incident() -> None:
-    rows = read_card(build_fault(10.0), FaultRecord("latency pd2", 50.0, lanes=(("probe", 50.0),), running=False))
+    rows = read_card(build_fault(10.0), FaultRecord("latency pd2", began=50.0, lanes=(("probe", 50.0),), running=False))
     assert "1 fault on" in rows[0]
     assert rows[3].startswith("pause tikv1 8s 1.0s reverted before PD noticed")
     assert rows[5].startswith("incident (not injected)")
@@ -98,8 +101,10 @@ def test_summary_marks_detected_but_misdiagnosed_fault() -> None:
     tracker = FaultTracker()
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
     tracker.update([injection], pipeline.diagnosed, None, pipeline.cluster)
-    row = ClosingCard(replace(fakes.build_view(), fault_records=tracker.records)).format_text().splitlines()[3]
-    assert "s, misdiagnosed" in row
+    card = ClosingCard(replace(fakes.build_view(), fault_records=tracker.records))
+    fault_row = card.format_text().splitlines()[3]
+
+    assert "s, misdiagnosed" in fault_row
 
 
 def test_idle_session_has_no_summary() -> None:
@@ -115,6 +120,7 @@ async def test_save_key_writes_svg_and_markdown(tmp_path) -> None:
     async with open_app(view=view, screenshot_dir=tmp_path / "cards") as ui:
         await ui.press("S")
     page, picture = sorted((tmp_path / "cards").iterdir())
+
     assert f"]({picture.name})" in page.read_text()
     assert "| 1 | kill tikv1 | 22s | 0.1s |" in page.read_text()
     assert "▒" in "".join(ET.parse(picture).getroot().itertext())
@@ -125,10 +131,12 @@ def test_summary_omits_hosts_paths_and_markup_from_crash() -> None:
     view = fakes.build_explained()
     stores = {"db7.corp.example": replace(view.cluster.stores["tikv0"], name="db7.corp.example")}
     crash_log = CrashLog("cannot open /home/ann/data/db/LOCK of 10.0.3.7:20160 <b>[x](y)", "server.rs:12")
-    cluster = replace(view.cluster, stores=stores, crashes=(Crash("db7.corp.example", 1.0, crash_log),))
+    cluster = replace(view.cluster, stores=stores, crashes=(Crash("db7.corp.example", t=1.0, log=crash_log),))
     card = ClosingCard(replace(view, cluster=cluster, project="anns-lab"))
+
     for text in (card.format_text(), card.format_markdown("card.svg"), card.draw_svg()):
-        assert not [word for word in ("corp", "/ann", "anns", "10.0.3.7") if word in text]
+        for private_text in ("corp", "/ann", "anns", "10.0.3.7"):
+            assert private_text not in text
         assert "server.rs:12" in text
     assert "<b>" not in card.format_markdown("card.svg") + card.draw_svg()
 
@@ -158,4 +166,4 @@ def test_the_tuning_result_labels_its_rows_and_draws_both_checks() -> None:
     assert re.fullmatch(r"data throughout fault 1 \(before tuning\): .* no violation", before)
     assert re.fullmatch(r"data throughout fault 2 \(after tuning\): .* no violation", after)
     strip = [row for row in rows if row.startswith("data")][-1]
-    assert len(strip.split()) == 3
+    assert len(strip.split()) == 3  # the label, and one segment per check

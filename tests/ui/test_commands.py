@@ -14,17 +14,19 @@ SAMPLE_VIEW = fakes.build_view()
 
 
 def list_completions(text: str) -> list[str]:
-    return [s.word for s in suggest_completions(text, SAMPLE_VIEW)]
+    return [suggestion.word for suggestion in suggest_completions(text, SAMPLE_VIEW)]
 
 
 def test_inject_command_parses_all_arguments() -> None:
     parsed = parse_command("inject latency tikv1 60 delay=250", SAMPLE_VIEW)
-    assert parsed == Command("inject", "latency tikv1 60 delay=250", "latency", "tikv1", 60.0, {"delay": 250.0})
+    assert parsed == Command(
+        "inject", "latency tikv1 60 delay=250", "latency", "tikv1", number=60.0, params={"delay": 250.0}
+    )
 
 
 def test_roles_are_targets() -> None:
     paused = parse_command("inject pause pd-leader 60", SAMPLE_VIEW)
-    assert paused == Command("inject", "pause pd-leader 60", "pause", "pd-leader", 60.0)
+    assert paused == Command("inject", "pause pd-leader 60", "pause", "pd-leader", number=60.0)
     assert parse_command("inject kill random", SAMPLE_VIEW) == Command("inject", "kill random", "kill", "random")
 
 
@@ -78,10 +80,13 @@ def test_every_verb_parses_with_what_its_usage_says() -> None:
         assert isinstance(parsed, Command), key.verb
 
 
-def test_completion_offers_verbs_kinds_targets_and_parameters() -> None:
+def test_completion_offers_verbs_and_fault_types() -> None:
     assert list_completions("inj") == ["inject"]
     assert {"kill", "pause"} <= set(list_completions("inject "))
     assert list_completions("inject kil") == ["kill"]
+
+
+def test_completion_offers_valid_targets() -> None:
     assert list_completions("inject kill ti") == ["tikv0", "tikv1", "tikv2"]
     assert list_completions("inject eviction ") == [
         "tikv0",
@@ -93,8 +98,14 @@ def test_completion_offers_verbs_kinds_targets_and_parameters() -> None:
         "n-1",
         "n-2",
     ]
+
+
+def test_completion_offers_unused_parameters() -> None:
     assert list_completions("inject latency tikv1 60 ") == ["delay=100", "jitter=10"]
     assert list_completions("inject latency tikv1 60 delay=5 ") == ["jitter=10"]
+
+
+def test_completion_depends_on_the_verb() -> None:
     assert list_completions("theme ") == ["chaos", "projector", "colour-blind", "ansi", "mono", "dark", "light"]
     assert list_completions("details pd") == ["pd0", "pd1", "pd2"]
     assert list_completions("nonsense ") == []

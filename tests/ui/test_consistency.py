@@ -18,6 +18,7 @@ async def test_a_check_starts_only_after_its_preview() -> None:
         await ui.press("C")
         assert "chaos-console-check." in ui.screen_text
         assert not ui.session.list_calls("start check")
+
         await ui.press("enter")
         assert ui.session.list_calls("start check") == [(CheckRequest(),)]
 
@@ -38,9 +39,12 @@ async def test_a_wide_bar_has_the_longest_write_gap() -> None:
 async def test_bar_shows_counts_and_check_screen_keys_work() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as ui:
         assert "4,812 operations checked, 7 writes got no response, no violation" in ui.read_text("#throughput")
+
         await ui.press("C", "S", "x")  # Open the check, enable stale reads, and stop it.
         assert " kill on tik" in ui.screen_text
-        assert (ui.session.list_calls("stale reads"), ui.session.list_calls("stop check")) == ([(True,)], [()])
+        assert ui.session.list_calls("stale reads") == [(True,)]
+        assert ui.session.list_calls("stop check") == [()]
+
         await ui.press("C")
         assert ui.is_screen(Dashboard)
 
@@ -59,7 +63,7 @@ def test_violation_stays_marked_at_its_time() -> None:
     view = fakes.build_checking(is_violated=True)
     check = view.cluster.consistency
     assert check is not None
-    later = replace(check, ticks=(*check.ticks, CheckTick(900.0, 901.0, ("rrrr",) * 9)))
+    later = replace(check, ticks=(*check.ticks, CheckTick(began=900.0, ended=901.0, lanes=("rrrr",) * 9)))
     axis, _, *lanes = ("".join(text for text, _ in row) for row in draw_lanes(view, later, cell_s=0.5, columns=80))
     assert lanes[3].index("!") - axis.index("╷290s") == int((294.4 - 290) / 0.5)
     assert "!" in lanes[5]

@@ -90,11 +90,11 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert not re.search(r"tikv\d|pd\d", narrative)
         assert "not injected here" not in timer
         return
-    if (
-        "CLIENTS SEEING HIGH LATENCY" in header
-        and timer.count("to detect") == 1
-        and " active" in faults.replace("No active faults", "")
-    ):
+
+    # The severity and the detection timer agree with the header.
+    has_one_timer = timer.count("to detect") == 1
+    has_active_fault = " active" in faults.replace("No active faults", "")
+    if "CLIENTS SEEING HIGH LATENCY" in header and has_one_timer and has_active_fault:
         assert not re.search(r"clients [╌ ]*not yet", timer)
     if "RECOVERING" in header:
         assert "No incident" not in narrative
@@ -102,6 +102,8 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert not re.search(" (info|warning) ", diagnosis.splitlines()[0])
     if re.search("SLOWED|LAGGING| LOST| DOWN", header):
         assert " info " not in diagnosis.splitlines()[0]
+
+    # All panes report the same throughput and stall duration.
     if (rate := re.search(r"clients: ([\d,]+) ops/s, slowed", topology)) is not None:
         assert f" {rate[1]} ops/s, baseline" in throughput
     stalled_s = find_number(r"clients stalled for (\d+)s", header)
@@ -113,18 +115,22 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         baseline_row = next(row for row in throughput.splitlines() if "┤" in row)
         assert re.search("▒[^─]*$", baseline_row), "the chart ends in a stall"
         assert "are unaffected" not in narrative
+
+    # A healthy header means that no pane shows a problem.
     if "HEALTHY" in header:
         assert not re.search("[✖‖×≈%▲┃]", read_body(topology))
         assert not re.search(r"(?<!at )(?<![\d,])[\d,]+ \w+/s, baseline", throughput), "no loss of throughput is shown"
         assert not re.search(r"has been| ago |have been", narrative)
     elif "RECOVERING" not in header:
         assert "No incidents." not in narrative
+
+    # The map and the timer agree with the diagnosis.
     for pattern, word in WORD_BY_HEADLINE.items():
         for name in re.findall(pattern, narrative):
             assert word in read_box(topology, name)
     if "Not detected yet" in narrative:
         assert "not detected yet" in read_body(timer)
-    if "PD reports it as" in narrative and "FAULT ACTIVE" in header and timer.count("to detect") == 1:
+    if "PD reports it as" in narrative and "FAULT ACTIVE" in header and has_one_timer:
         assert not re.search(r"PD noticed [╌ ]*not yet", timer)
 
 
@@ -154,6 +160,7 @@ async def check_views(views: Sequence[View]) -> None:
     """Render each view, and assert that the panes agree, keep their positions, and never count backward."""
     detection_times: dict[str, float] = {}
     async with open_app(view=views[0], size=(160, 48)) as driver:
+        # Collect the regions screen for every view, then compare it with the dashboard.
         await driver.press("r")
         regions = []
         for view in views:
@@ -212,9 +219,10 @@ async def test_replay_shows_the_same_as_the_live_view(seed: int) -> None:
     for live, shown in zip(views, replayed, strict=True):
         if all(each.state is InjectionState.VERIFIED for each in live.active) and live.active:
             assert [(i.kind, i.place) for i in shown.active] == [(i.kind, i.place) for i in live.active]
-    for (title, detection_time), (live_title, live_time) in zip(
-        *map(list_detection_times, (replayed[-1], views[-1])), strict=True
-    ):
+
+    replayed_times = list_detection_times(replayed[-1])
+    live_times = list_detection_times(views[-1])
+    for (title, detection_time), (live_title, live_time) in zip(replayed_times, live_times, strict=True):
         assert title == live_title
         assert detection_time == live_time or float(detection_time) == pytest.approx(float(live_time), abs=0.11)
 
@@ -222,8 +230,8 @@ async def test_replay_shows_the_same_as_the_live_view(seed: int) -> None:
 @pytest.mark.thorough
 async def test_replay_hides_secret_fault_until_revert() -> None:
     _, record = await asyncio.to_thread(play_and_record, "game-master random", 8, "revert", 20)
-    during, after = await replay(record, (18, 39))
-    (revealed,) = await replay(record, (18,), reveal=True)
+    during, after = await replay(record, times=(18, 39))
+    (revealed,) = await replay(record, times=(18,), reveal=True)
     assert during.active[0].kind == during.active[0].component == "hidden"
     assert after.injections[0].kind == revealed.active[0].kind != "hidden"
 
@@ -231,12 +239,18 @@ async def test_replay_hides_secret_fault_until_revert() -> None:
 @pytest.mark.thorough
 async def test_rolling_restart_is_one_fault_live_and_in_replay() -> None:
     views, record = await asyncio.to_thread(play_and_record, "rolling-restart all", 200)
-    for shown in (views, await replay(record, [view.now for view in views])):
+    replayed = await replay(record, [view.now for view in views])
+
+    for shown in (views, replayed):
         running = [view for view in shown if view.active]
         steps = [words.partition(":")[0] for view in running for _, words in list_shown_injections(view)]
-        assert len(steps) == len(running)
-        assert list(dict.fromkeys(steps))[-3:] == ["4 of 6", "5 of 6", "6 of 6"]
-        assert all(view.fault_records[0].running and len(view.begun) <= 1 for view in running if view.fault_records)
+        assert len(steps) == len(running)  # one row per view
+        distinct_steps = list(dict.fromkeys(steps))
+        assert distinct_steps[-3:] == ["4 of 6", "5 of 6", "6 of 6"]
+        for view in running:
+            if view.fault_records:
+                assert view.fault_records[0].running
+                assert len(view.begun) <= 1
         assert [timer.title for timer in shown[-1].fault_records] == ["rolling-restart 6 servers"]
 
 
@@ -249,15 +263,20 @@ async def test_crash_loop_shows_kill_count_and_fault_mark() -> None:
 
 @pytest.mark.thorough
 async def test_overloaded_console_needs_platform_evidence_of_failure() -> None:
-    silent = [overload_host(view) for view in await asyncio.to_thread(play, "partition tikv1", 20)]
-    assert silent[-1].level is Level.BLIND
-    await check_views(silent[10:])
-    assert overload_host((await asyncio.to_thread(play, "kill tikv1", 20))[-1]).level is not Level.BLIND
+    partitioned = [overload_host(view) for view in await asyncio.to_thread(play, "partition tikv1", 20)]
+    assert partitioned[-1].level is Level.BLIND
+    await check_views(partitioned[10:])
+
+    # Docker reports a kill, so that state is known even on an overloaded host.
+    killed = await asyncio.to_thread(play, "kill tikv1", 20)
+    assert overload_host(killed[-1]).level is not Level.BLIND
 
 
 @pytest.mark.thorough
 async def test_external_incident_is_listed_without_detection_time() -> None:
     _, record = await asyncio.to_thread(play_and_record, "kill tikv0", 5, "pause pd0", 5, "revert", 40)
+
+    # Remove the pause injection from the recording, so that it looks like a real failure.
     kept = [obs for obs in record.observations if obs.src != "lab" or obs.data["kind"] == "kill"]
     (view,) = await replay(dataclasses.replace(record, observations=kept), (record.duration,))
     async with open_app(view=view, size=(160, 48)) as driver:
@@ -341,6 +360,7 @@ def test_a_later_fault_does_not_take_over_the_incident_of_another_store(seed: in
 def test_a_fault_with_an_unknown_cause_does_not_take_over_the_next_one() -> None:
     views = play("isolate-clients tikv0", 18, "revert", 8, "crash-loop tikv1", 20, seed=5)
     first, second = views[-1].fault_records
-    assert (first.diagnosis.fault, second.diagnosis.fault) == ("isolate-clients", "crash-loop")
+    assert first.diagnosis.fault == "isolate-clients"
+    assert second.diagnosis.fault == "crash-loop"
     assert views[-1].diagnosis.incident == second.incident
     assert first.impact.stalled_s == pytest.approx(first.reverted - first.began, abs=1.5)

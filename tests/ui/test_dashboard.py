@@ -39,8 +39,10 @@ async def test_tab_and_digits_choose_the_pane(size: tuple[int, int]) -> None:
             await ui.press("tab")
             seen.append(get_opened_pane(ui))
         assert seen == [TOPOLOGY, THROUGHPUT, FAULTS, DETECTION, DIAGNOSIS, TOPOLOGY]
+
         await ui.press("shift+tab")
         assert get_opened_pane(ui) == DIAGNOSIS
+
         for digit in "13524":
             await ui.press(digit)
             assert get_opened_pane(ui) == int(digit) - 1
@@ -66,11 +68,16 @@ async def test_zoom_shows_pane_full_screen_until_esc(size: tuple[int, int]) -> N
         await ui.press("tab", "tab", "tab", "tab")
         before = diagnosis.size
         await ui.press("z")
-        assert diagnosis.size == (size[0], size[1] - ui.app.current.query_one("Bars").size.height - 2)
+        columns, rows = size
+        bar_rows = ui.app.current.query_one("Bars").size.height
+
+        assert diagnosis.size == (columns, rows - bar_rows - 2)  # minus the header and footer
         assert "Topology" not in ui.screen_text
+
         await ui.press("tab")
         assert "Diagnosis" not in ui.screen_text
         assert "Topology" in ui.screen_text
+
         await ui.press("5", "escape")
         assert diagnosis.size == before
 
@@ -80,12 +87,14 @@ async def test_collapsed_panes_open_full_screen(key: str) -> None:
     async with open_app(size=(40, 10), view=fakes.build_detected()) as ui:
         for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
             assert title in ui.screen_text
+
         for number, inside in (("1", "tikv0"), ("4", "0.3s"), ("5", "No incident")):
             await ui.press(number)
             assert inside in ui.screen_text
         await ui.press("escape", "tab")
         assert "open" in ui.read_text("Footer")
         assert "tikv2" not in ui.screen_text
+
         await ui.press(key)
         assert "tikv2" in ui.screen_text
         assert "open" not in ui.read_text("Footer")
@@ -96,8 +105,10 @@ async def test_h_and_l_switch_columns() -> None:
     async with open_app() as ui:
         await ui.press("l")
         assert get_opened_pane(ui) == DIAGNOSIS
+
         await ui.press("h")
         assert get_opened_pane(ui) == TOPOLOGY
+
         await ui.press("3", "right")
         assert get_opened_pane(ui) == DIAGNOSIS
 
@@ -106,12 +117,16 @@ async def test_the_cursor_begins_at_a_store_and_moves_with_jk_and_arrows() -> No
     async with open_app() as ui:
         pane = ui.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
         assert pane.cursor == "tikv0"
+
         await ui.press("j")
         assert pane.cursor == "tikv1"
+
         await ui.press("down", "k", "up")
         assert pane.cursor == "tikv0"
+
         await ui.press("g")
         assert pane.cursor == "pd0"
+
         await ui.press("G")
         assert pane.cursor == "ycsb"
 
@@ -122,6 +137,7 @@ async def test_default_cursor_moves_to_first_store_when_it_appears() -> None:
     async with open_app(view=replace(full_view, cluster=pd_only)) as ui:
         pane = ui.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
         assert pane.cursor == "pd0"
+
         await ui.show(full_view)
         assert pane.cursor == "tikv0"
 
@@ -133,6 +149,7 @@ async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
         pane = ui.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
         await ui.press("j")
         await ui.show(full_view)
+
         assert pane.cursor == "pd1"
 
 
@@ -156,6 +173,7 @@ async def test_notices_appear_in_the_footer_and_expire() -> None:
     async with open_app() as ui:
         await ui.press("d")
         assert ui.notice == "diagnosing inc-3"
+
         ui.app.clear_notice()
         await ui.wait_until_idle()
         assert "inject" in ui.read_text("Footer")
@@ -163,19 +181,25 @@ async def test_notices_appear_in_the_footer_and_expire() -> None:
 
 async def test_filters_belong_to_their_pane() -> None:
     async with open_app() as ui:
+        # Filter the topology.
         await ui.press("slash")
         await ui.type_text("tikv2")
         assert "tikv2" in ui.read_text("#topology")
         assert "tikv1" not in ui.read_text("#topology")
+
         await ui.press("enter")
         assert ui.overlay is None
         assert "/tikv2" in ui.read_text("#topology")
+
+        # Exclude probe events from the event strip.
         await ui.press("2", "slash")
         await ui.type_text("!probe")
         await ui.press("enter")
         assert "pd0 does not respond" not in ui.read_text("#strip")
         assert "PD leader is pd0" in ui.read_text("#strip")
         assert "tikv1" not in ui.read_text("#topology")  # still its own filter
+
+        # Clear the topology filter.
         await ui.press("1", "escape")
         assert "tikv1" in ui.read_text("#topology")
 
@@ -186,6 +210,7 @@ async def test_esc_in_the_filter_clears_it() -> None:
         await ui.press("slash")
         await ui.type_text("tikv1")
         assert "tikv2" not in ui.read_text("#topology")
+
         await ui.press("escape")
         assert "tikv2" in ui.read_text("#topology")
 
@@ -196,6 +221,7 @@ async def test_esc_cancels_a_streaming_diagnosis_first_and_never_quits() -> None
         await ui.press("5", "z", "escape")
         assert ui.notice == "diagnosis canceled"
         assert ui.app.current.zoomed  # type: ignore[attr-defined]
+
         await ui.press("escape", "escape", "escape")
         assert not ui.app.current.zoomed  # type: ignore[attr-defined]
         assert ui.app.is_running
@@ -206,8 +232,10 @@ async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
         pane = ui.app.current.panes[DIAGNOSIS]  # type: ignore[attr-defined]
         await ui.press("5")
         assert pane.follow
+
         await ui.press("k")
         assert not pane.follow
+
         longer = fakes.build_diagnosing()
         run = longer.diagnosis
         assert run is not None
@@ -215,9 +243,11 @@ async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
         await ui.show(replace(longer, seq=50, diagnosis=replace(run, text=run.text + "\nmore " * 30)))
         assert "new" in get_plain_text(pane.build_footer())
         assert "paused" in ui.read_text("#diagnosis")
+
         await ui.press("end")
         assert pane.follow
         assert pane.new_rows == 0
+
         await ui.press("space")
         assert not pane.follow
 
@@ -225,8 +255,11 @@ async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
 async def test_read_only_disables_fault_keys_with_notice() -> None:
     async with open_app(view=fakes.build_read_only()) as ui:
         assert "READ-ONLY" in ui.read_text("Header")
-        inject = next(s for s in ui.app.current.query_one("Footer").rows_shown[0] if s[0] == "f")  # type: ignore[attr-defined]
-        assert inject[1] == "key-off"
+
+        footer_spans = ui.app.current.query_one("Footer").rows_shown[0]  # type: ignore[attr-defined]
+        inject_key_style = next(style for text, style in footer_spans if text == "f")
+        assert inject_key_style == "key-off"
+
         for key in ("f", "y", "A"):
             ui.app.clear_notice()
             await ui.press(key)
@@ -235,6 +268,7 @@ async def test_read_only_disables_fault_keys_with_notice() -> None:
         await ui.press("3", "enter")
         assert ui.overlay is None
         assert not ui.session.list_calls("toggle_load")
+
         await ui.press("ctrl+r")  # the kill switch works all the same
         assert ui.session.list_calls("revert_all")
 
@@ -242,9 +276,7 @@ async def test_read_only_disables_fault_keys_with_notice() -> None:
 async def test_read_only_option_is_shown() -> None:
     async with open_app(read_only=True) as ui:
         assert "READ-ONLY" in ui.read_text("Header")
-        await ui.press("colon")
-        await ui.type_text("inject kill tikv1")
-        await ui.press("enter")
+        await ui.run_command("inject kill tikv1")
         assert ui.notice.startswith("READ-ONLY")
         assert ui.overlay is None
 
@@ -257,6 +289,7 @@ async def test_copy_takes_the_recommended_commands_to_clipboard_and_file(
         copied: list[str] = []
         monkeypatch.setattr(ui.app, "copy_to_clipboard", copied.append)
         await ui.press("5", "c")
+
         assert copied == ["docker start tikvlab-tikv1-1\ndocker logs --tail 50 tikvlab-tikv1-1"]
         assert file.read_text() == copied[0] + "\n"
         assert str(file) in ui.notice
@@ -268,6 +301,7 @@ async def test_copy_refuses_symlink_and_reports_failure(tmp_path: Path) -> None:
     async with open_app(view=fakes.build_diagnosed(), copied_file=tmp_path / "copied.txt") as ui:
         await ui.press("5", "c")
         assert "failed to write" in ui.notice
+
     assert (tmp_path / "elsewhere").read_text() == "as it was"
 
 
@@ -293,10 +327,13 @@ async def test_resizing_changes_the_arrangement_and_back() -> None:
     async with open_app(size=(120, 40)) as ui:
         await ui.pilot.resize_terminal(80, 24)
         await ui.wait_until_idle()
-        assert [p.size.height for p in ui.app.current.panes].count(1) == 2  # type: ignore[attr-defined]
+        heights = [pane.size.height for pane in ui.app.current.panes]  # type: ignore[attr-defined]
+        assert heights.count(1) == 2  # Two panes collapse to one line.
+
         await ui.pilot.resize_terminal(160, 48)
         await ui.wait_until_idle()
         assert all(p.size.height > 5 for p in ui.app.current.panes)  # type: ignore[attr-defined]
+
         await ui.pilot.resize_terminal(30, 6)
         await ui.wait_until_idle()
         assert "ctrl+r" in ui.screen_text
@@ -335,6 +372,7 @@ async def test_an_unchanged_view_repaints_nothing(monkeypatch: pytest.MonkeyPatc
         monkeypatch.setattr(Board, "refresh", refresh)
         for board in ui.app.current.query(Board):
             board.rebuild()
+
         assert refreshes == []
 
 
@@ -344,6 +382,7 @@ async def test_a_click_selects_and_focuses() -> None:
         await ui.pilot.click("#faults", offset=(5, 6))
         await ui.wait_until_idle()
         assert get_opened_pane(ui) == FAULTS
+
         await ui.pilot.click("Header", offset=(115, 0))  # the kill switch badge
         await ui.wait_until_idle()
         assert ui.session.list_calls("revert_all")
@@ -387,5 +426,6 @@ async def test_x_asks_for_selection_with_two_active_faults(size) -> None:
     async with open_app(view=replace(view, injections=(*view.injections, second)), size=size) as ui:
         await ui.press("x")
         assert ui.session.list_calls("revert") == []
+
         await ui.press("j", "x")
         assert ui.session.list_calls("revert") == [("inj-8",)]

@@ -27,6 +27,7 @@ async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
         text = ui.read_text("#diagnosis")
         for expected in ("pause on tikv1 or partition on tikv1?", "does its own address answer", "runs this"):
             assert expected in text
+
         await ui.press("enter")
         assert ui.session.list_calls("decide") == [()]
         assert "tikv1 is paused" in ui.notice
@@ -34,7 +35,5 @@ async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
 
 async def test_decide_command_works_from_anywhere() -> None:
     async with open_app(size=(80, 24), view=build_contradicting_view()) as ui:
-        await ui.press("colon")
-        await ui.type_text("decide")
-        await ui.press("enter")
+        await ui.run_command("decide")
         assert ui.session.list_calls("decide") == [()]

@@ -34,6 +34,8 @@ async def test_f_lists_applicable_faults_and_enter_twice_injects() -> None:
         text = ui.read_text("KindPicker Sheet")
         assert "Inject into tikv1" in text
         assert text.index("for other targets") < min(text.index("leader-transfer"), text.index("client-paused"))
+
+        # The first enter previews the kill.
         await ui.press("enter")
         assert ui.is_overlay(PreviewForm)
         assert ui.session.list_calls("preview") == [("kill", "tikv1", {}, None)]
@@ -47,6 +49,8 @@ async def test_f_lists_applicable_faults_and_enter_twice_injects() -> None:
         ):
             assert word in text
         assert not ui.session.list_calls("inject")
+
+        # The second enter injects it.
         await ui.press("enter")
         assert ui.session.list_calls("inject") == [("kill", "tikv1", {}, None)]
         assert ui.overlay is None
@@ -60,24 +64,30 @@ async def test_typing_filters_fault_types_and_esc_clears() -> None:
         await ui.press("f")
         await ui.press(*"lat")  # in `isolate-pd`, too
         assert ui.overlay.sheet.cursor == "latency"
+
         await ui.press(*"ency")
         assert "Inject into tikv0  /latency" in ui.read_text("KindPicker Sheet")
         assert ui.overlay.sheet.cursor == "latency"
+
         await ui.press("escape")
         assert "partition" in ui.read_text("KindPicker Sheet")
+
         await ui.press(*"kill")
         assert ui.overlay.sheet.cursor == "kill"
+
         await ui.press("x")
         assert "no fault type matches 'killx'" in ui.read_text("KindPicker Sheet")
+
         await ui.press("enter", "backspace", "enter")
         assert ui.session.list_calls("preview") == [("kill", "tikv0", {}, None)]
 
 
 def test_store_is_a_target_by_role_whatever_its_name() -> None:
     view = fakes.build_view()
-    store = next(c for c in view.cluster.instances.values() if c.role is Role.STORE)
+    store = next(container for container in view.cluster.instances.values() if container.role is Role.STORE)
     other = replace(view, cluster=replace(view.cluster, instances={"kv-a": replace(store, service="kv-a")}))
     kill = next(e.fault for e in view.faults if e.fault.kind == "kill")
+
     assert can_inject(other, kill, "kv-a")
     assert "kv-a" in list_targets(other, kill)
     assert not can_inject(view, kill, "kv-a")
@@ -87,6 +97,7 @@ async def test_esc_goes_back_from_preview_to_choice_to_dashboard() -> None:
     async with open_app() as ui:
         await ui.press("f", "enter", "escape")
         assert ui.is_overlay(KindPicker)
+
         await ui.press("escape")
         assert ui.overlay is None
         assert ui.app.focused is ui.app.current.panes[0]  # type: ignore[attr-defined]
@@ -97,8 +108,10 @@ async def test_footer_shows_dialog_keys() -> None:
     async with open_app() as ui:
         await ui.press("f")
         assert ui.read_text("Footer").strip() == "type to filter · enter preview · esc back  ctrl+q quit"
+
         await ui.press("enter")
         assert "enter inject" in ui.read_text("Footer")
+
         await ui.press("escape", "escape")
         assert "f inject" in ui.read_text("Footer")
 
@@ -108,6 +121,7 @@ async def test_a_refusal_is_shown_and_enter_injects_nothing() -> None:
         await ui.press("f", "enter")
         assert "✖ refused" in ui.read_text("PreviewForm Sheet")
         assert "majority" in ui.read_text("PreviewForm Sheet")
+
         await ui.press("enter")
         assert not ui.session.list_calls("inject")
         assert "majority" in ui.notice
@@ -126,6 +140,7 @@ async def test_unavailable_fault_type_shows_reason() -> None:
     async with open_app() as ui:
         await ui.press("f")
         assert "✖ no sch_netem in this kernel" in ui.read_text("KindPicker Sheet")
+
         sheet = ui.overlay.sheet
         while sheet.cursor != "loss":
             await ui.press("down")
@@ -138,19 +153,25 @@ async def test_unavailable_fault_type_shows_reason() -> None:
 @pytest.mark.thorough
 async def test_duration_and_parameters_can_be_stepped_and_typed() -> None:
     async with open_app() as ui:
-        await ui.press("colon")
-        await ui.type_text("inject latency tikv2")
-        await ui.press("enter")
+        await ui.run_command("inject latency tikv2")
         assert isinstance(ui.overlay, PreviewForm)
+
+        # Step the duration, then type one.
         await ui.press("right")
         assert ui.overlay.values["duration"] == 300.0 + choose_step(ui.overlay.fields[0])
+
         await ui.press("left", "left")
         await ui.press("1", "2", "0")
         assert ui.overlay.values["duration"] == 120.0
+
+        # A delay that is out of range blocks the injection.
         await ui.press("j", "2", "5", "0", "0")
         assert "2500ms is outside 1 to 2000ms" in ui.read_text("PreviewForm Sheet")
+
         await ui.press("enter")
         assert not ui.session.list_calls("inject")
+
+        # Correct the delay to 250ms.
         await ui.press("backspace", "enter")
         assert ui.session.list_calls("inject") == [("latency", "tikv2", {"delay": 250.0, "jitter": 10.0}, 120.0)]
 
@@ -170,6 +191,7 @@ async def test_dialog_blocks_dashboard_keys(opener: tuple[str, ...]) -> None:
         before = list(ui.session.calls)
         opened = ui.overlay
         await ui.press("y", "d", "i", "t", "tab", "z")
+
         assert [c for c in ui.session.calls if c[0] != "preview"] == [c for c in before if c[0] != "preview"]
         assert ui.overlay is opened
         assert ui.app.screen is ui.app.screen_stack[0]
@@ -187,6 +209,7 @@ async def test_keys_typed_right_after_colon_reach_prompt() -> None:
             ui.app.post_message(events.Key(name, ch))
         await ui.wait_until_idle()
         await ui.wait_until_idle()
+
         assert ui.overlay.input.value == "inject kill tikv1"
         assert not ui.session.calls
 
@@ -195,21 +218,29 @@ async def test_keys_typed_right_after_colon_reach_prompt() -> None:
 async def test_completion_tab_history_and_choice() -> None:
     CommandPrompt.history.clear()
     async with open_app() as ui:
+        # Tab completes a command.
         await ui.press("ctrl+p")
         await ui.type_text("diag")
         await ui.press("tab")
         assert ui.overlay.input.value == "diagnose "
+
         await ui.press("enter")
         assert ui.session.list_calls("diagnose")
+
+        # Up recalls it from the history.
         await ui.press("colon", "up")
         assert ui.overlay.input.value == "diagnose"
+
         await ui.press("escape", "colon")
         await ui.type_text("inj")
         await ui.press("enter")  # half a word is completed by the suggestion
         assert ui.overlay.input.value == "inject "
+
         await ui.type_text("pa")
         await ui.press("enter")
         assert ui.overlay.input.value == "inject pause "
+
+        # The arrow keys choose a suggested target.
         await ui.press("down", "down", "down", "enter")
         assert isinstance(ui.overlay, PreviewForm)
         assert ui.overlay.target == "tikv0"
@@ -230,9 +261,7 @@ async def test_completion_tab_history_and_choice() -> None:
 )
 async def test_commands_call_session_actions(line: str, call: tuple[str, tuple[object, ...]]) -> None:
     async with open_app(view=fakes.build_detected()) as ui:
-        await ui.press("colon")
-        await ui.type_text(line)
-        await ui.press("enter")
+        await ui.run_command(line)
         assert call in ui.session.calls
 
 
@@ -250,9 +279,7 @@ async def test_commands_call_session_actions(line: str, call: tuple[str, tuple[o
 )
 async def test_invalid_command_shows_notice(line: str, message: str) -> None:
     async with open_app() as ui:
-        await ui.press("colon")
-        await ui.type_text(line)
-        await ui.press("enter")
+        await ui.run_command(line)
         assert message in ui.notice
         assert not [c for c in ui.session.calls if c[0] != "cancel_diagnosis"]
 
@@ -264,27 +291,26 @@ async def test_theme_previews_while_typing_and_is_remembered_on_enter_only() -> 
         await ui.press("colon")
         await ui.type_text("theme projector")
         assert ui.app.theme == "projector"
+
         await ui.press("escape")
         assert ui.app.theme == "chaos"
         assert saved_themes == []
-        await ui.press("colon")
-        await ui.type_text("theme mono")
-        await ui.press("enter")
-        assert (ui.app.theme, saved_themes) == ("mono", ["mono"])
+
+        await ui.run_command("theme mono")
+        assert ui.app.theme == "mono"
+        assert saved_themes == ["mono"]
+
         await ui.press("T")
-        assert (ui.app.theme, saved_themes) == ("chaos", ["mono", "chaos"])
+        assert ui.app.theme == "chaos"
+        assert saved_themes == ["mono", "chaos"]
 
 
 @pytest.mark.thorough
 async def test_details_and_filter_work_by_command() -> None:
     async with open_app() as ui:
-        await ui.press("colon")
-        await ui.type_text("filter tikv2")
-        await ui.press("enter")
+        await ui.run_command("filter tikv2")
         assert "tikv1" not in ui.read_text("#topology")
-        await ui.press("colon")
-        await ui.type_text("details tikv2")
-        await ui.press("enter")
+        await ui.run_command("details tikv2")
         assert isinstance(ui.app.screen, DetailsScreen)
 
 
@@ -295,9 +321,11 @@ async def test_arming_needs_a_reason() -> None:
     async with open_app(view=fakes.build_disarmed()) as ui:
         assert "DISARMED" in ui.read_text("#faults")
         assert "kill switch at 14:02:11" in ui.read_text("#faults")
+
         await ui.press("A", "enter")
         assert not ui.session.list_calls("arm")
         assert "arming requires a reason" in ui.notice
+
         await ui.type_text("all stores are back")
         await ui.press("enter")
         assert ui.session.list_calls("arm") == [("all stores are back",)]
@@ -316,6 +344,7 @@ async def test_dialogs_fit_the_smallest_screen() -> None:
     async with open_app(size=(80, 24), view=replace(fakes.build_view(), disarmed="")) as ui:
         await ui.press("f")
         assert ui.overlay.size.height <= 22
+
         await ui.press("enter")
         assert "enter inject" in ui.screen_text
         assert ui.overlay.size.width <= 80
@@ -338,8 +367,10 @@ async def test_notice_stays_while_screens_change() -> None:
     async with open_app() as ui:
         await ui.press("d", "t")
         assert ui.notice == "diagnosing inc-3"
+
         await ui.press("escape")
         assert ui.notice == "diagnosing inc-3"
+
         ui.app.clear_notice()
         assert ui.notice == ""
 
@@ -347,9 +378,11 @@ async def test_notice_stays_while_screens_change() -> None:
 async def test_a_number_below_zero_can_be_typed_where_it_is_allowed() -> None:
     async with open_app() as ui:
         assert isinstance(ui.app.screen, ConsoleScreen)
+
         await ui.app.screen.open_overlay(PreviewForm(FAULTS["clock-skew"], "tikv1"))
         await ui.press("j", "minus", "9", "0")
         assert ui.overlay.values["offset"] == -90.0
+
         await ui.press("minus")
         assert ui.overlay.values["offset"] == 90.0
 
@@ -370,7 +403,9 @@ async def test_enter_is_not_lost_while_the_preview_is_being_checked() -> None:
         preview = form.preview
         form.preview = None
         await ui.press("enter")
+
         assert not ui.session.list_calls("inject")
+
         form.show_preview(preview)
         await ui.wait_until_idle()
         assert ui.session.list_calls("inject") == [("kill", "tikv1", {}, None)]
@@ -382,10 +417,13 @@ async def test_the_form_closes_as_soon_as_the_injection_is_accepted(monkeypatch:
         await ui.press("f")
         await ui.press("enter")
         await ui.press("enter")
+
         assert ui.app.current.overlay.injecting
+
         await ui.show(replace(ui.app.view, injections=(fakes.build_injection(),)))
         assert ui.app.current.overlay is None
 
 
 def test_the_preview_allows_the_same_durations_as_the_guard() -> None:
-    assert (DURATION_PARAM.low, DURATION_PARAM.high) == (MIN_DURATION_S, MAX_DURATION_S)
+    assert DURATION_PARAM.low == MIN_DURATION_S
+    assert DURATION_PARAM.high == MAX_DURATION_S

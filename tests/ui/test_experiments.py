@@ -17,9 +17,11 @@ async def test_running_experiment_requires_second_enter() -> None:
         assert "domain-n-1" in text
         assert "domain-n-2" in text
         assert "When any one store is killed" in ui.read_text("#course")
+
         await ui.press("enter")
         assert not ui.session.list_calls("run_experiment")
         assert "enter again runs domain-n-1" in ui.notice
+
         await ui.press("enter")
         assert ui.session.list_calls("run_experiment") == [("domain-n-1",)]
 
@@ -45,8 +47,9 @@ async def test_ended_run_shows_its_result() -> None:
         text = ui.read_text("#course")
         for expected in ("kill on tikv1", "PASS throughput >= 50%", "FAIL recovery < 120s", "Verdict        FAIL"):
             assert expected in text
+
         await ui.press("j")
-        assert "Verdict        FAIL" not in ui.read_text("#course"), "it belongs to the other one"
+        assert "Verdict        FAIL" not in ui.read_text("#course"), "the verdict belongs to the previous experiment"
 
 
 @pytest.mark.thorough
@@ -56,6 +59,7 @@ async def test_the_filter_and_the_kill_switch_work_here() -> None:
         await ui.type_text("n-2")
         await ui.press("enter")
         assert "domain-n-1 " not in ui.read_text("#experiments")
+
         await ui.press("ctrl+r")
         assert ui.session.list_calls("revert_all")
 
@@ -65,6 +69,7 @@ async def test_leaving_the_screen_cancels_the_confirmation() -> None:
     async with open_app(size=(120, 40)) as ui:
         await ui.press("e", "enter")
         assert "enter again runs" in ui.notice
+
         await ui.press("escape")
         assert "enter again" not in ui.notice
 
@@ -82,6 +87,7 @@ async def test_run_is_full_screen_with_chart_and_time_left() -> None:
         assert "domain-n-2" not in ui.screen_text
         for text in ("fault 00:22 left", "Throughput", "BASELINE"):
             assert text in ui.screen_text
+
         await ui.press("enter", "escape")
         assert not ui.session.list_calls("confirm_rollback")
         assert "domain-n-2" in ui.screen_text
@@ -94,5 +100,6 @@ async def test_enter_confirms_the_rollback_of_a_run_that_has_ended() -> None:
         await ui.press("e")
         await ui.show(replace(ended, experiment=replace(ended.experiment, awaits_confirmation=True)))
         assert "confirm rollback" not in ui.screen_text, "the sign-off is optional, so only the help lists it"
+
         await ui.press("enter")
         assert ui.session.list_calls("confirm_rollback") == [()]

@@ -33,17 +33,21 @@ def test_clock_is_formatted() -> None:
     assert format_seconds(0.44) == "0.4s"
 
 
+@pytest.mark.parametrize(
+    ("number", "shown"),
+    [(0, "0"), (812, "812"), (9812, "9.8k"), (12_300, "12k"), (999_960, "1.0M"), (1_230_000, "1.2M")],
+)
+def test_number_is_shortened(number: int, shown: str) -> None:
+    assert shorten_number(number) == shown
+
+
 def test_numbers_are_formatted() -> None:
     assert format_count(9812.4) == "9,812"
-    assert [shorten_number(v) for v in (0, 812, 9812, 12_300, 999_960, 1_230_000)] == [
-        "0",
-        "812",
-        "9.8k",
-        "12k",
-        "1.0M",
-        "1.2M",
-    ]
     assert format_axis_number(12_000) == "12k"
     assert format_axis_number(1_500) == "1.5k"
     assert format_bytes(610 << 20) == "610M"
-    assert [format_milliseconds(v) for v in (None, 0.42, 12.3, 1200)] == ["—", "0.4ms", "12ms", "1.2s"]
+
+
+@pytest.mark.parametrize(("milliseconds", "shown"), [(None, "—"), (0.42, "0.4ms"), (12.3, "12ms"), (1200, "1.2s")])
+def test_milliseconds_are_formatted(milliseconds: float | None, shown: str) -> None:
+    assert format_milliseconds(milliseconds) == shown

@@ -64,7 +64,7 @@ async def test_a_failure_to_connect_is_cleaned_and_redacted() -> None:
 
 @given(st.text(max_size=80), st.text(max_size=20))
 def test_event_lines_are_sanitized(text: str, source: str) -> None:
-    assert is_harmless(get_plain_text(build_event_line(TimelineEvent(1.0, source, text, "bad"))))
+    assert is_harmless(get_plain_text(build_event_line(TimelineEvent(t=1.0, source=source, text=text, tone="bad"))))
 
 
 @settings(max_examples=40)
@@ -75,28 +75,31 @@ def test_the_header_is_exactly_as_wide_as_the_screen(project: str, columns: int,
         build_header_fields(view, connected=True, failed=False, quiet=0, read_only=True), "kill", columns
     )
     assert measure_width(row) == columns
-    assert row[-1][1] == "kill"  # The last span is the kill switch badge, as (text, style).
-    assert "ctrl+r" in row[-1][0] or "^R" in row[-1][0]
+    badge_text, badge_style = row[-1]
+    assert badge_style == "kill"
+    assert "ctrl+r" in badge_text or "^R" in badge_text
+
+
+STYLED_SPANS = st.lists(st.tuples(st.text("ab ", max_size=4), st.sampled_from("xy")))  # (text, style)
 
 
 @pytest.mark.thorough
-@given(
-    st.lists(st.tuples(st.text("ab ", max_size=4), st.sampled_from("xy"))),
-    st.lists(st.tuples(st.text("ab ", max_size=4), st.sampled_from("xy"))),
-)
-def test_changed_range_covers_every_differing_cell(a: list[tuple[str, str]], b: list[tuple[str, str]]) -> None:
-    def split_cells(row: list[tuple[str, str]]) -> list[tuple[str, str]]:
-        return [(ch, style) for text, style in row for ch in text]
+@given(old_spans=STYLED_SPANS, new_spans=STYLED_SPANS)
+def test_changed_range_covers_every_differing_cell(old_spans, new_spans) -> None:
+    old_row = tuple((text, style) for text, style in old_spans if text)
+    new_row = tuple((text, style) for text, style in new_spans if text)
 
-    old, new = tuple(s for s in a if s[0]), tuple(s for s in b if s[0])
-    changed_range = find_changed_cells(old, new)
-    before, after = split_cells(list(old)), split_cells(list(new))
-    if len(before) != len(after):
+    changed_range = find_changed_cells(old_row, new_row)
+
+    old_cells = [(character, style) for text, style in old_row for character in text]
+    new_cells = [(character, style) for text, style in new_row for character in text]
+    if len(old_cells) != len(new_cells):
         return
-    for n, (x, y) in enumerate(zip(before, after, strict=True)):
-        if x != y:
+
+    for column, old_cell in enumerate(old_cells):
+        if old_cell != new_cells[column]:
             assert changed_range is not None
-            assert changed_range[0] <= n < changed_range[1]
+            assert changed_range[0] <= column < changed_range[1]
 
 
 @pytest.mark.thorough
@@ -133,6 +136,7 @@ async def test_failed_frame_does_not_end_the_console() -> None:
         session.fail_on = "view"
         await ui.show(fakes.build_view())
         assert "the number broke" in ui.notice
+
         session.fail_on = ""
         await ui.press("ctrl+r")
         assert session.list_calls("revert_all")

@@ -39,8 +39,8 @@ LAZY_MODULES = (
 
 
 def list_loaded_modules(code: str) -> set[str]:
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    return set(done.stdout.split())
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    return set(result.stdout.split())
 
 
 @pytest.mark.thorough
@@ -77,6 +77,8 @@ def test_only_the_terminal_folder_uses_private_parts_of_textual() -> None:
     sources = {path.relative_to(root).as_posix(): path.read_text(encoding="utf-8") for path in root.rglob("*.py")}
     ui_sources = {name: text for name, text in sources.items() if re.search(r"\btextual\b|\bconsole\.ui\b", text)}
     used = {name: list_private_uses(text, private) for name, text in ui_sources.items()}
+
+    # The scan finds the known uses, and none outside ui/terminal.
     assert "textual._compositor.LayoutUpdate" in used["ui/terminal/app.py"]
     assert "_fatal_error" in used["ui/terminal/app.py"]
     assert {name: found for name, found in used.items() if found and not name.startswith("ui/terminal/")} == {}
@@ -86,11 +88,13 @@ def test_style_sheets_are_found_from_a_checkout_and_from_a_wheel(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert themes.find_style_root().name == "styles"
+
     installed_package = tmp_path / "console"
     (installed_package / "styles").mkdir(parents=True)
     (installed_package / "styles" / "base.tcss").write_text("")
     monkeypatch.setattr(themes, "_PACKAGE", installed_package)
     assert themes.find_style_root() == installed_package / "styles"
+
     (installed_package / "styles" / "base.tcss").unlink()
     with pytest.raises(FileNotFoundError, match="incomplete"):
         themes.find_style_root()

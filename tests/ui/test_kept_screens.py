@@ -13,12 +13,15 @@ async def test_audit_screen_shows_row_details_and_esc_closes_it() -> None:
         text = ui.read_text("#audit")
         assert "4 rows, verified: none changed or removed" in text
         assert "id 9f · kind kill · target tikv1" in text
+
         await ui.press("j")
         assert "row 3" in ui.read_text("#audit-row")
         assert '│   "kind": "kill"' in ui.read_text("#audit-row")
+
         await ui.press("enter")
         assert ui.app.focused is not None
         assert ui.app.focused.id == "audit-row"
+
         await ui.press("escape", "escape")
         assert not ui.app.screen.query("#audit")
 
@@ -27,6 +30,7 @@ async def test_bracket_keys_change_kpi_window() -> None:
     async with open_app() as ui:
         await ui.press("K")
         assert "1 target missed" in ui.read_text("#kpis")
+
         await ui.press("right_square_bracket", "left_square_bracket", "left_square_bracket", "left_square_bracket")
         assert "for the last day" in ui.read_text("#kpis")
         assert ui.session.list_calls("kpis")[0] == (7,)  # the window in days

@@ -71,8 +71,9 @@ def test_every_binding_has_its_action(where: Where) -> None:
 
 def test_no_duplicate_bindings_in_one_context() -> None:
     for where in Where:
-        pressed = [k for key in list_keys(where) for k in key.keys.split(",") if k]
-        assert [k for k, n in Counter(pressed).items() if n > 1] == [], where
+        counts = Counter(name for key in list_keys(where) for name in key.keys.split(",") if name)
+        duplicates = [name for name, count in counts.items() if count > 1]
+        assert duplicates == [], where
 
 
 def test_required_keys_are_bound() -> None:
@@ -92,7 +93,13 @@ def test_every_verb_has_a_handler() -> None:
 def test_keymap_cannot_unbind_kill_switch() -> None:
     kill = next(k for k in KEY_TABLE if k.id == "kill")
     assert apply_keymap(kill, {"kill": "f12"}).keys == "ctrl+r,f12"
+
+
+def test_keymap_ignores_unknown_actions() -> None:
     assert build_textual_keymap({"inject": "n", "nonsense": "x"}) == {"DASHBOARD.inject": "n"}
+
+
+def test_only_actions_with_a_key_can_be_rebound() -> None:
     assert "inject" in list_rebindable_actions()
     assert "note" not in list_rebindable_actions(), "it has no key to rebind"
 
@@ -104,6 +111,7 @@ async def test_first_help_page_fits_80x24_and_points_to_second() -> None:
         assert set(text.split()) >= {"j/k", "ctrl+r", "f", "x", "d", "y", "r", "C", "q"}
         assert text.index("Navigate") < text.index("j/k") < text.index("Faults") < text.index(" f ")
         assert "tab all keys and commands" in text
+
         await ui.press("pagedown")
         assert ui.read_text("#help") == text
 
@@ -113,6 +121,7 @@ async def test_help_in_a_replay_leaves_out_keys_that_need_a_cluster() -> None:
         await ui.press("question_mark")
         first_page = ui.read_text("#help")
         await ui.press("tab")
+
         for text in (first_page, ui.read_text("#help")):
             assert "play or pause the replay" in text
             assert not set(text.split()) & {"f", "x", "C", "y", "ctrl+r"}
@@ -125,6 +134,7 @@ async def test_help_lists_all_context_keys_and_commands() -> None:
         for _ in range(6):
             shown.append(ui.read_text("#help"))
             await ui.press("pagedown")
+
         text = "\n".join(shown)
         for where in (Where.APP, Where.SCREEN, Where.DASHBOARD, Where.TOPOLOGY, Where.LIST, Where.DIALOG):
             assert where.value in text

@@ -22,11 +22,11 @@ NOT_CTRL_R = (b"r", b"\x1b[114;1u", b"\x1b[114;5:3u", b"\x1b[114;3u", b"\x1b[115
 START_BYTES, END_BYTES = PASTE_START.encode(), PASTE_END.encode()
 
 
-def parse_keys(*sent: bytes) -> tuple[int, str]:
-    """Return a pair whose second item is the text passed on to Textual's parser."""
-    calls: list[None] = []
-    keys = Keystrokes(lambda: calls.append(None))
-    return len(calls), "".join([*map(keys.read_input, sent), keys.note_idle_poll()]) if not calls else ""
+def parse_keys(*sent: bytes) -> str:
+    """Return the text that is passed on to Textual's parser."""
+    keys = Keystrokes(lambda: None)
+    text = "".join(keys.read_input(chunk) for chunk in sent)
+    return text + keys.note_idle_poll()
 
 
 def count_kills(*sent: bytes) -> int:
@@ -51,7 +51,7 @@ def test_kill_switch_is_detected_after_any_input(key: bytes, before: bytes) -> N
 @pytest.mark.parametrize("key", NOT_CTRL_R)
 def test_no_other_key_is_taken_for_the_kill_switch(key: bytes) -> None:
     assert count_kills(key) == 0
-    assert parse_keys(key)[1] == key.decode()
+    assert parse_keys(key) == key.decode()
 
 
 @pytest.mark.thorough
@@ -63,9 +63,10 @@ def test_no_other_key_is_taken_for_the_kill_switch(key: bytes) -> None:
 )
 def test_parser_recovers_from_arbitrary_bytes(parts: list[bytes]) -> None:
     keys = Keystrokes(lambda: None)
-    text = "".join(map(keys.read_input, parts)) + "".join(
-        keys.note_idle_poll() for _ in range(MAX_PASTE_IDLE_POLLS + 1)
-    )
+    text = "".join(map(keys.read_input, parts))
+    for _ in range(MAX_PASTE_IDLE_POLLS + 1):  # Let any open paste time out.
+        text += keys.note_idle_poll()
+
     assert text.count(PASTE_START) == text.count(PASTE_END) or PASTE_END.encode() in b"".join(parts)
     assert keys.read_input(b"x") == "x"
 
@@ -74,12 +75,12 @@ def test_parser_recovers_from_arbitrary_bytes(parts: list[bytes]) -> None:
 def test_paste_may_arrive_in_chunks(split_at: int) -> None:
     sent = b"a" + START_BYTES + b"load \x1b[2J\x07now" + END_BYTES + b"b"
     expected = f"a{PASTE_START}load [2Jnow{PASTE_END}b"
-    assert parse_keys(sent[:split_at], sent[split_at:])[1] == expected
-    assert parse_keys(*(bytes([one]) for one in sent))[1] == expected
+    assert parse_keys(sent[:split_at], sent[split_at:]) == expected
+    assert parse_keys(*(bytes([one]) for one in sent)) == expected
 
 
 def test_long_paste_is_truncated() -> None:
-    text = parse_keys(START_BYTES + b"x" * 1_000_000, b"y" * 1000 + END_BYTES + b"z")[1]
+    text = parse_keys(START_BYTES + b"x" * 1_000_000, b"y" * 1000 + END_BYTES + b"z")
     assert text == PASTE_START + "x" * MAX_PASTED + PASTE_END + "z"
 
 

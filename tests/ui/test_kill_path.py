@@ -38,6 +38,8 @@ async def test_kill_switch_runs_on_the_loop_and_only_once_at_a_time() -> None:
     path = KillPath(switch.pull, switch.is_done, switch.fallback_started.set, timeout_s=2)
     path.pull_switch()
     assert await wait_for(switch.pulled)
+
+    # Pull again while the first revert is running, then let it finish.
     path.pull_switch()
     switch.reverting = False
     for thread in threading.enumerate():

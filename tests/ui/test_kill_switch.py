@@ -46,6 +46,7 @@ async def test_kill_switch_works_everywhere(keys: tuple[str, ...]) -> None:
         assert isinstance(ui.overlay, RevertOverlay)
         assert "COMPLETE" in ui.read_text("Sheet")
         assert "status port responds" in ui.read_text("Sheet")
+
         await ui.press("escape")
         assert ui.overlay is None
 
@@ -92,9 +93,11 @@ async def test_progress_is_shown_and_cannot_be_stopped() -> None:
         await ui.press("ctrl+r")
         assert "1 of 2 done" in ui.read_text("Sheet")
         assert "reverting 1 injection" in ui.read_text("Sheet")
+
         await ui.press("escape")
         assert isinstance(ui.overlay, RevertOverlay)
         assert "cannot be canceled" in ui.notice
+
         await ui.press("ctrl+r")
         assert ui.notice == "already reverting"
         assert len(session.list_calls("revert_all")) == 1
@@ -114,6 +117,7 @@ async def test_kill_switch_works_on_any_terminal_size(size: tuple[int, int]) -> 
         await ui.press("ctrl+r")
         await ui.pilot.resize_terminal(*size)
         await ui.wait_until_idle()
+
         assert session.hold is not None
         session.hold.set()
         await ui.wait_until_idle()
@@ -125,8 +129,10 @@ async def test_finished_dialog_offers_rearm_key() -> None:
     async with open_app(view=fakes.build_detected()) as ui:
         await ui.press("ctrl+r")
         assert "Press A to re-arm" in ui.read_text("Sheet")
+
         await ui.press("A")
         assert isinstance(ui.overlay, ArmPrompt)
+
         await ui.press("A", "B", "enter")
         assert ui.session.list_calls("arm") == [("AB",)]
 
@@ -154,6 +160,7 @@ async def test_kill_switch_before_the_session_is_remembered() -> None:
         await ui.wait_until_idle()
         await ui.press("ctrl+r")
         assert "runs once connected" in ui.notice
+
         gate.set()
         await ui.wait_until_idle()
         await ui.wait_until_idle()
@@ -184,8 +191,11 @@ async def test_q_types_in_input_and_closes_dialog() -> None:
     async with open_app() as ui:
         await ui.press("colon", "q")
         assert ui.overlay.input.value == "q"
+
         await ui.press("escape", "f", "q")
         assert ui.overlay.typed == "q"
+
+        # In the preview, which has no text input, q closes the dialog.
         await ui.press("backspace", "enter", "q")
         assert not hasattr(ui.overlay, "fault")
         assert not ui.session.list_calls("close")
@@ -198,6 +208,7 @@ async def test_esc_does_not_cancel_quit() -> None:
         assert isinstance(ui.overlay, QuitOverlay)
         assert "Quitting" in ui.read_text("Sheet")
         assert "1 of 2 done" in ui.read_text("Sheet")
+
         await ui.press("escape", "q", "ctrl+c")
         assert isinstance(ui.overlay, QuitOverlay)
         assert ui.app.is_running
@@ -216,6 +227,7 @@ async def test_failed_revert_stays_on_screen_until_it_is_read() -> None:
         assert isinstance(ui.overlay, QuitOverlay)
         assert "one qdisc is left on eth0" in ui.read_text("Sheet")
         assert "watchdog" in ui.read_text("Sheet")
+
         await ui.press("enter")
         assert ui.app.return_code == ExitCode.ROLLBACK
 
@@ -226,6 +238,7 @@ async def test_hanging_close_is_abandoned_after_the_deadline() -> None:
         await ui.press("q")
         await ui.pilot.pause(0.2)
         assert "did not close within" in ui.notice
+
         await ui.press("enter")
         assert ui.app.return_code == ExitCode.ROLLBACK
 

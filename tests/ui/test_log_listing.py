@@ -46,7 +46,8 @@ def find_row(ui: Driver, text: str) -> int:
 async def test_keyboard_selection_copies_original_lines(key: str, tmp_path: Path) -> None:
     async with open_app(LoggingSession(), copied_file=tmp_path / "copied.txt") as ui:
         await ui.press("enter", "v", "up", "up")
-        assert "paused" in ui.read_text("#log"), "the rows hold still"
+        assert "paused" in ui.read_text("#log"), "selecting pauses the log"
+
         await ui.press(key)
         text = f"line 39\n{LONG_LINE}\nthe last line"
         assert ui.app.clipboard == text
@@ -60,9 +61,11 @@ async def test_selection_can_shrink_and_extend_beyond_screen() -> None:
     async with open_app(LoggingSession()) as ui:
         await ui.press("enter", "v", "up", "up", "down")
         assert ui.app.current.get_selected_text() == f"{LONG_LINE}\nthe last line"
+
         await ui.press("g")
         assert ui.app.current.get_selected_text() == "\n".join(LOG)
         assert "line 0" in ui.read_text("#log")
+
         await ui.press("G")
         assert ui.app.current.get_selected_text() == "the last line"
 
@@ -72,14 +75,19 @@ async def test_mouse_selects_partial_lines() -> None:
     async with open_app(LoggingSession()) as ui:
         await ui.press("enter")
         y = find_row(ui, "line 37")
-        await drag(ui, "#log", (TEXT_COLUMN + len("line "), y), (TEXT_COLUMN + len("line") - 1, y + 1))
+        await drag(ui, "#log", start=(TEXT_COLUMN + len("line "), y), end=(TEXT_COLUMN + len("line") - 1, y + 1))
         assert ui.app.current.get_selected_text() == "37\nline"
+
         await ui.press("ctrl+c")
         assert ui.app.clipboard == "37\nline"
-        await drag(ui, "#log", (5, 0), (3, y))
+
+        # Drag from the top border.
+        await drag(ui, "#log", start=(5, 0), end=(3, y))
         text = ui.app.current.get_selected_text()
         assert text is not None
         assert text.endswith("line 36\nli"), "the text starts at the first visible line"
+
+        # Drag across a wrapped line.
         wrapped = find_row(ui, "word1 ")
         await drag(ui, "#log", (TEXT_COLUMN, wrapped), (TEXT_COLUMN + 3, wrapped + 1))
         text = ui.app.current.get_selected_text()
@@ -93,9 +101,12 @@ async def test_selected_cells_are_highlighted() -> None:
         log = ui.app.current.query_one(LogTail)
         y = find_row(ui, "line 39")
         plain = log.render_line(y)
+
+        # Select the "39" in "line 39".
         row = log.first_row + y - 1
         ui.app.current.selections = {log: Selection(Offset(5, row), Offset(7, row))}
         await ui.wait_until_idle()
+
         marked = log.render_line(find_row(ui, "line 39"))
         assert marked.text == plain.text
         background = {s.text: s.style.bgcolor for s in marked if s.style is not None}
@@ -108,6 +119,7 @@ async def test_escape_clears_selection_before_leaving_screen() -> None:
         await ui.press("enter", "v", "escape")
         assert not ui.app.current.selections
         assert isinstance(ui.app.screen, DetailsScreen)
+
         await ui.press("escape")
         assert isinstance(ui.app.screen, Dashboard)
 
@@ -117,6 +129,7 @@ async def test_without_selection_c_shows_hint_and_ctrl_c_quits() -> None:
         await ui.press("enter", "c")
         assert "nothing selected" in ui.notice
         assert not ui.session.list_calls("close")
+
         await ui.press("ctrl+c")
         assert ui.app.shutdown.begun
 
@@ -136,9 +149,11 @@ async def test_timeline_selection_survives_events_but_not_filter_change() -> Non
         marked = ui.app.current.get_selected_text()
         assert marked is not None
         assert marked.endswith(view.timeline[-1].text)
+
         new_event = TimelineEvent(view.now, "docker", "something new", "info")
         await ui.show(replace(view, timeline=(*view.timeline, new_event)))
         assert ui.app.current.get_selected_text() == marked
+
         ui.app.current.query_one(EventList).set_filter("new")
         await ui.wait_until_idle()
         assert not ui.app.current.selections

@@ -53,18 +53,19 @@ def strip_border(text: str) -> str:
 async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word, mark, marked_links) -> None:
     view = await play_to_end(f"{fault} tikv1", 25)
     for size in ((80, 24), (120, 40), (160, 48)):
-        inside = strip_border(await read_map(view, size))
-        assert word in inside
-        assert inside.count(mark) == marked_links
-        assert inside.count("┏") == 1
-        assert "━ tikv1◆ ━" in inside
+        map_text = strip_border(await read_map(view, size))
+        assert word in map_text
+        assert map_text.count(mark) == marked_links
+        assert map_text.count("┏") == 1
+        assert "━ tikv1◆ ━" in map_text
 
 
 @pytest.mark.thorough
 async def test_map_shows_leader_loss_and_reelection() -> None:
     views = await asyncio.to_thread(play, "isolate-peers tikv1", 25)
-    during = next(view for view in views if view.verdicts and view.now - view.latest_record.began > 6)
-    assert "4 of 12 regions have no leader" in await read_map(during)
+    electing = next(view for view in views if view.verdicts and view.now - view.latest_record.began > 6)
+    assert "4 of 12 regions have no leader" in await read_map(electing)
+
     after = strip_border(await read_map(views[-1]))
     assert "?" not in after
     assert after.count("★") == 12 + 1, "all regions and PD have a leader"
@@ -76,15 +77,15 @@ async def test_link_partition_is_marked_and_revertible_by_name() -> None:
     async with open_app(view=view) as ui:
         assert strip_border(ui.read_text("#topology")).count("◆") == 3
         assert "Not detected yet: cut-between tikv0~tikv1" in ui.read_text("#diagnosis")
-        await ui.press("colon")
-        await ui.type_text("revert tikv1~tikv0")
-        await ui.press("enter")
+
+        await ui.run_command("revert tikv1~tikv0")
         assert "no active faults" not in ui.notice
 
 
 @pytest.mark.thorough
 async def test_blind_mode_still_marks_fault_on_map() -> None:
-    assert "◆" in await read_map(await play_to_end("cut-between tikv0~tikv1", 3, blind=True))
+    view = await play_to_end("cut-between tikv0~tikv1", 3, blind=True)
+    assert "◆" in await read_map(view)
 
 
 async def test_drill_hides_the_link_and_the_state() -> None:
@@ -98,7 +99,8 @@ async def test_drill_hides_the_link_and_the_state() -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_six_stores_are_all_shown(size) -> None:
-    text = await read_map(await play_to_end("kill tikv4", 3, stores=6), size)
+    view = await play_to_end("kill tikv4", 3, stores=6)
+    text = await read_map(view, size)
     assert all(f"tikv{n}" in strip_border(text) for n in range(6))
     assert text.count("down") == 1
 
@@ -106,15 +108,19 @@ async def test_six_stores_are_all_shown(size) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("stores", [4, 5, 6])
 async def test_up_to_six_stores_are_boxes_with_all_their_links(stores) -> None:
-    inside = strip_border(await read_map(await play_to_end(f"partition tikv{stores - 1}", 3, stores=stores)))
-    assert all(re.search(f"[─━] ▸?tikv{n}◆? [─━]", inside) for n in range(stores))
-    assert inside.count("✖") == 4
+    view = await play_to_end(f"partition tikv{stores - 1}", 3, stores=stores)
+    map_text = strip_border(await read_map(view))
+    assert all(re.search(f"[─━] ▸?tikv{n}◆? [─━]", map_text) for n in range(stores))
+    assert map_text.count("✖") == 4
 
 
 @pytest.mark.thorough
 async def test_a_narrow_store_shows_a_star_for_each_leader() -> None:
-    inside = strip_border(await read_map(await play_to_end("kill tikv4", 3, stores=6), (80, 24)))
-    assert [row.count("★") for row in inside.splitlines() if "4 leaders" in row] == [4] * 5
+    view = await play_to_end("kill tikv4", 3, stores=6)
+    map_text = strip_border(await read_map(view, (80, 24)))
+
+    stars_per_store = [row.count("★") for row in map_text.splitlines() if "4 leaders" in row]
+    assert stars_per_store == [4] * 5  # the five surviving stores
 
 
 @pytest.mark.thorough
@@ -123,44 +129,57 @@ async def test_a_large_pane_is_filled_with_a_tile_for_each_region(size, keys) ->
     async with open_app(view=await play_to_end("kill tikv1", 3), size=size) as ui:
         await ui.press(*keys)
         rows = [row[1:-1] for row in strip_border(ui.read_text("#topology")).splitlines()]
-    assert len(re.findall("│ +[★·?] +│", "\n".join(rows).replace("│", "││"))) == 3 * 12  # 3 stores, 12 regions
-    assert sum(bool(row.strip()) for row in rows) > 0.7 * len(rows)
-    assert max(len(row.strip()) for row in rows) > 0.9 * len(rows[0])
+
+    # Adjacent tiles share a border, so double it to match each tile.
+    tiles = re.findall("│ +[★·?] +│", "\n".join(rows).replace("│", "││"))
+    used_rows = sum(bool(row.strip()) for row in rows)
+    used_columns = max(len(row.strip()) for row in rows)
+
+    assert len(tiles) == 3 * 12  # 3 stores, 12 regions
+    assert used_rows > 0.7 * len(rows)
+    assert used_columns > 0.9 * len(rows[0])
 
 
 @pytest.mark.thorough
 async def test_many_stores_are_grouped_by_the_zones_that_pd_knows() -> None:
     view = await play_to_end("kill tikv4", 3, stores=10, zones=3)
-    inside = strip_border(await read_map(view))
-    assert all(word in inside for word in ("─ zone a", "─ zone b", "─ zone c", "▸tikv0", "1 down", "tikv4◆"))
+    map_text = strip_border(await read_map(view))
+    assert all(word in map_text for word in ("─ zone a", "─ zone b", "─ zone c", "▸tikv0", "1 down", "tikv4◆"))
     zone_by_id = {store.pd.id: store.pd.zone for store in view.cluster.stores.values()}
-    assert {len({zone_by_id[n] for n in region.voters}) for region in view.cluster.region_list.regions} == {3}
+    assert view.cluster.region_list.regions
+
+    for region in view.cluster.region_list.regions:
+        voter_zones = {zone_by_id[store_id] for store_id in region.voters}
+        assert len(voter_zones) == 3
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_a_zone_names_its_stores_and_marks_only_the_failed_one(size) -> None:
-    inside = strip_border(await read_map(await play_to_end("pause tikv4", 5, stores=12, zones=3), size))
-    healthy_stores = re.findall(r"tikv(\d+) +\d(?:★| leaders)", inside)
+    view = await play_to_end("pause tikv4", 5, stores=12, zones=3)
+    map_text = strip_border(await read_map(view, size))
+    healthy_stores = re.findall(r"tikv(\d+) +\d(?:★| leaders)", map_text)
+
     assert sorted(map(int, healthy_stores)) == [n for n in range(12) if n != 4]
-    assert "‖ tikv4◆" in inside
-    assert "paused" in inside
-    assert not {"×", "┏", "…"} & set(inside)
+    assert "‖ tikv4◆" in map_text
+    assert "paused" in map_text
+    assert not {"×", "┏", "…"} & set(map_text)
 
 
 @pytest.mark.thorough
 async def test_a_zone_that_is_down_has_its_links_marked() -> None:
     view = await play_to_end("kill zone:zone-d", 5, stores=7, zones=4)
-    inside = strip_border(await read_map(view))
-    assert "━ zone d ━" in inside
-    assert inside.count("×") == 4
+    map_text = strip_border(await read_map(view))
+    assert "━ zone d ━" in map_text
+    assert map_text.count("×") == 4
 
 
 @pytest.mark.thorough
 async def test_a_hot_region_is_marked_on_its_leader_and_not_on_the_clients() -> None:
-    inside = strip_border(await read_map(await play_to_end("hot-keys ycsb", 25)))
-    assert inside.count("!") == inside.count("hot region") == 1
-    assert "slowed" in inside
+    view = await play_to_end("hot-keys ycsb", 25)
+    map_text = strip_border(await read_map(view))
+    assert map_text.count("!") == map_text.count("hot region") == 1
+    assert "slowed" in map_text
 
 
 @pytest.mark.thorough
@@ -190,8 +209,8 @@ def build_many_stores(count: int, **place) -> View:
     [({"zone": lambda n: f"z{n % 3}"}, "z1"), ({"host": lambda n: f"h{n // 4}"}, "h175"), ({}, "tikv700")],
 )
 async def test_one_dead_store_among_thousand_is_visible(place, title) -> None:
-    inside = strip_border(await read_map(build_many_stores(1000, **place), (80, 24)))
-    assert all(word in inside for word in (title, "tikv700", "down"))
+    map_text = strip_border(await read_map(build_many_stores(1000, **place), (80, 24)))
+    assert all(word in map_text for word in (title, "tikv700", "down"))
 
 
 async def test_tidb_is_drawn_above_clients() -> None:
@@ -200,15 +219,19 @@ async def test_tidb_is_drawn_above_clients() -> None:
     text = await read_map(replace(view, cluster=replace(view.cluster, instances=instances)))
     rows = text.splitlines()
     top = next(number for number, row in enumerate(rows) if re.search("┏━+ tidb0 ━+┓", row))
-    assert ("paused" in rows[top + 1], "clients" in rows[top + 3]) == (True, True)
+
+    assert "paused" in rows[top + 1]
+    assert "clients" in rows[top + 3]
 
 
 async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
     async with open_app(view=fakes.build_view()) as ui:
         await ui.press("j")
         assert "▸ tikv1" in ui.read_text("#topology")
+
         await ui.press("v")
         assert "PD STATE" in ui.read_text("#topology")
+
         await ui.press("v", "f")
         assert ui.overlay.target == "tikv1"
 
@@ -222,11 +245,16 @@ async def test_a_zone_or_host_can_be_selected_and_faulted(level: str, key: str) 
         await ui.press(key)
         text = ui.read_text("#topology")
         assert all(part in text for part in (f"▸ {level} n2", "▸pd2", "═ ▸tikv2 ═"))
+
         await ui.press("f", *"kill", "enter")
         assert ui.overlay.build_request().selector == f"{level}:n2"
+
+        # Confirm injecting alongside an existing fault on tikv0.
         ui.overlay.show_preview(replace(ui.overlay.preview, needs_confirmation=True, faulted=("tikv0",)))
         await ui.press("o")
         assert ui.overlay.build_request().alongside == ("tikv0",)
+
+        # In the table, the selection falls back to a store.
         await ui.press("escape", "escape", "v", "f")
         assert ui.overlay.target == "tikv2"
 
@@ -255,20 +283,20 @@ async def test_a_click_selects_a_box() -> None:
         assert ui.app.current.target == "tikv2"
 
 
-def test_stars_of_large_stores_keep_their_proportions() -> None:
-    def count_stars(leaders: int) -> int:
-        cells = (LEADER_CELL,) * leaders + (FOLLOWER_CELL,) * (72 - leaders)
-        return Node.fit_cells(SimpleNamespace(cells=cells), room=10).count(LEADER_CELL)
+def count_stars(leaders: int, regions: int) -> int:
+    """Count the leader marks when a store's regions are scaled down to ten cells."""
+    cells = (LEADER_CELL,) * leaders + (FOLLOWER_CELL,) * (regions - leaders)
+    return Node.fit_cells(SimpleNamespace(cells=cells), room=10).count(LEADER_CELL)
 
-    assert [count_stars(leaders) for leaders in (0, 4, 31, 72)] == [0, 1, 5, 10]
+
+@pytest.mark.parametrize(("leaders", "stars"), [(0, 0), (4, 1), (31, 5), (72, 10)])
+def test_stars_of_large_stores_keep_their_proportions(leaders: int, stars: int) -> None:
+    assert count_stars(leaders, regions=72) == stars
 
 
 @pytest.mark.parametrize("regions", [12, 25, 30, 31, 72])
 def test_more_leaders_never_show_as_fewer_stars(regions: int) -> None:
-    stars = []
-    for leaders in range(regions + 1):
-        cells = (LEADER_CELL,) * leaders + (FOLLOWER_CELL,) * (regions - leaders)
-        stars.append(Node.fit_cells(SimpleNamespace(cells=cells), room=10).count(LEADER_CELL))
+    stars = [count_stars(leaders, regions) for leaders in range(regions + 1)]
     assert stars == sorted(stars)
 
 
@@ -305,4 +333,6 @@ def test_a_killed_store_keeps_its_zone() -> None:
     instances = {**view.cluster.instances, "tikv1": parts.build_container("tikv1", "exited")}
     view = replace(view, cluster=replace(view.cluster, stores=stores, instances=instances))
     node = next(node for node in MapReader(view, "").read_content(max_nodes=3).nodes if node.title == "tikv1")
-    assert (node.status[0], node.detail[0]) == ("down", "zone b")
+
+    assert node.status[0] == "down"
+    assert node.detail[0] == "zone b"

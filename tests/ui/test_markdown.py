@@ -20,16 +20,18 @@ def test_rendering_keeps_all_words_within_width(columns: int) -> None:
 
 
 def test_table_columns_are_aligned() -> None:
-    rows = [get_plain_text(r) for r in render_markdown(REPORT_TEXT, 76)]
+    rows = [get_plain_text(r) for r in render_markdown(REPORT_TEXT, columns=76)]
     header = next(r for r in rows if r.startswith("Metric"))
-    assert [
-        r.index(w) for r, w in ((rows[rows.index(header) + 1], ">= 50%"), (rows[rows.index(header) + 2], "< 120 s"))
-    ] == [header.index("Expected")] * 2
+    first_row = rows[rows.index(header) + 1]
+    second_row = rows[rows.index(header) + 2]
+
+    assert first_row.index(">= 50%") == header.index("Expected")
+    assert second_row.index("< 120 s") == header.index("Expected")
 
 
 def test_html_links_and_images_render_as_text() -> None:
     text = "<script>alert(1)</script>\n\n[b](http://x) ![plot](plot.svg) `code` &lt;b>\n\n- one\n- two\n"
-    rendered = "\n".join(get_plain_text(r) for r in render_markdown(text, 60))
+    rendered = "\n".join(get_plain_text(r) for r in render_markdown(text, columns=60))
     assert "<script>alert(1)</script>" in rendered
     assert "b [plot] code <b>" in rendered
     assert "· one\n· two" in rendered

@@ -45,10 +45,10 @@ async def read_table(view: View, size: tuple[int, int] = (120, 40)) -> str:
 @pytest.mark.thorough
 async def test_topology_shows_every_signal() -> None:
     text = await read_table(fakes.build_diagnosed(), (200, 60))
-    row = next(r for r in text.splitlines() if "tikv1 " in r)
+    row = next(line for line in text.splitlines() if "tikv1 " in line)
     for word in ("✖", "◆", "disconnected", "exited 137", "refused 21s", "35s"):
         assert word in row
-    leader = next(r for r in text.splitlines() if "● pd0" in r)
+    leader = next(line for line in text.splitlines() if "● pd0" in line)
     assert "leader" in leader
     assert "2 of 2" in leader
     assert "regions 36" in text
@@ -59,9 +59,12 @@ async def test_row_order_is_independent_of_response_order() -> None:
     view = fakes.build_crowded(12)
     backwards = dict(reversed(list(view.cluster.stores.items())))
     shuffled = replace(view, seq=99, cluster=replace(view.cluster, stores=backwards))
-    one, two = [await read_pane(v, "#topology", (200, 60)) for v in (view, shuffled)]
-    assert one == two
-    names = re.findall(r"● (tikv\d+)", one)
+
+    text = await read_pane(view, "#topology", (200, 60))
+    shuffled_text = await read_pane(shuffled, "#topology", (200, 60))
+
+    assert text == shuffled_text
+    names = re.findall(r"● (tikv\d+)", text)
     assert names == sorted(names, key=lambda n: int(n[4:]))  # tikv2 before tikv10
 
 
@@ -70,6 +73,7 @@ async def test_thirty_stores_scroll_and_keep_the_cursor() -> None:
         pane = ui.app.current.query_one("#topology")
         await ui.press("G")
         assert "tikv29" in ui.read_text("#topology") or "ycsb" in ui.read_text("#topology")
+
         before = pane.cursor  # type: ignore[attr-defined]
         await ui.show(replace(fakes.build_crowded(30), seq=77, now=NOW + 1))
         assert pane.cursor == before  # type: ignore[attr-defined]
@@ -143,17 +147,17 @@ async def test_failed_revert_shows_no_countdown() -> None:
 async def test_timer_has_a_lane_for_every_signal() -> None:
     text = await read_pane(fakes.build_detected(), "#timer", (160, 48))
     for signal, delay in (("docker", "0.3s"), ("probe", "0.6s"), ("clients", "2.1s"), ("PD noticed", "not yet")):
-        assert any(signal in r and delay in r for r in text.splitlines()), signal
+        assert any(signal in line and delay in line for line in text.splitlines()), signal
     assert "PD has not noticed" in text
 
 
 @pytest.mark.parametrize("size", [(120, 40), (160, 48)])
 async def test_pd_metrics_are_shown_separately_from_pd_status(size: tuple[int, int]) -> None:
     view = fakes.build_detected()
-    record = replace(
-        view.latest_record, lanes=(("docker", view.latest_record.began), ("pd", view.latest_record.began + 11))
-    )
+    began = view.latest_record.began
+    record = replace(view.latest_record, lanes=(("docker", began), ("pd", began + 11)))
     text = await read_pane(replace(view, fault_records=(record,)), "#timer", size)
+
     assert any("PD metrics" in row and "11.0s" in row for row in text.splitlines())
     assert "PD status still Up" in text
 
@@ -166,9 +170,9 @@ async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
     assert "never" in text
     assert "40.0s" in text
     assert compare_with_pd(record)[0] == "PD did not notice"
-    assert (
-        compare_with_pd(replace(record, reverted=FAULT_AT + 5, ended=FAULT_AT + 5))[0] == "reverted before PD noticed"
-    )
+
+    reverted_early = replace(record, reverted=FAULT_AT + 5, ended=FAULT_AT + 5)
+    assert compare_with_pd(reverted_early)[0] == "reverted before PD noticed"
 
 
 def test_detection_timer_stops_at_detection() -> None:
@@ -218,6 +222,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
     async with open_app(view=fakes.build_diagnosing(), size=(160, 60)) as ui:
         assert "streaming" in ui.read_text("#diagnosis")
         assert "tikv1 is down, not slow" in ui.read_text("#diagnosis")
+
         await ui.show(replace(fakes.build_diagnosed(), fault_records=()))
         text = ui.read_text("#diagnosis")
         for word in (
@@ -227,7 +232,8 @@ async def test_diagnosis_streams_then_ranks() -> None:
             "never run automatically",
             "Risks",
         ):
-            assert word in text, "what to do comes before why"
+            assert word in text, "the action must be visible without scrolling"
+
         await ui.press("E", "G")
         text = ui.read_text("#diagnosis")
         for word in ("− PD still reports Up", "To confirm: docker inspect"):
@@ -263,6 +269,7 @@ async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: Diagno
     run = happenings.build_diagnosis_run(status, text="", answer=None)
     run = replace(run, started=view.now - 23, first_text=None, finished=None)
     text = await read_pane(replace(view, diagnosis=run), "#diagnosis")
+
     assert message in text
     assert "tikv1 was killed 22s ago (rule-based)" in text
     assert "paused" not in text
@@ -299,11 +306,13 @@ async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
     text = await read_whole_diagnosis(view)
     assert "to revert the fault." in text
     assert "docker start" not in text
-    watching = await read_whole_diagnosis(replace(view, read_only=fakes.build_read_only().read_only))
-    assert "Revert this fault from where it was injected." in watching
-    unannounced = await read_whole_diagnosis(replace(view, fault_records=()))
-    assert "docker start tikvlab-tikv1-1" in unannounced
-    assert "revert the fault" not in unannounced
+
+    read_only_text = await read_whole_diagnosis(replace(view, read_only=fakes.build_read_only().read_only))
+    assert "Revert this fault from where it was injected." in read_only_text
+
+    not_injected_text = await read_whole_diagnosis(replace(view, fault_records=()))
+    assert "docker start tikvlab-tikv1-1" in not_injected_text
+    assert "revert the fault" not in not_injected_text
 
 
 @pytest.mark.thorough
@@ -315,9 +324,13 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> N
         text = ui.read_text("#diagnosis")
         assert "ended" in text.splitlines()[0]
         assert "tikv1 was killed and was down for 20s" in text
-        assert [word for word in ("Action", "docker start", "risks", "To confirm") if word in text] == []
+        for word in ("Action", "docker start", "risks", "To confirm"):
+            assert word not in text
+
         rows = ui.app.current.query_one("#diagnosis").build_rows(80)  # type: ignore[attr-defined]
-        assert {style for row in rows for _, style in row.line} - {"faint"} == {"dim"}
+        styles = {style for row in rows for _, style in row.line}
+        assert styles - {"faint"} == {"dim"}
+
         await ui.press("5", "c")
         assert ui.notice == "no commands to copy"
 
@@ -329,6 +342,7 @@ async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool)
     frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
     view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
     text = await read_whole_diagnosis(view)
+
     assert "tikv1 was killed" in text
     below_headline = " ".join(text.partition("tikv1 was killed")[2].split())
     assert ("Also pd0 has been paused for 7s" in below_headline) == (not is_over)
@@ -350,14 +364,19 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
     assert other is not None
     assert view.diagnosis is not None
     assert find_deciding_test(view.diagnosis, other) == "dmesg or State.OOMKilled"
+
     text = await read_pane(view, "#diagnosis", (160, 60))
     assert "CONTRADICTION" in text
     assert "claude-sonnet-5: kill on tikv1; rules: memory on tikv1" in text
     assert "Next test dmesg or State.OOMKilled" in text
-    agreeing = replace(view, earlier=(happenings.build_diagnosis_run(author="rules"),))
-    assert find_contradiction(agreeing) is None
-    revised = replace(view, earlier=(*agreeing.earlier, *view.earlier))  # newest first
-    assert find_contradiction(revised) is None
+
+
+def test_no_contradiction_if_the_newest_rule_diagnosis_agrees() -> None:
+    view = fakes.build_contradicting()
+    agreeing_run = happenings.build_diagnosis_run(author="rules")
+
+    assert find_contradiction(replace(view, earlier=(agreeing_run,))) is None
+    assert find_contradiction(replace(view, earlier=(agreeing_run, *view.earlier))) is None  # newest first
 
 
 async def test_the_strip_shows_the_newest_events_last() -> None:
@@ -384,6 +403,7 @@ async def test_filter_matches_names_and_states_but_not_metrics() -> None:
             assert set(re.findall(r"● (\w+)", read_board(pane))) == shown_names  # type: ignore[attr-defined]
         ui.app.current.set_filter("nobody")
         await ui.wait_until_idle()
+
         assert "no row matches the filter" in ui.read_text("#topology")
 
 
@@ -391,7 +411,10 @@ async def test_unobserved_component_is_shown_as_unknown() -> None:
     blind = fakes.build_blind()
     late = {n: replace(s, ok=False, last_ok=NOW - 30) for n, s in blind.cluster.sources.items()}
     view = replace(blind, cluster=replace(blind.cluster, sources=late))
-    assert (await read_pane(view, "#topology")).count("unknown") == 3 + 1, "the stores and the clients"
+
+    map_text = await read_pane(view, "#topology")
+    assert map_text.count("unknown") == 4  # three stores and the clients
+
     text = await read_table(view)
     assert "● tikv0" not in text
     assert "○ tikv0" in text
@@ -418,26 +441,26 @@ def test_draw_share_bar() -> None:
     assert draw_share_bar(0, maximum=0) == ""
 
 
-def test_events_are_found_by_source_and_by_component() -> None:
-    texts = (
-        ("docker", "tikv1 exited"),
-        ("probe", "tikv1 refuses"),
-        ("docker", "tikv10 started"),
-        ("log", "docker run"),
+@pytest.mark.parametrize(
+    ("query", "matches"),
+    [
+        ("", ["tikv1 exited", "tikv1 refuses", "tikv10 started", "docker run"]),
+        ("docker", ["tikv1 exited", "tikv10 started", "docker run"]),
+        ("from:docker", ["tikv1 exited", "tikv10 started"]),
+        ("on:tikv1", ["tikv1 exited", "tikv1 refuses"]),
+        ("from:docker on:TIKV1", ["tikv1 exited"]),
+        ("from:docker !exited", ["tikv10 started"]),
+        ("12:30", []),
+    ],
+)
+def test_events_are_found_by_source_and_by_component(query: str, matches: list[str]) -> None:
+    events = (
+        TimelineEvent(t=0.0, source="docker", text="tikv1 exited"),
+        TimelineEvent(t=1.0, source="probe", text="tikv1 refuses"),
+        TimelineEvent(t=2.0, source="docker", text="tikv10 started"),
+        TimelineEvent(t=3.0, source="log", text="docker run"),
     )
-    events = tuple(TimelineEvent(float(n), source, text) for n, (source, text) in enumerate(texts))
-    indexes_by_filter = {
-        "": [0, 1, 2, 3],
-        "docker": [0, 2, 3],
-        "from:docker": [0, 2],
-        "on:tikv1": [0, 1],
-        "from:docker on:TIKV1": [0],
-        "from:docker !exited": [2],
-        "12:30": [],
-    }
-    assert {
-        wanted: [int(e.t) for e in filter_events(events, wanted)] for wanted in indexes_by_filter
-    } == indexes_by_filter
+    assert [event.text for event in filter_events(events, query)] == matches
 
 
 async def test_a_new_fault_clears_the_old_diagnosis() -> None:
@@ -456,6 +479,7 @@ async def test_diagnosis_uses_past_tense_right_after_revert() -> None:
     views = await asyncio.to_thread(play, "crash-loop tikv2", 14, "revert", 20)
     after = next(view for view in views if view.latest_record is not None and view.latest_record.reverted is not None)
     assert after.latest_record.incidents[0].incident.cause_ended is None
+
     text = await read_whole_diagnosis(after)
     assert "tikv2 was in a crash loop" in text
     assert "the cluster is recovering" in text
@@ -473,9 +497,9 @@ async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
 @pytest.mark.thorough
 def test_client_impact_is_shown_only_under_its_cause() -> None:
     view = play("latency tikv2", 14, "kill pd-follower", 6)[-1]
-    slow, dead = (view.verdicts[record.incident].narrative for record in view.fault_records)
-    assert "ops/s (baseline " in slow
-    assert "is reported under another incident" in dead
+    latency, pd_kill = view.fault_records
+    assert "ops/s (baseline " in view.verdicts[latency.incident].narrative
+    assert "is reported under another incident" in view.verdicts[pd_kill.incident].narrative
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
@@ -494,5 +518,6 @@ async def test_errors_are_shown_with_their_time_window() -> None:
     intervals = (*load.intervals[:-1], replace(load.intervals[-1], errors=7))
     load = replace(load, intervals=intervals, complaints={("tikv1", burst.kind): burst})
     text = await read_pane(replace(view, cluster=replace(view.cluster, workload=load)), "#throughput")
+
     assert "7 failed in 1s" in text
     assert "errors in the last 10s: refused or reset" in text

@@ -39,14 +39,17 @@ async def collect_previews() -> dict[tuple[str, str], Preview]:
 async def test_every_preview_fits_80x24() -> None:
     previews = await asyncio.to_thread(lambda: run_in_virtual_time(collect_previews()))
     assert previews["kill", "tikv1"].client_impact.endswith("until new leaders are elected (10–20s)")
+
     async with open_app(size=(80, 24)) as ui:
         await ui.press("f", "enter")
         form = ui.overlay
         for (kind, selector), preview in previews.items():
+            # Load each preview into the open form, instead of opening a dialog per fault.
             fresh = PreviewForm(FAULTS[kind], selector)
             form.fault, form.fields, form.values, form.preview = fresh.fault, fresh.fields, fresh.values, preview
             rows = ["".join(text for text, _ in row.line) for row in form.build_rows(DIALOG_COLUMNS)]
             text = " ".join(" ".join(rows).split())
+
             assert len(rows) <= DIALOG_ROWS, rows
             assert preview.client_impact in text
             assert [param.name for param in form.fields if param.help not in text] == []

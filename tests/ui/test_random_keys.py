@@ -100,7 +100,9 @@ def post_keys(app, *keys):
 
 
 def act_at_random(ui, gate, rng, opening_key):
-    match rng.choices(["key", "common", "open", "command", "answer", "resize", "view"], [5, 6, 3, 1, 3, 1, 1])[0]:
+    weights = {"key": 5, "common": 6, "open": 3, "command": 1, "answer": 3, "resize": 1, "view": 1}
+    (action,) = rng.choices(list(weights), list(weights.values()))
+    match action:
         case "key":
             post_keys(ui.app, rng.choice(KEYS))
         case "common":
@@ -119,6 +121,15 @@ def act_at_random(ui, gate, rng, opening_key):
             ui.app.tick()
 
 
+async def send_random_burst(ui, gate, rng, opening_key):
+    """Perform up to eight actions, with a random number of event loop iterations between them."""
+    for _ in range(rng.randint(1, 8)):
+        act_at_random(ui, gate, rng, opening_key)
+        for _ in range(rng.choice([0, 0, 1, 3, 10])):
+            await asyncio.sleep(0)
+    await (ui.pilot.pause() if rng.random() < 0.3 else ui._drain())
+
+
 async def wait_for_operator(ui):
     """Wait until every action of the operator has its result."""
     await ui.wait_until_idle()
@@ -133,24 +144,25 @@ async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, ga
     opening_key = OPENING_KEYS[seed % len(OPENING_KEYS)]
     async with open_app(screenshot_dir=tmp_path) as ui:
         for _ in range(BURSTS):
-            for _ in range(rng.randint(1, 8)):
-                act_at_random(ui, gate, rng, opening_key)
-                for _ in range(rng.choice([0, 0, 1, 3, 10])):
-                    await asyncio.sleep(0)
-            await (ui.pilot.pause() if rng.random() < 0.3 else ui._drain())
+            await send_random_burst(ui, gate, rng, opening_key)
         gate.open()
         await wait_for_operator(ui)
         await ui.show(fakes.build_injected())
+
+        # Nothing has failed, and at most one dialog is open, which has the focus.
         assert not ui.app.error_places
         assert list(ui.app.screen.query(Overlay)) == ([ui.overlay] if ui.overlay else [])
         assert ui.overlay is None or ui.overlay in ui.app.focused.ancestors
         widgets = ui.app.screen.query("*").exclude(".-textual-system")
         assert all(isinstance(widget, ErrorBoundary) for widget in widgets)
 
+        # The kill switch still works.
         reverts = len(ui.session.list_calls("revert_all"))
         await ui.press("ctrl+r")
         await wait_for_operator(ui)
         assert len(ui.session.list_calls("revert_all")) == reverts + 1
+
+        # Escape still returns to the dashboard.
         await ui.press(*["escape"] * 4 * len(ui.app.screen_stack))
         assert ui.is_screen(Dashboard)
         assert ui.overlay is None
@@ -160,6 +172,7 @@ async def test_enter_waits_for_the_preview_of_a_check(gate):
     async with open_app() as ui:
         await ui.press("C", "enter")
         assert ui.is_overlay(CheckDialog)
+
         gate.open()
         await wait_for_operator(ui)
         assert len(ui.session.list_calls("start check")) == 1
@@ -185,6 +198,7 @@ async def test_key_handler_error_is_shown_and_logged(key, call, caplog):
         assert f"RuntimeError: {call} broke" in ui.notice
         assert "sk-ant-secret" not in ui.screen_text
         assert [record.exc_info[0] for record in caplog.records if record.levelno == logging.ERROR] == [RuntimeError]
+
         await ui.press("ctrl+r")
         assert ui.session.list_calls("revert_all")
 
@@ -195,6 +209,7 @@ async def test_a_failing_pane_does_not_stop_the_others(monkeypatch):
         await ui.show(fakes.build_diagnosed())
         assert "it broke" in ui.notice
         assert all(pane.view is ui.app.view for pane in ui.app.current.panes)
+
         monkeypatch.undo()
         await ui.press("3")
         assert "kill" in ui.read_text(Faults)

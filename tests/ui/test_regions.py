@@ -21,20 +21,19 @@ def read_row(ui: Driver, region: int) -> str:
     return next(row for row in ui.read_text("#regions").splitlines() if str(region) in row)
 
 
-async def enter_command(ui: Driver, text: str) -> None:
-    await ui.press("colon")
-    await ui.type_text(text)
-    await ui.press("enter")
-
-
 @pytest.mark.thorough
 async def test_region_states_are_labeled_at_80_columns() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing(), theme="mono") as ui:
         await ui.press("r")
-        for region, word in enumerate(("★ leader", "no leader", "tikv1 → tikv2 2s", "peer down", "lagging", "learner",
-                                       "hot", "no quorum"), 1000):  # fmt: skip
-            assert word in read_row(ui, region)
-        assert "★" not in read_row(ui, 1001), "PD still names the dead store"
+        assert "★ leader" in read_row(ui, region=1000)
+        assert "no leader" in read_row(ui, region=1001)
+        assert "★" not in read_row(ui, region=1001), "a dead store is not shown as leader, even if PD reports it"
+        assert "tikv1 → tikv2 2s" in read_row(ui, region=1002)
+        assert "peer down" in read_row(ui, region=1003)
+        assert "lagging" in read_row(ui, region=1004)
+        assert "learner" in read_row(ui, region=1005)
+        assert "hot" in read_row(ui, region=1006)
+        assert "no quorum" in read_row(ui, region=1007)
 
 
 @pytest.mark.thorough
@@ -43,6 +42,7 @@ async def test_enter_shows_peers_range_and_operator() -> None:
         await ui.press("r", *"jjjjj", "enter")  # Open region 1005, which has a learner.
         for text in ("tikv0 leader, tikv2 learner", "usertable:user5", "usertable:user6", "mv peer: store [2] to [3]"):
             assert text in ui.read_text("#region")
+
         await ui.press("escape")
         assert ui.is_screen(RegionsScreen)
 
@@ -51,8 +51,10 @@ async def test_enter_shows_peers_range_and_operator() -> None:
 async def test_regions_are_watched_only_while_they_are_on_the_screen() -> None:
     async with open_app(view=fakes.build_electing()) as ui:
         assert not ui.session.list_calls("watch_regions")
+
         await ui.press("r", "t")
         assert ui.session.list_calls("watch_regions") == [(True,), (False,)]
+
         await ui.press("escape", "escape")
         assert ui.session.list_calls("watch_regions") == [(True,), (False,)] * 2
 
@@ -62,7 +64,7 @@ async def test_many_stores_get_a_summary_and_a_list() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing(stores=30)) as ui:
         await ui.press("r")
         assert "22 other stores" in ui.read_text("#regions")
-        assert "tikv2 (lagging)" in read_row(ui, 1004)
+        assert "tikv2 (lagging)" in read_row(ui, region=1004)
 
 
 async def test_replay_without_regions_shows_notice_and_still_plays() -> None:
@@ -84,9 +86,16 @@ async def test_an_old_list_shows_its_age() -> None:
 async def test_chapter_opens_its_screen() -> None:
     view = fakes.build_electing()
     async with open_app(size=(80, 24), view=view) as ui:
-        await ui.show(replace(view, chapter=Chapter(1, 2, "Result", "", focus=ChapterFocus.CARD)))
+        await ui.show(
+            replace(view, chapter=Chapter(number=1, total=2, title="Result", caption="", focus=ChapterFocus.CARD))
+        )
         assert "not checked" in ui.read_text("CardText")
-        await ui.show(replace(view, chapter=Chapter(2, 2, "Diagnosis", "", focus=ChapterFocus.DIAGNOSIS)))
+
+        await ui.show(
+            replace(
+                view, chapter=Chapter(number=2, total=2, title="Diagnosis", caption="", focus=ChapterFocus.DIAGNOSIS)
+            )
+        )
         assert ui.is_screen(Dashboard)
         assert ui.app.focused.id == "diagnosis"
 
@@ -94,12 +103,14 @@ async def test_chapter_opens_its_screen() -> None:
 @pytest.mark.thorough
 async def test_commands_navigate_between_screens() -> None:
     async with open_app(view=fakes.build_electing()) as ui:
-        await enter_command(ui, "logs tikv0")
-        await enter_command(ui, "logs tikv2")
+        await ui.run_command("logs tikv0")
+        await ui.run_command("logs tikv2")
         assert "Log: tikv2" in ui.screen_text
-        await enter_command(ui, "regions")
+
+        await ui.run_command("regions")
         assert ui.is_screen(RegionsScreen)
-        await enter_command(ui, "stores")
+
+        await ui.run_command("stores")
         assert ui.is_screen(Dashboard)
         assert ui.app.current.zoomed
         assert ui.app.current.target == "tikv0"
@@ -107,8 +118,9 @@ async def test_commands_navigate_between_screens() -> None:
 
 def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
     view = fakes.build_view()
-    assert [s.word for s in suggest_completions("logs ti", view)] == ["tikv0", "tikv1", "tikv2"]
+    assert [suggestion.word for suggestion in suggest_completions("logs ti", view)] == ["tikv0", "tikv1", "tikv2"]
     assert isinstance(parse_command("logs tikv9", view), Problem)
+
     for text in ("/logs tikv0", "logs what went wrong"):
         command = parse_command(text, view)
         assert isinstance(command, Command)
@@ -119,6 +131,7 @@ async def test_regions_screen_shows_fault_and_x_reverts_it() -> None:
     async with open_app(view=fakes.build_detected()) as ui:
         await ui.press("r")
         assert "◆ kill tikv1" in ui.read_text("#regions")
+
         await ui.press("x")
         assert ui.session.list_calls("revert") == [("inj-7",)]
         assert isinstance(ui.app.screen, RegionsScreen)

@@ -42,9 +42,7 @@ async def test_playback_keys_work_in_every_pane(pane: str) -> None:
 async def test_seek_and_speed_by_number() -> None:
     async with open_app(view=fakes.build_replay()) as ui:
         for line, call in (("seek 12.5", ("seek", (12.5,))), ("speed 8", ("set_speed", (8.0,)))):
-            await ui.press("colon")
-            await ui.type_text(line)
-            await ui.press("enter")
+            await ui.run_command(line)
             assert call in ui.session.calls
 
 
@@ -89,9 +87,7 @@ async def test_unavailable_command_is_named_in_the_notice() -> None:
             "abort-demo": "no demo is running",
         }
         for line, notice in lines.items():
-            await ui.press("colon")
-            await ui.type_text(line)
-            await ui.press("enter")
+            await ui.run_command(line)
             assert ui.notice == notice
         assert not ui.session.calls
 
@@ -108,10 +104,12 @@ async def test_a_clicker_advances_a_demo_and_its_back_button_does_no_harm() -> N
     async with open_app(view=fakes.build_demo()) as ui:
         await ui.press("pageup", "left")
         assert not ui.session.calls
+
         await ui.press("pagedown", "right")
         assert len(ui.session.list_calls("next_chapter")) == 2
+
         await ui.press("colon", "right", "pagedown")
-        assert len(ui.session.list_calls("next_chapter")) == 2, "a dialog keeps these keys"
+        assert len(ui.session.list_calls("next_chapter")) == 2, "an open dialog captures these keys"
 
 
 @pytest.mark.thorough
@@ -127,7 +125,7 @@ async def test_clicker_keys_do_not_advance_drill_or_tutorial_task() -> None:
 async def test_demo_shows_summary_even_if_space_precedes_frame() -> None:
     async with open_app(view=fakes.build_demo()) as ui:
         ui.session.view = lambda: replace(
-            fakes.build_demo(), chapter=Chapter(7, 7, "Result", "", focus=ChapterFocus.CARD)
+            fakes.build_demo(), chapter=Chapter(number=7, total=7, title="Result", caption="", focus=ChapterFocus.CARD)
         )
         await ui.press("space")
         assert isinstance(ui.app.current, CardScreen)
@@ -143,11 +141,14 @@ async def test_esc_closes_overlays_first_and_ends_the_demo_when_repeated(
         ui.session.streaming = True
         await ui.press("escape")
         assert ui.notice == "diagnosis canceled"
+
         await ui.press("z", "escape")
         assert not ui.app.current.zoomed  # type: ignore[attr-defined]
+
         await ui.press("escape")
         assert ui.notice == "esc again ends the demo"
         assert not ui.session.list_calls("abort_demo")
+
         await ui.press("escape")
         assert ui.session.list_calls("abort_demo")
 
@@ -167,9 +168,7 @@ async def test_esc_confirmation_expires(monkeypatch: pytest.MonkeyPatch) -> None
 @pytest.mark.thorough
 async def test_abort_demo_command_needs_no_confirmation() -> None:
     async with open_app(view=fakes.build_demo()) as ui:
-        await ui.press("colon")
-        await ui.type_text("abort-demo")
-        await ui.press("enter")
+        await ui.run_command("abort-demo")
         assert ui.session.list_calls("abort_demo")
 
 

@@ -39,6 +39,7 @@ async def test_details_show_each_signal_and_the_log() -> None:
         assert "Exit code" in facts
         assert "line 79" in ui.read_text("#log")  # the last line of the fake log
         assert "following" in ui.read_text("#log")
+
         await ui.press("escape")
         assert isinstance(ui.app.screen, Dashboard)
 
@@ -57,18 +58,23 @@ async def test_log_can_be_paused_filtered_and_reloaded() -> None:
         await ui.press("enter")
         await ui.press("space")
         assert "paused" in ui.read_text("#log")
+
         await ui.press("g")
         assert "line 0" in ui.read_text("#log")
+
         await ui.press("slash")
         await ui.type_text("line 7")
         await ui.press("enter")
         assert "line 5" not in ui.read_text("#log")
         assert "/line 7" in ui.read_text("#log")
+
         before = len(ui.session.list_calls("details"))
         await ui.press("r")
         assert len(ui.session.list_calls("details")) == before + 1
+
         await ui.press("escape")  # clears the filter first
         assert isinstance(ui.app.screen, DetailsScreen)
+
         await ui.press("end")
         assert "line 79" in ui.read_text("#log")
         assert "following" in ui.read_text("#log")
@@ -99,17 +105,20 @@ async def test_incidents_are_listed_newest_first_with_their_findings() -> None:
     async with open_app(view=fakes.build_detected()) as ui:
         await ui.press("i")
         assert ui.is_screen(IncidentsScreen)
-        rows = [r for r in ui.read_text("#incidents").splitlines() if "inc-" in r]
+        rows = [line for line in ui.read_text("#incidents").splitlines() if "inc-" in line]
         assert "inc-3" in rows[0]
         assert "● open" in rows[0]
         assert "○ ended" in rows[1]
         assert "0.6s" in rows[0]  # counted from the injection, as on the dashboard
         assert "tikv1's status port refuses connections" in ui.read_text("#findings")
+
         await ui.press("j")
         assert "pd0 does not respond" in ui.read_text("#findings")
+
         await ui.press("enter")
         assert isinstance(ui.app.screen, DetailsScreen)
         assert ui.app.screen.component == "pd0"
+
         await ui.press("escape", "escape")
         assert ui.is_screen(Dashboard)
 
@@ -146,6 +155,7 @@ def test_incident_rows_count_from_the_injection_like_the_dashboard() -> None:
     record = view.latest_record
     incident = record.incidents[0].incident
     cells = build_incident_cells(incident, record=record)
+
     assert incident.began > record.began + 0.2
     for lane, detected in {**dict(record.lanes), "pd": record.pd_noticed}.items():
         assert cells[lane][0] == ("—" if detected is None else format_seconds(detected - record.began))
@@ -165,11 +175,13 @@ async def test_timeline_lists_and_filters_events() -> None:
         assert isinstance(ui.app.screen, TimelineScreen)
         assert "attached to tikvlab" in ui.read_text("#events")
         assert "9 events" in ui.read_text("#events")
+
         await ui.press("slash")
         await ui.type_text("bad")
         await ui.press("enter")
         assert "2 events" in ui.read_text("#events")
         assert "attached" not in ui.read_text("#events")
+
         await ui.press("escape", "escape")
         assert isinstance(ui.app.screen, Dashboard)
 
@@ -190,6 +202,7 @@ async def test_updates_reach_active_screen_and_resumed_dashboard() -> None:
         await ui.show(fakes.build_detected())
         assert "tikv1 exited with code 137" in ui.read_text("#events")
         assert "FAULT ACTIVE" in ui.read_text("Header")
+
         await ui.press("escape")
         assert "down" in ui.read_text("#topology")
 
@@ -232,11 +245,13 @@ async def test_failed_connection_can_be_retried() -> None:
         await ui.wait_until_idle()
         assert "NO SESSION" in ui.read_text("Header")
         assert "no Docker engine found" in ui.read_text("#strip")
+
         await ui.press("r")
         await ui.wait_until_idle()
         assert app.connected
         assert "HEALTHY" in ui.read_text("Header")
         assert ui.notice == ""
+
         await ui.press("r")
         assert len(attempts) == 2
 
@@ -267,7 +282,8 @@ def test_timer_and_diagnosis_show_the_same_fault_after_an_overlap() -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "summary"), [("kill", "1 store down"), ("isolate-peers", "1 store isolated")])
 def test_running_store_is_not_called_down(kind: str, summary: str) -> None:
-    assert build_cluster_status(play(f"{kind} tikv1", 35)[-1]).state.summary == summary
+    view = play(f"{kind} tikv1", 35)[-1]
+    assert build_cluster_status(view).state.summary == summary
 
 
 @pytest.mark.thorough

@@ -27,8 +27,11 @@ async def test_enter_opens_the_result(row: int, selector: str, shown: str) -> No
         assert ui.session.list_calls("find") == [("was killed",)]
         assert "4 results" in ui.read_text("#found")
         assert "all of T1" in ui.read_text("#found-text")
+
         await ui.press(*["j"] * row, "enter")
-        assert next(r for r in ui.read_text(selector).splitlines() if "▸" in r).find(shown) > 0
+        selected_row = next(line for line in ui.read_text(selector).splitlines() if "▸" in line)
+        assert selected_row.find(shown) > 0
+
         await ui.press("escape")
         assert "4 results" in ui.read_text("#found")
 
@@ -40,6 +43,7 @@ async def test_result_without_its_own_screen_is_shown_inline() -> None:
         assert ui.app.focused is not None
         assert ui.app.focused.id == "found-text"
         assert "all of 17" in ui.read_text("#found-text")
+
         await ui.press("escape", "escape")
         assert not ui.app.screen.query("#found")
 

@@ -23,9 +23,11 @@ async def test_each_service_shows_its_state() -> None:
             "1 service down",
         ):
             assert expected in text
+
         calls_before = len(ui.session.list_calls("services"))
         await ui.press("r")
         assert len(ui.session.list_calls("services")) == calls_before + 1
+
         await ui.press("escape")
         assert not ui.app.screen.query("#services")
 

@@ -72,6 +72,7 @@ def test_console_survives_handler_error_and_exits_cleanly(key: bytes, call: str,
         terminal.send(key)
         terminal.read_until("RuntimeError")
         terminal.send(b"q")
+
         assert terminal.wait(has_errors=True) == 0
         assert terminal.restored
         assert list_closes(calls) == ["close ('quit',)"]
@@ -85,6 +86,7 @@ def test_failed_close_is_reported_with_exit_code_4(tmp_path: Path) -> None:
         terminal.send(b"q")
         terminal.read_until("failed to close the session")
         terminal.send(b"\r")
+
         assert terminal.wait() == ExitCode.ROLLBACK
         assert terminal.restored
 
@@ -95,5 +97,6 @@ def test_connection_failure_is_shown_and_q_quits() -> None:
         terminal.read_until("cannot connect to the Docker daemon")
         terminal.read_until("NO SESSION")
         terminal.send(b"q")
+
         assert terminal.wait() == 0
         assert terminal.restored

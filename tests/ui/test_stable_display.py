@@ -60,9 +60,11 @@ def test_the_state_never_flaps(seed: int) -> None:
     fault = FAULTS[(seed - 1) % len(FAULTS)]
     views = play(fault, 30, "revert", 20, seed=seed)
     summaries = (re.sub(r"\d+s", "", build_cluster_status(view).state.summary) for view in views)
-    runs = [(summary, len(list(run))) for summary, run in groupby(summaries)]
-    for (before, _), (_, seconds), (after, _) in zip(runs, runs[1:], runs[2:], strict=False):
-        assert before != after or seconds > MAX_FLAP_S, f"{fault}: {runs}"
+    states = [(summary, len(list(group))) for summary, group in groupby(summaries)]  # one view per second
+
+    for (before, _), (_, seconds), (after, _) in zip(states, states[1:], states[2:], strict=False):
+        is_flap = before == after and seconds <= MAX_FLAP_S
+        assert not is_flap, f"{fault}: {states}"
 
 
 @pytest.mark.thorough
@@ -75,21 +77,25 @@ def test_header_fields_keep_their_columns_in_every_state(columns: int) -> None:
         replace(views[-1], journal="the journal directory is read-only"),
     ]
     fields = (r"Chaos Console", r"tikvlab", r"SIM\w*", r"ops/s", r" injected", r"\d\d:\d\d", r"ctrl\+r")
-    layouts = {
-        tuple(match and match.span() for field in fields for match in [re.search(field, read_header(view, columns))])
-        for view in views
-    }
+
+    layouts = set()
+    for view in views:
+        header = read_header(view, columns)
+        matches = [re.search(field, header) for field in fields]
+        layouts.add(tuple(match.span() if match else None for match in matches))
+
     assert len(layouts) == 1
 
 
 @pytest.mark.thorough
 def test_blocked_transactions_mention_rawkv_only_if_it_was_served() -> None:
     view = play("kill pd-leader", 16, "revert", 20, "kill tikv0", 20)[19]  # 8s after the PD leader was killed
-    assert re.search(r"TXNS BLOCKED \ds +RawKV OK", read_header(view, 120))
-    assert re.search(r"TRANSACTIONS BLOCKED \ds +RawKV unaffected", read_header(view, 180))
+    assert re.search(r"TXNS BLOCKED \ds +RawKV OK", read_header(view, columns=120))
+    assert re.search(r"TRANSACTIONS BLOCKED \ds +RawKV unaffected", read_header(view, columns=180))
+
     reads = view.cluster.reads
     unserved = replace(reads, rounds=(*reads.rounds[:-1], replace(reads.rounds[-1], served=())))
-    header = read_header(replace(view, cluster=replace(view.cluster, reads=unserved)), 180)
+    header = read_header(replace(view, cluster=replace(view.cluster, reads=unserved)), columns=180)
     assert "TRANSACTIONS BLOCKED" in header
     assert "RawKV" not in header
 
@@ -98,7 +104,7 @@ def test_blocked_transactions_mention_rawkv_only_if_it_was_served() -> None:
 async def test_an_outage_in_the_store_counters_is_not_called_no_load() -> None:
     record = await asyncio.to_thread(read_record, RECORDS / "tikv_bare_processes.jsonl.gz")
     (view,) = await replay(record, (135,))  # The stores serve no requests at 135s.
-    assert " 0 req/s" in read_header(view, 160)
+    assert " 0 req/s" in read_header(view, columns=160)
 
 
 @pytest.mark.parametrize("size", SIZES)
@@ -107,26 +113,42 @@ async def test_an_unknown_state_keeps_the_last_known_one_dimmed_with_its_age(siz
     async with open_app(view=known, size=size) as driver:
         topology = driver.app.current.query_one("#topology", Pane)
         body = read_board(topology).splitlines()[1:-1]
+
+        # The map and diagnosis keep their content, without status colors.
         await driver.show(overload_host(known, seconds=4))
         assert read_board(topology).splitlines()[1:-1] == body
         assert not {"ok", "bad", "warn"} & {style for row in topology.rows_shown[1:-1] for _, style in row}
         assert "stale 4s" in read_board(topology)
         assert "stale 4s" in driver.read_text("#diagnosis")
         assert re.search("UNKNOWN +host overloaded", driver.read_text(Header))
+
+        # The faults pane does not depend on monitoring, so it stays current.
         assert "stale" not in driver.read_text("#faults")
         assert driver.app.current.query_one("#faults", Pane).view.now == known.now + 4
         assert build_cluster_status(driver.app.view).is_unknown
+
         await driver.show(replace(known, now=known.now + 5))
         assert "stale 4s" not in driver.screen_text
 
 
-def test_no_state_is_kept_before_one_is_known_or_across_a_seek() -> None:
-    playing = replace(fakes.build_view(), playback=Playback(position=0.0, duration=900.0, speed=1.0, playing=True))
-    assert not isinstance(LastKnownState().attach_to(overload_host(playing, seconds=1)), StaleView)
-    for step_s, is_kept in ((1, True), (60, False), (-1, False)):
-        last_known = LastKnownState()
-        last_known.attach_to(playing)
-        assert isinstance(last_known.attach_to(overload_host(playing, seconds=step_s)), StaleView) is is_kept
+def build_replay_view() -> View:
+    return replace(fakes.build_view(), playback=Playback(position=0.0, duration=900.0, speed=1.0, playing=True))
+
+
+def test_no_state_is_kept_before_one_is_known() -> None:
+    shown = LastKnownState().attach_to(overload_host(build_replay_view(), seconds=1))
+    assert not isinstance(shown, StaleView)
+
+
+@pytest.mark.parametrize(("step_s", "is_kept"), [(1, True), (60, False), (-1, False)], ids=["play", "skip", "rewind"])
+def test_no_state_is_kept_across_a_seek(step_s: int, is_kept: bool) -> None:
+    view = build_replay_view()
+    last_known = LastKnownState()
+    last_known.attach_to(view)
+
+    shown = last_known.attach_to(overload_host(view, seconds=step_s))
+
+    assert isinstance(shown, StaleView) is is_kept
 
 
 @pytest.mark.thorough
@@ -134,6 +156,7 @@ def test_no_state_is_kept_before_one_is_known_or_across_a_seek() -> None:
 def test_an_unexplained_stall_does_not_take_over_the_next_fault(active_s: int, pause_s: int) -> None:
     views = play("isolate-clients tikv0", active_s, "revert", pause_s, "crash-loop tikv1", 20, seed=5)
     assert len(views[-1].incidents) == 2
+
     for view in views[-15:]:
         (incident,) = (each for each in view.incidents if each.ended is None)
         assert view.verdicts[incident.id].fault == "crash-loop"

@@ -64,14 +64,13 @@ def test_unhealthy_cluster_is_not_called_healthy_without_an_injection() -> None:
 def test_violation_stays_shown_after_its_check_has_ended() -> None:
     view = fakes.build_view()
     check = CheckState("run", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED))
-    assert (
-        build_cluster_status(replace(view, cluster=replace(view.cluster, consistency=check))).state.summary
-        == "consistency violated"
-    )
+    view = replace(view, cluster=replace(view.cluster, consistency=check))
+    assert build_cluster_status(view).state.summary == "consistency violated"
 
 
 def test_header_shows_drill_status() -> None:
-    assert choose_console_word(replace(fakes.build_view(), drill=DrillSheet("cut", "Cut", "easy", "")))[0] == "DRILL"
+    view = replace(fakes.build_view(), drill=DrillSheet("cut", "Cut", "easy", ""))
+    assert choose_console_word(view)[0] == "DRILL"
 
 
 def test_every_live_injection_state_counts_as_active() -> None:
@@ -80,14 +79,20 @@ def test_every_live_injection_state_counts_as_active() -> None:
         assert has_active_faults(fakes.build_view(injections=(build_injection(state),))) is state.live
 
 
-def test_polled_sources_go_stale_but_event_streams_do_not() -> None:
+def test_failing_sources_are_stale() -> None:
     view = fakes.build_blind()
-    found = find_stalest_source(view, ("docker",))
-    assert found is not None
-    assert found[0].name == "docker"
-    assert found[1] == pytest.approx(14.0)  # seconds since the last response
+    stalest = find_stalest_source(view, ("docker",))
+
+    assert stalest is not None
+    source, age_s = stalest
+    assert source.name == "docker"
+    assert age_s == pytest.approx(14.0)
     assert is_source_stale(view, "pd")
     assert not is_source_stale(view, "probes")
+
+
+def test_polled_sources_go_stale_but_event_streams_do_not() -> None:
+    view = fakes.build_blind()
     quiet = replace(view.cluster.sources["docker events"], ok=True, last_ok=view.now - 500)
     assert measure_staleness_s(view, quiet) is None
     hung = replace(view.cluster.sources["ycsb"], ok=True, last_ok=view.now - 30)
@@ -102,12 +107,13 @@ def test_sparse_recording_has_no_stale_sources() -> None:
 
 @pytest.mark.parametrize("columns", [80, 120, 160])
 def test_header_layout_is_stable_when_a_fault_begins(columns: int) -> None:
-    views = (fakes.build_view(), fakes.build_explained())
-    parts = (
-        build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False, clock="12:34")
-        for view in views
-    )
-    healthy, faulted = (get_plain_text(compose_header(each, "kill", columns)) for each in parts)
+    def draw_header(view) -> str:
+        fields = build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False, clock="12:34")
+        return get_plain_text(compose_header(fields, "kill", columns))
+
+    healthy = draw_header(fakes.build_view())
+    faulted = draw_header(fakes.build_explained())
+
     assert healthy.index("HEALTHY") == faulted.index("CLIENTS SLOWED")
     assert healthy[: healthy.index("HEALTHY")] == faulted[: healthy.index("HEALTHY")]
     assert healthy.index("12:34") == faulted.index("12:34")

@@ -32,6 +32,7 @@ def test_repeated_sample_counts_once_and_rewind_resets() -> None:
     first = smooth(METRIC, value=1.0, at=5.0, noise=ROUND_TRIP_NOISE)
     repeated = [smooth(METRIC, value=90.0, at=6.0, noise=ROUND_TRIP_NOISE) for _ in range(9)]
     rewound = smooth(METRIC, value=40.0, at=2.0, noise=ROUND_TRIP_NOISE)
+
     assert first == 1.0
     assert repeated == [1.0] * 9
     assert rewound == 40.0

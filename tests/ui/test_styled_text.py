@@ -69,19 +69,19 @@ def test_fit_words_truncates_at_word_boundary(text: str, room: int) -> None:
 
 def test_join_parts_drops_whole_parts() -> None:
     parts = [line("first"), line("second"), line("third")]
-    assert get_plain_text(join_parts(parts, 40)) == "first · second · third"
-    assert get_plain_text(join_parts(parts, 18)) == "first · second"
-    assert get_plain_text(join_parts(parts, 4)) == "fir…"
+    assert get_plain_text(join_parts(parts, size=40)) == "first · second · third"
+    assert get_plain_text(join_parts(parts, size=18)) == "first · second"
+    assert get_plain_text(join_parts(parts, size=4)) == "fir…"
 
 
 def test_bar_has_requested_width() -> None:
     for part in (0.0, 0.26, 0.5, 1.0, 7.0):
-        assert measure_width(draw_bar(part, 10, "act")) == 10
-    assert get_plain_text(draw_bar(0.5, 10, "act")) == "━━━━━─────"
+        assert measure_width(draw_bar(part, size=10, style="act")) == 10
+    assert get_plain_text(draw_bar(part=0.5, size=10, style="act")) == "━━━━━─────"
 
 
 def test_wrap_keeps_number_with_its_unit() -> None:
-    assert wrap("was paused for 24 s and 98% confidence", 17) == ["was paused for", "24 s and", "98% confidence"]
+    assert wrap("was paused for 24 s and 98% confidence", size=17) == ["was paused for", "24 s and", "98% confidence"]
 
 
 def test_ascii_fallback_preserves_cell_widths() -> None:

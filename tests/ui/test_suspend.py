@@ -37,4 +37,5 @@ def test_suspend_without_a_shell_is_reported_and_the_console_continues() -> None
         terminal.send(CTRL_Z)
         terminal.read_until("not started from a shell")
         terminal.send(b"q")
+
         assert terminal.wait() == 0

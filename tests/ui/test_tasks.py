@@ -22,15 +22,10 @@ def build_view(checklist, **fields):
     return replace(fakes.build_view(), checklist=checklist, **fields)
 
 
-async def run_command(ui, text):
-    await ui.press("colon")
-    await ui.type_text(text)
-    await ui.press("enter")
-
-
 async def test_launcher_starts_the_selected_scenarios():
     async with open_app(size=(80, 24)) as ui:
         assert "n tasks" in ui.screen_text
+
         await ui.press("n")
         assert "chaos-console cluster test --tiup 'my lab'" in ui.screen_text
         assert "2 of 2 selected · ~3min" in ui.screen_text
@@ -40,6 +35,7 @@ async def test_launcher_starts_the_selected_scenarios():
 
         await ui.press("j", "space")
         assert "cluster test --only tidb-pause --tiup" in ui.screen_text
+
         await ui.press("enter")
         assert ui.session.list_calls("start test") == [(Task.CLUSTER_TEST, ["tidb-pause"])]
         assert ui.is_screen(Dashboard)
@@ -48,14 +44,14 @@ async def test_launcher_starts_the_selected_scenarios():
 async def test_each_task_has_a_command():
     async with open_app() as ui:
         for task in Task:
-            await run_command(ui, task)
+            await ui.run_command(task)
             assert re.search(f"chaos-console (experiment )?{task} ", ui.screen_text)
 
 
 async def test_task_with_its_own_session_closes_the_console(monkeypatch):
     monkeypatch.setitem(PLANS, Task.DEMO, replace(PLANS[Task.DEMO], needs_own_session=True))
     async with open_app() as ui:
-        await run_command(ui, "demo")
+        await ui.run_command("demo")
         await ui.press("enter")
     assert ui.session.list_calls("close")
     assert ui.app.next_command == ("demo", "store-kill", "--tiup", "my lab")
@@ -63,7 +59,7 @@ async def test_task_with_its_own_session_closes_the_console(monkeypatch):
 
 async def test_read_only_console_starts_no_task():
     async with open_app(read_only=True) as ui:
-        await run_command(ui, "cluster test")
+        await ui.run_command("cluster test")
         await ui.press("enter")
         assert "Blocked" in ui.screen_text
         assert not ui.session.list_calls("start test")
@@ -84,7 +80,7 @@ async def test_checklist_is_shown_beside_the_map_chart_and_diagnosis(size):
 
 
 async def test_long_cluster_name_is_shortened_at_80_columns():
-    async with open_app(size=(80, 24), view=build_view(None, project="scratch-64f491", mode=Mode.LIVE)) as ui:
+    async with open_app(size=(80, 24), view=build_view(checklist=None, project="scratch-64f491", mode=Mode.LIVE)) as ui:
         assert "scratch-64f" in ui.screen_text
 
 
@@ -92,7 +88,7 @@ async def test_running_test_refuses_other_changes():
     async with open_app(view=build_view(RUNNING)) as ui:
         for command in ("inject kill tikv1", "load stop", "check stop", "reads off", "detach"):
             ui.app.clear_notice()
-            await run_command(ui, command)
+            await ui.run_command(command)
             assert ui.notice == TEST_RUNNING, command
 
 
@@ -121,6 +117,7 @@ async def test_rerun_of_a_stored_test_needs_confirmation():
     async with open_app(FakeSession(past_tests=(FAILED,))) as ui:
         await ui.press("R")
         assert "Cluster test: lab" in ui.screen_text
+
         await ui.press("enter", "F")
         assert ui.is_screen(TasksScreen)
         assert "--only tidb-pause" in ui.screen_text

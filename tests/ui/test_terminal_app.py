@@ -44,10 +44,11 @@ async def test_terminal_output_matches_compositor(terminal, key):
         dashboard = app.screen
         await wait_until_drawn(driver)
         await driver.press(key)
-        for build in VIEWS:
+        for build_view in VIEWS:
             await wait_until_drawn(driver)
-            dashboard.show_view(build())
+            dashboard.show_view(build_view())
             await wait_until_drawn(driver)
+
             assert terminal.display == [strip.text for strip in app.screen._compositor.render_strips()]
 
 
@@ -66,4 +67,6 @@ async def test_clock_only_update_matches_full_redraw(terminal, later_s):
         after_clock_update = terminal.display
         app.screen.apply_theme()  # This forces a full redraw.
         await wait_until_drawn(driver)
-        assert before != after_clock_update == terminal.display
+
+        assert after_clock_update != before
+        assert after_clock_update == terminal.display

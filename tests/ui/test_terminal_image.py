@@ -61,11 +61,14 @@ def test_terminal_matches_a_full_repaint(updates: list[tuple[int, list[tuple[str
     for y, spans in updates:
         new = build_strip(spans)
         incremental.stream.feed(image.build_update([(y, 0, new)], ColorSystem.TRUECOLOR))
+
+        # Draw the same row on fresh terminals, with a full repaint and with Textual's renderer.
         repainted = PyteTerminal()
         repainted.stream.feed(TerminalImage().build_update([(y, 0, new)], ColorSystem.TRUECOLOR))
         textual = PyteTerminal()
         rendered = "".join(Strip.render_style(s.style or STYLES[0], s.text, ColorSystem.TRUECOLOR) for s in new)
         textual.stream.feed(f"\x1b[{y + 1};1H" + rendered)
+
         assert incremental.read_row(y) == repainted.read_row(y) == textual.read_row(y)
 
 

@@ -32,9 +32,11 @@ def test_no_input_delays_the_kill_switch(tmp_path: Path) -> None:
         terminal.send(CTRL_R)
         terminal.read_until("reverted, verified")
         terminal.process.terminate()
+
         assert terminal.wait() == SIGTERM_EXIT_CODE
         assert terminal.restored
     call_log = calls.read_text()
+
     assert "close ('kill switch',)" in call_log
     assert call_log.count("inject") == 1, "pasted text is not run as commands"
 
@@ -47,6 +49,7 @@ def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
         terminal.read_until("note added")
         terminal.send(b"fpart\r")  # Open the fault picker, filter by "part", and select.
         terminal.read_until("partition on")
+
         assert terminal.process.poll() is None, "a q in the note did not quit the console"
 
 
@@ -56,4 +59,5 @@ def test_woken_waiter_finds_the_event_set(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("console.ui.terminal.driver.os.write", lambda *_: is_set_at_wakeup.append(event.is_set()))
     event.set()
     event.set()
-    assert is_set_at_wakeup == [True], "woken once, and not before it is true"
+
+    assert is_set_at_wakeup == [True], "the waiter must be woken once, after the event is set"

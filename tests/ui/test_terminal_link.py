@@ -12,11 +12,16 @@ from console.ui.terminal.app import MAX_WAITING_FRAMES, TerminalLink
 from .terminal import Terminal
 
 
+def test_short_backlog_does_not_defer_frames() -> None:
+    link = TerminalLink()
+    assert link.is_free(MAX_WAITING_FRAMES - 1)
+    assert link.redraw_due is False
+
+
 def test_backlog_defers_frames() -> None:
-    fast_link, slow_link = TerminalLink(), TerminalLink()
-    assert fast_link.is_free(MAX_WAITING_FRAMES - 1)
-    assert not slow_link.is_free(MAX_WAITING_FRAMES)
-    assert [fast_link.redraw_due, slow_link.redraw_due] == [False, True]
+    link = TerminalLink()
+    assert not link.is_free(MAX_WAITING_FRAMES)
+    assert link.redraw_due is True
 
 
 @pytest.mark.thorough

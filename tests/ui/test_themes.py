@@ -42,8 +42,17 @@ def test_default_setting_picks_theme_from_terminal(monkeypatch: pytest.MonkeyPat
 
 def test_unknown_names_fall_back() -> None:
     assert choose_theme("pink") in THEMES
+
+
+def test_light_is_an_alias_for_projector() -> None:
     assert choose_theme("projector") == choose_theme("light") == "projector"
+
+
+def test_next_theme_cycles_through_all_themes() -> None:
     assert [find_next_theme(n) for n in THEMES] == [*THEMES[1:], THEMES[0]]
+
+
+def test_every_theme_has_a_definition_and_borders() -> None:
     assert set(BORDERS_BY_THEME) == set(THEMES)
     assert tuple(t.name for t in ALL_THEMES) == THEMES
 
@@ -67,10 +76,11 @@ def test_no_color_is_obeyed_on_a_real_terminal(theme: str | None) -> None:
         terminal.read_until("FAULT ACTIVE")
         terminal.send(b"q")
         terminal.wait()
-        colours = {
-            c for c in re.findall(rb"\x1b\[([0-9;]*)m", terminal.output) if re.search(rb"(^|;)([34]8;|[349][0-7])", c)
-        }
-        assert not colours
+
+        style_codes = re.findall(rb"\x1b\[([0-9;]*)m", terminal.output)
+        color_codes = [code for code in style_codes if re.search(rb"(^|;)([34]8;|[349][0-7])", code)]
+
+        assert not color_codes
         assert b"ctrl+r revert all" in terminal.output
 
 
@@ -81,6 +91,7 @@ def test_dark_grays_stay_distinct_with_256_colors() -> None:
     chaos = next(t for t in ALL_THEMES if t.name == "chaos")
     colours = {**chaos.variables, "background": chaos.background or ""}
     greys = ("background", "c-overlay", "c-cursor", "c-cursor-blur", "c-chip-quiet", "c-frame", "c-faint", "c-field")
+
     assert all(get_color_number(name) >= 232 for name in greys)  # Colors 232 to 255 are the grayscale ramp.
     assert len({get_color_number(n) for n in ("background", "c-cursor", "c-chip-quiet", "c-faint")}) == 4
     assert get_color_number("c-kill") == 160  # red, not pink
@@ -91,10 +102,13 @@ async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
     async with open_app(view=fakes.build_detected(), theme=theme) as ui:
         strips = ui.app.current._compositor.render_strips()
         segments: list[Segment] = [s for strip in strips for s in strip]
-        colours = {c for s in segments if s.style for c in (s.style.color, s.style.bgcolor) if c is not None}
-        assert all(c.is_default or c.is_system_defined for c in colours)
+        styles = [segment.style for segment in segments if segment.style]
+        colours = {color for style in styles for color in (style.color, style.bgcolor) if color is not None}
+
+        assert all(color.is_default or color.is_system_defined for color in colours)
+
         if theme == "mono":
-            assert all(c.is_default for c in colours)
+            assert all(color.is_default for color in colours)
             chip = next(s for s in segments if "FAULT ACTIVE" in s.text)
             assert chip.style is not None
             assert chip.style.reverse
@@ -103,6 +117,7 @@ async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
 async def test_switching_themes_redraws_frames_and_colours() -> None:
     async with open_app() as ui:
         assert "╭" in ui.screen_text
+
         ui.app.set_theme("projector")
         await ui.wait_until_idle()
         await ui.wait_until_idle()
@@ -156,4 +171,5 @@ def test_text_meets_minimum_contrast(theme: Theme) -> None:
             ratio = calculate_contrast(colours[foreground[1]], colours[background])
             if ratio < 4.5:
                 low_contrast[f"{name} on {background}"] = round(ratio, 2)
+
     assert not low_contrast

@@ -22,9 +22,9 @@ async def test_open_and_earlier_tickets_share_one_screen(size: tuple[int, int]) 
     async with open_app(view=fakes.build_detected(), size=size) as ui:
         await ui.press("i")
         shown = ui.read_text("#incidents")
-        assert "T3" in next(r for r in shown.splitlines() if "inc-3" in r)
+        assert "T3" in next(line for line in shown.splitlines() if "inc-3" in line)
         assert "Past tickets for this cluster" in shown
-        assert "■ held" in next(r for r in shown.splitlines() if "T2" in r)
+        assert "■ held" in next(line for line in shown.splitlines() if "T2" in line)
 
 
 @pytest.mark.thorough
@@ -43,10 +43,11 @@ async def test_a_note_asks_for_its_text() -> None:
         await ui.press("G", "n")
         await ui.press("enter")
         assert ui.session.list_calls("act") == []
+
         await ui.type_text("the disk was full")
         await ui.press("enter")
         assert ui.session.list_calls("act") == [("T1", TicketAct.NOTE, "the disk was full")]
-        assert "the disk was full again" in ui.read_text("#findings"), "the history of the ticket"
+        assert "the disk was full again" in ui.read_text("#findings"), "earlier notes on the ticket are shown"
         assert "kill on tikv2 (ab12cd34)" in ui.read_text("#findings")
 
 

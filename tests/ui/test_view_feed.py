@@ -31,6 +31,7 @@ def test_a_new_version_is_drawn_once() -> None:
     assert first is not None
     assert first.view is session.shown
     assert feed.poll_frame() is None
+
     session.set(fakes.build_detected())
     assert feed.poll_frame() is not None
     assert feed.poll_frame() is None
@@ -41,7 +42,9 @@ def test_ages_grow_once_a_second_without_updates() -> None:
     feed = ViewFeed(session)
     feed.poll_frame()
     session.at += 0.4
+
     assert feed.poll_frame() is None
+
     session.at += 0.7
     aged = feed.poll_frame()
     assert aged is not None
@@ -56,8 +59,10 @@ def test_missing_updates_are_reported_after_three_seconds() -> None:
     feed.poll_frame()
     session.at += 5.2
     frame = feed.poll_frame()
+
     assert frame is not None
     assert frame.quiet == 5
+
     session.set(replace(session.shown, seq=99, now=session.at))
     updated = feed.poll_frame()
     assert updated is not None
@@ -70,6 +75,7 @@ def test_no_frames_while_paused_or_starting() -> None:
         feed = ViewFeed(session)
         feed.poll_frame()
         session.at += 30
+
         assert feed.poll_frame() is None
 
 
@@ -82,9 +88,11 @@ def test_idle_feed_ticks_the_clock_and_draws_changes_immediately() -> None:
         session.at += 0.25
         session.set(replace(session.shown, seq=100 + n, now=session.at))
         drawn.append(feed.poll_frame())
-    frames = [p for p in drawn if p is not None]
-    assert [p.clock_only for p in frames] == [True, False, True]
-    assert all(p.view.now == pytest.approx(int(p.view.now) + BEAT_S) for p in frames)
+
+    frames = [frame for frame in drawn if frame is not None]
+    assert [frame.clock_only for frame in frames] == [True, False, True]
+    assert all(frame.view.now == pytest.approx(int(frame.view.now) + BEAT_S) for frame in frames)
+
     session.at += 0.25
     session.set(fakes.build_detected())
     assert feed.poll_frame() is not None
@@ -100,15 +108,15 @@ class MeasuredSession(ManualClockSession):
         return self.state_changes
 
 
-def list_drawn_times(feed: ViewFeed, session: ManualClockSession, seconds: float) -> list[float]:
-    """Return the times of full frames while there is a new measurement each quarter of a second."""
+def measure_frame_gaps(feed: ViewFeed, session: ManualClockSession, seconds: float) -> list[float]:
+    """Return the seconds between full frames while a new measurement arrives every 0.25s."""
     drawn = []
     for _ in range(int(4 * seconds)):
         session.at += 0.25
         session.set(replace(session.shown, now=session.at))
         if (frame := feed.poll_frame()) is not None and not frame.clock_only:
             drawn.append(session.at)
-    return drawn
+    return [later - earlier for earlier, later in pairwise(drawn)]
 
 
 @pytest.mark.parametrize("wake_reason", ["state change", "user input"])
@@ -116,10 +124,12 @@ def test_idle_console_polls_the_cluster_less_often(wake_reason: str) -> None:
     session = MeasuredSession(fakes.build_view())
     feed = ViewFeed(session)
     feed.poll_frame()
-    assert [b - a for a, b in pairwise(list_drawn_times(feed, session, seconds=8))] == [2.0, 2.0, 2.0]
-    list_drawn_times(feed, session, seconds=4)
+    assert measure_frame_gaps(feed, session, seconds=8) == [2.0, 2.0, 2.0]
+
+    measure_frame_gaps(feed, session, seconds=4)
     assert session.eased  # The feed has asked the session to poll less often.
-    assert {b - a for a, b in pairwise(list_drawn_times(feed, session, seconds=12))} == {4.0}
+    assert set(measure_frame_gaps(feed, session, seconds=12)) == {4.0}
+
     if wake_reason == "user input":
         feed.note_input()
     else:

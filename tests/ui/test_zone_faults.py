@@ -26,13 +26,16 @@ def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool) -> None:
     during, after = views[-31], views[-1]  # There is one view per second, so -31 is just before the revert.
     assert [injection.place for injection, _ in list_shown_injections(during)] == [f"zone:{zone}"]
     assert during.fault_records[0].diagnosis.headline.startswith(f"zone {zone} ")
+
     if kind != "latency":
         condition = "isolated" if kind == "partition" else "down"
         assert build_cluster_status(during).state.summary == f"zone {zone} {condition}"
 
     (record,) = after.fault_records
     (incident,) = [each for each in after.incidents if not each.is_transient]
-    assert (record.title, record.diagnosis.fault, len(incident.components)) == (f"{kind} zone:{zone}", kind, 3)
+    assert record.title == f"{kind} zone:{zone}"
+    assert record.diagnosis.fault == kind
+    assert len(incident.components) == 3
     assert record.healthy is not None
     assert after.diagnosis.score.describe_outcome() == f"{kind} on zone:{zone}, as diagnosed"
 

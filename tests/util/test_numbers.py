@@ -15,13 +15,14 @@ from console.util.finite_number import parse_int
 SOURCE_FOLDER = Path(__file__).parents[2] / "console"
 
 
-@pytest.mark.parametrize(
-    ("value", "number"),
-    [("12", 12), ("007", 7), (12, 12), ("\u0663", 3), ("1\u00b2", None), ("\u2460", None), ("9" * 5000, None),
-     ("", None), ("-1", None), (-1, None), (True, None), (None, None), ([1], None), (2.0, None), (10**30, None)],
-)  # fmt: skip
-def test_integer_is_parsed(value: object, number: int | None) -> None:
+@pytest.mark.parametrize(("value", "number"), [("12", 12), ("007", 7), (12, 12), ("\N{ARABIC-INDIC DIGIT THREE}", 3)])
+def test_integer_is_parsed(value: object, number: int) -> None:
     assert parse_int(value) == number
+
+
+@pytest.mark.parametrize("value", ["1²", "①", "9" * 5000, "", "-1", -1, True, None, [1], 2.0, 10**30])
+def test_invalid_integer_is_rejected(value: object) -> None:
+    assert parse_int(value) is None
 
 
 @pytest.mark.thorough

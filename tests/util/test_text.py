@@ -33,7 +33,7 @@ def test_command_output_has_no_escape() -> None:
 
 
 def test_line_is_cut_to_the_limit() -> None:
-    assert clean_line("x" * 50, 10) == "x" * 9 + "…"
+    assert clean_line("x" * 50, limit=10) == "x" * 9 + "…"
 
 
 @given(st.text(), st.text())
@@ -97,6 +97,7 @@ def test_numeric_secret_redaction_keeps_json_valid(monkeypatch: pytest.MonkeyPat
     register_secret("5432")
     line = '{"t": 5432, "n": 95432.5, "m":5432, "said": "pin 5432 was given, port: 5432"}'
     reported = redact_known_secrets(line)
+
     assert json.loads(reported) == {
         "t": 5432, "n": 95432.5, "m": 5432, "said": "pin [redacted] was given, port: [redacted]",
     }  # fmt: skip

@@ -40,7 +40,9 @@ def render_last_screen(path: Path, size: tuple[int, int]) -> str:
     for _, code, data in read_events(path)[1]:
         if code == "o":
             stream.feed(data)
-    assert (screen.cursor.x, screen.cursor.y, screen.cursor.hidden) == (0, rows - 1, False)
+    assert screen.cursor.x == 0
+    assert screen.cursor.y == rows - 1
+    assert screen.cursor.hidden is False
     assert screen.cursor.attrs == screen.default_char
     assert not screen.display[-1].strip()
     return "\n".join(screen.display)
@@ -51,12 +53,18 @@ def test_demo_is_written_as_asciicast_v2(tmp_path: Path) -> None:
     script = load_scripts()["store-pause"]
     path = tmp_path / "x.cast"
     played = play_demo(script, seed=3)
-    sampled = replace(played, frames=[p for n, p in enumerate(played.frames) if n % 16 == 0])
+    sampled = replace(played, frames=list(played.frames[::16]))
     record_demo(path, script, sampled, TapeFormat((80, 24)))
+
     header, events = read_events(path)
-    assert (header["version"], header["width"], header["height"]) == (2, 80, 24)
-    assert [t for t, _, _ in events] == sorted(t for t, _, _ in events)
-    assert [data for _, code, data in events if code == "m"] == [p.shown_title for p in script.chapter]
+    assert header["version"] == 2
+    assert header["width"] == 80
+    assert header["height"] == 24
+
+    times = [t for t, _, _ in events]
+    markers = [data for _, code, data in events if code == "m"]
+    assert times == sorted(times)
+    assert markers == [chapter.shown_title for chapter in script.chapter]
     screen = render_last_screen(path, (80, 24))
     assert " SIM " in screen
     assert "7/7 Result" in screen
@@ -74,10 +82,12 @@ def test_record_is_written_as_asciicast_v3(tmp_path: Path) -> None:
     record_replay(
         path, read_record(RECORD_PATH), TapeFormat((100, 30), version=3), blind=False, reveal=False, speed=30.0
     )
+
     header, events = read_events(path)
     assert header["term"] == {"cols": 100, "rows": 30, "type": "xterm-256color"}
-    assert all(t >= 0 for t, _, _ in events)
-    assert sum(t for t, _, _ in events) == pytest.approx(read_record(RECORD_PATH).duration / 30 + 3.0, abs=0.5)
+    delays = [delay for delay, _, _ in events]  # Version 3 stores the time since the previous event.
+    assert all(delay >= 0 for delay in delays)
+    assert sum(delays) == pytest.approx(read_record(RECORD_PATH).duration / 30 + 3.0, abs=0.5)
     assert "detected" in [data for _, code, data in events if code == "m"]
     assert "REPLAY" in render_last_screen(path, (100, 30))
 

@@ -33,9 +33,10 @@ async def test_playback_error_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch
     await asyncio.wait({session._tasks[0]})
     await asyncio.sleep(0)
     session.seek(60)
-    reported = [e for e in session.view().timeline if "failed to replay past" in e.text]
-    assert [e.tone for e in reported] == ["bad"]
-    assert "\x1b" not in reported[0].text
+
+    (error_event,) = [event for event in session.view().timeline if "failed to replay past" in event.text]
+    assert error_event.tone == "bad"
+    assert "\x1b" not in error_event.text
     assert session.view().now <= 5
     await session.close("the test is over")
 
@@ -46,6 +47,7 @@ async def test_recording_beyond_frame_limit_plays_to_end(monkeypatch: pytest.Mon
     await session._build_frames()
     assert len(session._frames) <= 51
     assert session.ready == session._record.duration
+
     session.seek(20)
     assert 15 < session.view().cluster.t <= 20
 
@@ -53,8 +55,9 @@ async def test_recording_beyond_frame_limit_plays_to_end(monkeypatch: pytest.Mon
 async def test_gap_of_years_is_skipped_and_progress_is_shown() -> None:
     ticks = [Observation(t, "tikv0", "status", {"status": 200}) for t in (1.0, YEARS_LATER_S)]
     session = ReplaySession(FlightRecord(RECORD_PATH, observations=ticks))
-    reported = session.view().playback
-    assert reported is not None
-    assert "loaded  0%" in "".join(text for row in build_playback_bar(reported, 100) for text, _ in row)
+    progress = session.view().playback
+    assert progress is not None
+    assert "loaded  0%" in "".join(text for row in build_playback_bar(progress, columns=100) for text, _ in row)
+
     await session._build_frames()
     assert session.ready == YEARS_LATER_S
