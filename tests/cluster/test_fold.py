@@ -1,4 +1,4 @@
-"""Test the fold: it accepts any observation, and the order in which PD lists its stores does not matter."""
+"""Test `fold`, which applies one observation to the cluster state, and `fold_all`, which applies a sequence."""
 
 from __future__ import annotations
 
@@ -19,7 +19,12 @@ from tests.support.marks import parametrize_first_quick
 
 
 def observe(t: float, src: str, kind: str, data: Any) -> Observation:
+    """Build an observation that the source `src` made at `t` seconds."""
     return Observation(t, src, kind, data)
+
+
+def observe_stores(stores: list[Any], t: float = 1) -> Observation:
+    return observe(t, "pd0", "stores", {"status": 200, "body": stores})
 
 
 def build_store(id_: int, name: str, heartbeat_s: float, state: str = "Up", leaders: int = 4) -> dict[str, Any]:
@@ -84,18 +89,23 @@ def test_injector_observations_do_not_change_the_cluster() -> None:
 
 
 def test_pd_lists_stores_in_random_order() -> None:
-    rows = [build_store(1, "tikv0", 100), build_store(4, "tikv1", 101), build_store(5, "tikv2", 102)]
-    answers = []
+    rows = [
+        build_store(1, "tikv0", heartbeat_s=100),
+        build_store(4, "tikv1", heartbeat_s=101),
+        build_store(5, "tikv2", heartbeat_s=102),
+    ]
+    results = []
     for seed in range(5):
         random.Random(seed).shuffle(rows)
-        answers.append(fold_all([observe(1, "pd0", "stores", {"status": 200, "body": list(rows)})]).stores)
-    assert all(a == answers[0] for a in answers)
+        results.append(fold_all([observe_stores(list(rows))]).stores)
+
+    assert all(stores == results[0] for stores in results)
 
 
 def test_store_is_joined_by_address() -> None:
     cluster = fold_all(
         [
-            observe(1, "pd0", "stores", {"status": 200, "body": [build_store(4, "tikv1", 100)]}),
+            observe_stores([build_store(4, "tikv1", heartbeat_s=100)]),
             observe(2, "tikv1", "status", {"status": 200, "body": "", "rtt_ms": 1.0}),
         ]
     )
@@ -111,20 +121,22 @@ def test_heartbeat_age_is_correct_after_pd_clock_jumps_forward() -> None:
     cluster = Cluster()
     for t, first, second in rows:
         stores = [build_store(1, "tikv0", first), build_store(2, "tikv1", second)]
-        cluster = fold(cluster, observe(t, "pd0", "stores", {"status": 200, "body": stores}))
-    assert all(0 <= cluster.t - s.pd.beat_at <= 10 for s in cluster.stores.values() if s.pd is not None)
+        cluster = fold(cluster, observe_stores(stores, t))
+
+    heartbeat_ages = [cluster.t - store.pd.beat_at for store in cluster.stores.values() if store.pd is not None]
+    assert all(0 <= age <= 10 for age in heartbeat_ages)
 
 
 def test_heartbeat_age_is_correct_after_pd_clock_jumps_back() -> None:
-    """The test lasts longer than 40 s: a store sends a heartbeat every 10 s and PD is asked every 2 s."""
-    answers = []
+    """The store sends a heartbeat every 10s and PD is polled every 2s, so the age is at most 12s."""
+    responses = []
     for t in range(0, 160, 2):
-        clock = 1000 if t < 40 else 960
-        heartbeat_s = t - t % 10
-        answers.append(
-            observe(t, "pd0", "stores", {"status": 200, "body": [build_store(1, "tikv0", heartbeat_s + clock)]})
-        )
-    cluster = fold_all(answers)
+        pd_clock_offset = 1000 if t < 40 else 960
+        heartbeat_s = t - t % 10 + pd_clock_offset
+        responses.append(observe_stores([build_store(1, "tikv0", heartbeat_s)], t))
+
+    cluster = fold_all(responses)
+
     reported = cluster.stores["tikv0"].pd
     assert reported is not None
     assert reported.beat_at is not None
@@ -132,8 +144,15 @@ def test_heartbeat_age_is_correct_after_pd_clock_jumps_back() -> None:
 
 
 def test_bad_store_row_does_not_affect_the_others() -> None:
-    body = [build_store(1, "tikv0", 100), {"id": "four"}, None, {"addr": 3}, build_store(5, "tikv2", 100)]
-    assert set(fold_all([observe(1, "pd0", "stores", {"status": 200, "body": body})]).stores) == {"tikv0", "tikv2"}
+    body = [
+        build_store(1, "tikv0", heartbeat_s=100),
+        {"id": "four"},
+        None,
+        {"addr": 3},
+        build_store(5, "tikv2", heartbeat_s=100),
+    ]
+    cluster = fold_all([observe_stores(body)])
+    assert set(cluster.stores) == {"tikv0", "tikv2"}
 
 
 @pytest.mark.parametrize(
@@ -164,8 +183,11 @@ def test_downtime_starts_when_timed_out_request_was_sent() -> None:
         ]
     )
     assert cluster.get_port_probe("tikv0").down_since == pytest.approx(10.4)  # Without an RTT, 2s is assumed.
-    timed = fold_all([observe(12.4, "tikv0", "status", {"error": "ReadTimeout", "msg": "", "rtt_ms": 500})])
-    assert timed.get_port_probe("tikv0").down_since == pytest.approx(11.9)
+
+
+def test_downtime_start_uses_the_measured_rtt() -> None:
+    cluster = fold_all([observe(12.4, "tikv0", "status", {"error": "ReadTimeout", "msg": "", "rtt_ms": 500})])
+    assert cluster.get_port_probe("tikv0").down_since == pytest.approx(11.9)
 
 
 def test_an_election_does_not_erase_the_leader() -> None:
@@ -178,8 +200,11 @@ def test_an_election_does_not_erase_the_leader() -> None:
     )
     assert cluster.leader == "pd0"
     assert cluster.leader_changed is None
+
     after = fold(cluster, observe(9, "pd1", "members", {"status": 200, "body": {"leader": "pd2", "n": 3}}))
-    assert (after.leader, after.previous_leader, after.leader_changed) == ("pd2", "pd0", 9)
+    assert after.leader == "pd2"
+    assert after.previous_leader == "pd0"
+    assert after.leader_changed == 9
 
 
 def test_resumed_pd_leader_is_not_taken_for_the_leader() -> None:
@@ -208,11 +233,11 @@ def test_throughput_is_computed_per_interval() -> None:
     load = fold_all(
         [build_summary(t=1, takes=100.0, count=100_000), build_summary(t=2, takes=101.0, count=100_300)]
     ).workload
-    assert [round(i.ops) for i in load.intervals] == [300]
+    assert [round(interval.ops) for interval in load.intervals] == [300]
     assert load.intervals[0].p99_us == 77
 
 
-def test_unchanged_count_gives_zero_throughput_and_no_latency() -> None:
+def test_unchanged_count_gives_zero_throughput() -> None:
     load = fold_all(
         [
             build_summary(t=1, takes=1.0, count=500),
@@ -220,7 +245,10 @@ def test_unchanged_count_gives_zero_throughput_and_no_latency() -> None:
             build_summary(t=3, takes=3.0, count=500),
         ]
     ).workload
-    assert [i.ops for i in load.intervals] == [0.0, 0.0]
+    assert [interval.ops for interval in load.intervals] == [0.0, 0.0]
+
+
+def test_unchanged_count_gives_no_latency() -> None:
     served = fold_all(
         [
             build_summary(t=1, takes=1.0, count=1000),
@@ -235,17 +263,20 @@ def test_interval_latency_comes_from_the_differences() -> None:
     load = fold_all(
         [build_summary(t=1, takes=1.0, count=1000, avg=1000), build_summary(t=2, takes=2.0, count=2000, avg=1500)]
     ).workload
-    assert load.intervals[0].mean_us == pytest.approx(2000)
+    assert load.intervals[0].mean_us == pytest.approx(2000)  # (2000 * 1500 - 1000 * 1000) / 1000 new operations
 
 
 def fold_long_run(hours: float, ops: int, mean_us: float, then: Sequence[tuple[int, float]]) -> Workload:
-    """Fold the output of a client that has run for hours: a minute of it, then seconds as given (ops, mean)."""
+    """Fold the output of a client that has run for hours: one steady minute, then one (ops, mean_us) per second."""
     elapsed_s = 3600 * hours
-    count, total_us = int(elapsed_s * ops), elapsed_s * ops * mean_us
-    lines, t = [], 0.0
-    for n, mean in [*[(ops, mean_us)] * 60, *then]:
-        count, total_us, t = count + n, total_us + n * mean, t + 1.0
-        lines.append(build_summary(t, elapsed_s + t, count, round(total_us / count)))
+    count = int(elapsed_s * ops)
+    total_us = elapsed_s * ops * mean_us
+    steady_minute = [(ops, mean_us)] * 60
+    lines = []
+    for second, (completed, latency_us) in enumerate([*steady_minute, *then], start=1):
+        count += completed
+        total_us += completed * latency_us
+        lines.append(build_summary(float(second), takes=elapsed_s + second, count=count, avg=round(total_us / count)))
     return fold_all(lines).workload
 
 
@@ -270,7 +301,7 @@ def test_counter_reset_counts_as_restart() -> None:
         ]
     ).workload
     assert load.counters.restarts == 1
-    assert [round(i.ops) for i in load.intervals] == [100]
+    assert [round(interval.ops) for interval in load.intervals] == [100]
 
 
 def test_errors_are_counted_per_interval() -> None:
@@ -286,48 +317,69 @@ def test_errors_are_counted_per_interval() -> None:
     assert load.intervals[-1].errors == 3
 
 
+REFUSED_LINE = (
+    '[2026/11/20 12:35:39.747 +00:00] [INFO] [region_cache.go:2524] ["[health check] check health error"] '
+    '[store=tikv2:20160] [error="... dial tcp 172.23.0.5:20160: connect: connection refused"]'
+)
+
+
 def test_client_log_names_the_store() -> None:
-    text = (
-        '[2026/11/20 12:35:39.747 +00:00] [INFO] [region_cache.go:2524] ["[health check] check health error"] '
-        '[store=tikv2:20160] [error="... dial tcp 172.23.0.5:20160: connect: connection refused"]'
+    cluster = fold_all([observe(1, "ycsb", "line", REFUSED_LINE)])
+    assert set(cluster.workload.complaints) == {("tikv2", "refused")}
+
+
+def test_store_response_clears_the_client_error() -> None:
+    response_line = REFUSED_LINE.replace(
+        "connect: connection refused", "code = Unimplemented unknown service grpc.health.v1.Health"
     )
-    complaints = fold_all([observe(1, "ycsb", "line", text)]).workload.complaints
-    assert set(complaints) == {("tikv2", "refused")}
-    answered = text.replace("connect: connection refused", "code = Unimplemented unknown service grpc.health.v1.Health")
-    assert not fold_all([observe(1, "ycsb", "line", text), observe(2, "ycsb", "line", answered)]).workload.complaints
+    cluster = fold_all([observe(1, "ycsb", "line", REFUSED_LINE), observe(2, "ycsb", "line", response_line)])
+    assert not cluster.workload.complaints
+
+
+CONTAINER_ID = "abcdef0123456789"
+RUNNING_STORE = observe(
+    1, "docker", "containers", [{"name": "p-tikv0-1", "state": "running", "networks": ["lab"], "id": CONTAINER_ID}]
+)
+
+
+def observe_event(kind: str, action: str, t: float, **attributes: str) -> Observation:
+    return observe(t, "docker", "event", {"Type": kind, "Action": action, "Actor": {"Attributes": attributes}})
+
+
+def test_network_disconnect_removes_the_network() -> None:
+    disconnect = observe_event("network", "disconnect", t=2, container=CONTAINER_ID, name="lab")
+    store = fold_all([RUNNING_STORE, disconnect]).instances["tikv0"]
+    assert store.networks == ()
 
 
 def test_network_disconnect_after_exit_is_not_a_partition() -> None:
-    listed = [{"name": "p-tikv0-1", "state": "running", "networks": ["lab"], "id": "abcdef0123456789"}]
+    die = observe_event("container", "die", t=2, name="p-tikv0-1", exitCode="137")
+    disconnect = observe_event("network", "disconnect", t=3, container=CONTAINER_ID, name="lab")
 
-    def build_event(kind: str, action: str, **attributes: str) -> dict[str, Any]:
-        return {"Type": kind, "Action": action, "Actor": {"Attributes": attributes}}
+    store = fold_all([RUNNING_STORE, die, disconnect]).instances["tikv0"]
 
-    disconnect = build_event("network", "disconnect", container="abcdef0123456789", name="lab")
-    die = build_event("container", "die", name="p-tikv0-1", exitCode="137")
-    seen = [observe(1, "docker", "containers", listed)]
-    assert fold_all([*seen, observe(2, "docker", "event", disconnect)]).instances["tikv0"].networks == ()
-    after = fold_all([*seen, observe(2, "docker", "event", die), observe(3, "docker", "event", disconnect)]).instances[
-        "tikv0"
-    ]
-    assert (after.state, after.exit_code, after.networks) == ("exited", 137, ("lab",))
+    assert store.state == "exited"
+    assert store.exit_code == 137
+    assert store.networks == ("lab",)
 
 
 def test_statistics_become_rates() -> None:
-    seen = [observe(0, "docker", "containers", [{"name": "p_tikv0_1", "state": "running", "networks": ["n"]}])]
+    observations = [observe(0, "docker", "containers", [{"name": "p_tikv0_1", "state": "running", "networks": ["n"]}])]
     sample = {"cpu_total_ns": 10**9, "throttled_ns": 0, "mem": 5, "tx_bytes": 1000}
     later = {"cpu_total_ns": 2 * 10**9, "throttled_ns": 10**9, "mem": 6, "tx_bytes": 5000}
     kind = "stats/p_tikv0_1"
-    stats = (
-        fold_all([*seen, observe(1, "docker", kind, sample), observe(3, "docker", kind, later)])
-        .instances["tikv0"]
-        .stats
-    )
+
+    cluster = fold_all([*observations, observe(1, "docker", kind, sample), observe(3, "docker", kind, later)])
+
+    # In 2s, the store used 1s of CPU, was throttled for 1s and sent 4,000 bytes.
+    stats = cluster.instances["tikv0"].stats
     assert stats is not None
-    assert (stats.cpu_pct, stats.throttled_pct, stats.tx_rate) == (50.0, 50.0, 2000.0)
+    assert stats.cpu_pct == 50.0
+    assert stats.throttled_pct == 50.0
+    assert stats.tx_rate == 2000.0
 
 
-@parametrize_first_quick("name", sorted(p.name for p in RECORDS.glob("*.jsonl.gz")))
+@parametrize_first_quick("name", sorted(path.name for path in RECORDS.glob("*.jsonl.gz")))
 def test_recordings_fold_to_healthy_cluster(name: str) -> None:
     cluster = fold_all(read_record(RECORDS / name).observations, Cluster(sparse=True))
     assert len(cluster.stores) == 3, "one component for each store of PD"
@@ -335,4 +387,4 @@ def test_recordings_fold_to_healthy_cluster(name: str) -> None:
     assert len(cluster.workload.intervals) > 50
     # A record is thinned, so PD's last answer in it can be some seconds older than its end.
     ages = [s.pd.at - s.pd.beat_at for s in cluster.stores.values() if s.pd and s.pd.beat_at is not None]
-    assert all(-0.5 <= a <= 12 for a in ages), "every recording ends with recent heartbeats"
+    assert all(-0.5 <= age <= 12 for age in ages), "every recording ends with recent heartbeats"

@@ -37,23 +37,37 @@ def observe_members(t: float, names: dict[str, str], leader: str) -> Observation
 
 
 def map_store_ids(cluster: Cluster) -> dict[str, int]:
-    return {name: s.pd.id for name, s in cluster.stores.items() if s.pd is not None}
+    return {name: store.pd.id for name, store in cluster.stores.items() if store.pd is not None}
 
 
 @pytest.mark.parametrize(
     ("rows", "names"),
     [
-        ([(1, "tikv0:20160"), (4, "tikv1:20160")], {"tikv0": 1, "tikv1": 4}),
-        ([(1, "10.0.1.5:20160"), (2, "10.0.1.5:20161")], {"10.0.1.5:20160": 1, "10.0.1.5:20161": 2}),
-        ([(1, "node-a:20160"), (2, "node-a:20161"), (3, "node-b:20160")],
-         {"node-a:20160": 1, "node-a:20161": 2, "node-b": 3}),
-        ([(1, "eu-tikv0:20160"), (2, "us-tikv0:20160")], {"eu-tikv0:20160": 1, "us-tikv0:20160": 2}),
-        ([(1, "[fd00::5]:20160"), (2, "[fd00::6]:20160")], {"[fd00::5]:20160": 1, "[fd00::6]:20160": 2}),
-        ([(1, "db-tikv-0.db-tikv-peer.shop.svc:20160"), (2, "db-tikv-1.db-tikv-peer.shop.svc:20160")],
-         {"tikv0": 1, "tikv1": 2}),
-        ([(1, "tikv0:20160"), (9, "tikv0:20160")], {"store-1": 1, "store-9": 9}),
+        pytest.param([(1, "tikv0:20160"), (4, "tikv1:20160")], {"tikv0": 1, "tikv1": 4}, id="host names"),
+        pytest.param(
+            [(1, "10.0.1.5:20160"), (2, "10.0.1.5:20161")], {"10.0.1.5:20160": 1, "10.0.1.5:20161": 2}, id="shared IP"
+        ),
+        pytest.param(
+            [(1, "node-a:20160"), (2, "node-a:20161"), (3, "node-b:20160")],
+            {"node-a:20160": 1, "node-a:20161": 2, "node-b": 3},
+            id="shared host",
+        ),
+        pytest.param(
+            [(1, "eu-tikv0:20160"), (2, "us-tikv0:20160")],
+            {"eu-tikv0:20160": 1, "us-tikv0:20160": 2},
+            id="ambiguous suffix",
+        ),
+        pytest.param(
+            [(1, "[fd00::5]:20160"), (2, "[fd00::6]:20160")], {"[fd00::5]:20160": 1, "[fd00::6]:20160": 2}, id="IPv6"
+        ),
+        pytest.param(
+            [(1, "db-tikv-0.db-tikv-peer.shop.svc:20160"), (2, "db-tikv-1.db-tikv-peer.shop.svc:20160")],
+            {"tikv0": 1, "tikv1": 2},
+            id="Kubernetes",
+        ),
+        pytest.param([(1, "tikv0:20160"), (9, "tikv0:20160")], {"store-1": 1, "store-9": 9}, id="same address"),
     ],
-)  # fmt: skip
+)
 def test_each_store_gets_one_row(rows: list[tuple[int, str]], names: dict[str, int]) -> None:
     assert map_store_ids(fold_all([observe_stores(1, *rows)])) == names
 
@@ -66,7 +80,13 @@ def test_reused_address_maps_to_newest_store(former: dict[str, Any]) -> None:
     assert map_store_ids(cluster) == {"tikv1": 9, "store-2": 2}
 
 
-@pytest.mark.parametrize(("t", "condition"), [(20, Condition.UNKNOWN), (40, Condition.LOST)])
+@pytest.mark.parametrize(
+    ("t", "condition"),
+    [
+        pytest.param(20, Condition.UNKNOWN, id="within grace period"),
+        pytest.param(40, Condition.LOST, id="after grace period"),
+    ],
+)
 def test_new_store_has_grace_period_for_first_heartbeat(t: float, condition: Condition) -> None:
     lists = [observe_stores(at, (7, "db4:20160"), state="Down", last_heartbeat=None, regions=0) for at in (1, t)]
     assert [health.condition for health in evaluate_components(fold_all(lists), Role.STORE)] == [condition]
@@ -75,10 +95,10 @@ def test_new_store_has_grace_period_for_first_heartbeat(t: float, condition: Con
 def test_stores_are_joined_with_containers_by_address() -> None:
     containers = [("blob-a", "store", ["172.18.0.4"]), ("blob-b", "store", ["172.18.0.5"])]
     rows = [(1, "172.18.0.4:20160"), (2, "172.18.0.5:20160")]
-    assert map_store_ids(fold_all([observe_containers(0, *containers), observe_stores(1, *rows)])) == {
-        "blob-a": 1,
-        "blob-b": 2,
-    }
+
+    cluster = fold_all([observe_containers(0, *containers), observe_stores(1, *rows)])
+
+    assert map_store_ids(cluster) == {"blob-a": 1, "blob-b": 2}
 
 
 def test_store_is_matched_to_container_discovered_later() -> None:
@@ -103,11 +123,10 @@ def test_probed_store_and_pd_store_are_merged() -> None:
 def test_stores_on_one_host_network_are_distinguished_by_port() -> None:
     containers = [("one", "store", ["host-a", "host-a:20160"]), ("two", "store", ["host-a", "host-a:20161"])]
     rows = [(1, "host-a:20160"), (2, "host-a:20161"), (3, "host-a:20162")]
-    assert map_store_ids(fold_all([observe_containers(0, *containers), observe_stores(1, *rows)])) == {
-        "one": 1,
-        "two": 2,
-        "host-a": 3,
-    }
+
+    cluster = fold_all([observe_containers(0, *containers), observe_stores(1, *rows)])
+
+    assert map_store_ids(cluster) == {"one": 1, "two": 2, "host-a": 3}
 
 
 def test_tiflash_and_tombstones_are_not_missing_stores() -> None:
@@ -120,7 +139,7 @@ def test_tiflash_and_tombstones_are_not_missing_stores() -> None:
     assert list_components(cluster, Role.STORE) == ["tikv0"]
     assert list_components(cluster, Role.STORE, voters=False) == ["tiflash0", "tikv0"]
     assert find_lost_majority(cluster) is None
-    assert [h.name for h in list_failing(cluster)] == ["tiflash0"]
+    assert [health.name for health in list_failing(cluster)] == ["tiflash0"]
 
 
 def test_members_are_joined_by_pd_name_and_address() -> None:
@@ -129,17 +148,22 @@ def test_members_are_joined_by_pd_name_and_address() -> None:
     cluster = fold_all([observe_containers(0, *containers), observe_members(1, names, "pd-1")])
     assert cluster.leader == "placement-b"
     assert set(cluster.members) == {"pd0", "placement-a", "placement-b"}  # pd0 is the member that was asked
-    view = Observation(2, "pd0", "health", {"status": 200, "body": {"pd-0": True, "pd-1": False}})
-    seen = fold_all([view], cluster)
-    assert evaluate_member(seen, "placement-b").condition is Condition.ILL
-    assert find_role(seen, "placement-b") is Role.PD
+
+    # A health report uses PD's member names too.
+    health_report = Observation(2, "pd0", "health", {"status": 200, "body": {"pd-0": True, "pd-1": False}})
+    updated = fold_all([health_report], cluster)
+    assert evaluate_member(updated, "placement-b").condition is Condition.ILL
+    assert find_role(updated, "placement-b") is Role.PD
 
 
 def test_unreachable_member_gets_its_health_from_the_others() -> None:
     names = {f"pd{n}": f"http://pd{n}:2379" for n in range(3)}
-    view = Observation(2, "pd0", "health", {"status": 200, "body": {"pd0": True, "pd1": True, "pd2": False}})
-    cluster = fold_all([observe_members(1, names, "pd0"), view])
-    assert [h.condition for h in evaluate_components(cluster, Role.PD)][1:] == [Condition.WELL, Condition.ILL]
+    health_report = Observation(2, "pd0", "health", {"status": 200, "body": {"pd0": True, "pd1": True, "pd2": False}})
+    cluster = fold_all([observe_members(1, names, "pd0"), health_report])
+
+    _, pd1, pd2 = evaluate_components(cluster, Role.PD)
+    assert pd1.condition is Condition.WELL
+    assert pd2.condition is Condition.ILL
 
 
 @pytest.mark.parametrize(("name", "expected"), [("tikv9", Role.STORE), ("pd9", Role.PD), ("grafana", Role.OTHER)])
@@ -153,13 +177,24 @@ PD_CONTAINERS = [(name, "pd", [name]) for name in (*PD_URLS, "pd3")]
 
 def test_unlisted_container_with_pd_port_is_not_a_member() -> None:
     refusal = {"status": 404, "body": "not found"}
-    early, late = (Observation(t, "pd3", "ping", refusal) for t in (1, 3))
+    early_ping = Observation(1, "pd3", "ping", refusal)
+    late_ping = Observation(3, "pd3", "ping", refusal)
     foreign_members = Observation(4, "pd3", "members", observe_members(4, {"pd3": "http://pd3:2379"}, "pd3").data)
+
     cluster = fold_all(
-        [observe_containers(0, *PD_CONTAINERS), early, observe_members(2, PD_URLS, "pd0"), late, foreign_members]
+        [
+            observe_containers(0, *PD_CONTAINERS),
+            early_ping,
+            observe_members(2, PD_URLS, "pd0"),
+            late_ping,
+            foreign_members,
+        ]
     )
     assert list_components(cluster, Role.PD) == list(PD_URLS)
-    assert (set(cluster.members), cluster.leader) == (set(PD_URLS), "pd0")
+    assert set(cluster.members) == set(PD_URLS)
+    assert cluster.leader == "pd0"
+
+    # It becomes a member once PD lists it.
     joined = fold_all([observe_members(5, {**PD_URLS, "pd3": "http://pd3:2379"}, "pd0")], cluster)
     assert "pd3" in list_components(joined, Role.PD)
 
@@ -190,7 +225,10 @@ def test_leader_reported_before_member_list_is_not_a_leader_change() -> None:
     names = {"pd1": "http://10.0.0.0:2379", "pd-b": "http://10.0.0.1:2379"}  # the address counts, not the name
     leader_response = Observation(1, "pd0", "leader", {"status": 200, "body": {"name": "pd-b"}})
     cluster = fold_all([observe_containers(0, *containers), leader_response, observe_members(2, names, "pd-b")])
-    assert (cluster.leader, cluster.leader_changed, cluster.member_names["pd1"]) == ("pd1", None, "pd0")
+
+    assert cluster.leader == "pd1"
+    assert cluster.leader_changed is None
+    assert cluster.member_names["pd1"] == "pd0"
 
 
 def test_leader_uses_component_name_instead_of_pd_member_name() -> None:
@@ -203,7 +241,10 @@ def test_leader_uses_component_name_instead_of_pd_member_name() -> None:
         Observation(0.3, "pd0", "members", {"status": 200, "body": listed}),
         Observation(0.4, "pd1", "leader", {"status": 200, "body": {"name": "pd1"}}),
     ]
-    assert [fold_all(stream[:n]).leader for n in (2, 3, 4)] == [None, "pd0", "pd0"]
+
+    assert fold_all(stream[:2]).leader is None, "the name cannot be resolved without the member list"
+    assert fold_all(stream[:3]).leader == "pd0"
+    assert fold_all(stream).leader == "pd0"
     assert fold_all(stream).leader_changed is None
 
 
@@ -211,4 +252,5 @@ def test_leader_uses_component_name_instead_of_pd_member_name() -> None:
 def test_store_is_removed_when_missing_from_full_list(state: str, remaining: dict[str, int]) -> None:
     """A list with only offline stores is the response to a filtered query, so it removes nothing."""
     both = observe_stores(1, (1, "tikv0:20160"), (2, "tikv1:20160"))
-    assert map_store_ids(fold_all([both, observe_stores(2, (1, "tikv0:20160"), state=state)])) == remaining
+    only_first = observe_stores(2, (1, "tikv0:20160"), state=state)
+    assert map_store_ids(fold_all([both, only_first])) == remaining

@@ -14,6 +14,7 @@ def test_new_pd_failure_counter_starts_from_zero() -> None:
     cluster = fold(cluster, Observation(10.0, "tikv1", "metrics", page))
     cluster = fold(cluster, Observation(15.0, "tikv1", "metrics", {**page, "pd_failures": 5.0, "grpc_n": 900.0}))
     metrics = cluster.stores["tikv1"].metrics
+
     assert metrics is not None
     assert metrics.rates["pd_failures"] == 1.0  # 5 failures in 5s
     assert "grpc_n" not in metrics.rates

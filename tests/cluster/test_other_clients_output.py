@@ -23,14 +23,27 @@ def read_lines(*lines: tuple[float, str]) -> Workload:
 
 def test_sysbench_output_becomes_intervals() -> None:
     load = read_lines(*((t, SYSBENCH.format(t=t)) for t in (10, 20, 30)))
-    assert [(i.seconds, i.count, i.ops, i.errors) for i in load.intervals] == [(10, 500, 50, 5)] * 3
+
+    assert len(load.intervals) == 3
+
+    for interval in load.intervals:
+        assert interval.seconds == 10
+        assert interval.count == 500
+        assert interval.ops == 50
+        assert interval.errors == 5
     assert load.intervals[-1].mean_us is None, "a percentile is not a mean"
 
 
 def test_go_tpc_operations_are_merged_into_one_interval() -> None:
     report_lines = [(GO_TPC.format(op=op)) for op in ("NEW_ORDER", "PAYMENT", "PAYMENT_ERR")]
     load = read_lines(*((t + n / 100, line) for t in (10, 20) for n, line in enumerate(report_lines)))
-    assert [(i.count, i.ops, i.errors, i.mean_us) for i in load.intervals] == [(1000, 100, 500, 16_000)] * 2
+
+    assert len(load.intervals) == 2
+    for interval in load.intervals:
+        assert interval.count == 1000
+        assert interval.ops == 100
+        assert interval.errors == 500
+        assert interval.mean_us == 16_000
 
 
 def test_older_sysbench_output_becomes_intervals() -> None:
@@ -38,7 +51,10 @@ def test_older_sysbench_output_becomes_intervals() -> None:
     load = read_lines(
         (10, line.format(t=10, more="")), (20, line.format(t=20, more=", errors: 2.00, reconnects:  0.00"))
     )
-    assert [(i.seconds, i.ops, i.errors) for i in load.intervals] == [(10, 50, 0), (10, 50, 20)]
+
+    assert [interval.seconds for interval in load.intervals] == [10, 10]
+    assert [interval.ops for interval in load.intervals] == [50, 50]
+    assert [interval.errors for interval in load.intervals] == [0, 20]  # 2 errors/s for 10s
 
 
 JAVA = "2026-03-01 00:00:{t}:123 {t} sec: 5000 operations; "
@@ -55,27 +71,37 @@ def test_java_ycsb_output_becomes_intervals(rate: str, read: str) -> None:
         (20, start.replace("10 sec", "20 sec") + JAVA_READS.format(read=read) + failures),
         (30, JAVA.format(t=30) + "0 current ops/sec; est completion in 3 minutes "),
     )
+
     # In the second interval, a quarter of the 5,005 operations fail.
-    assert [(round(i.ops), i.errors) for i in load.intervals] == [(500, 0), (375, 1251), (0, 0)]
+    assert [round(interval.ops) for interval in load.intervals] == [500, 375, 0]
+    assert [interval.errors for interval in load.intervals] == [0, 1251, 0]
     assert load.intervals[0].mean_us == pytest.approx(400.25, abs=0.1)
-    assert (load.not_understood, read_lines((40, "[OVERALL], RunTime(ms), 40000")).finished) == (0, True)
+    assert load.not_understood == 0
+
+
+def test_java_ycsb_overall_line_marks_the_client_finished() -> None:
+    load = read_lines((40, "[OVERALL], RunTime(ms), 40000"))
+    assert load.finished is True
 
 
 def test_legacy_go_ycsb_rate_uses_line_timestamps() -> None:
     load = read_lines(*((t, OLD_GO_YCSB.format(op=op, n=t * 100)) for t in (10, 20, 30) for op in ("READ", "UPDATE")))
-    assert {round(i.ops) for i in load.intervals} == {200}
+    assert {round(interval.ops) for interval in load.intervals} == {200}
     assert load.intervals[-1].mean_us == 800
 
 
 @pytest.mark.parametrize("last", ["SQL statistics:", "[Summary] NEW_ORDER - Takes(s): 60.0, Count: 3000"])
 def test_final_summary_marks_the_client_finished(last: str) -> None:
     load = read_lines((10, SYSBENCH.format(t=10)), (20, last), (20, "    tps: 3000"))
-    assert (load.finished, load.not_understood) == (True, 0)
+    assert load.finished is True
+    assert load.not_understood == 0
 
 
 def test_each_line_of_an_unknown_client_is_counted_once() -> None:
     load = read_lines(*((t, f"{t} s: 50 ops/sec") for t in range(5)))
-    assert (load.not_understood, load.malformed, load.intervals) == (5, 0, ())
+    assert load.not_understood == 5
+    assert load.malformed == 0
+    assert load.intervals == ()
 
 
 @pytest.mark.parametrize("line", ["[ 9s ] thds: 1 tps: 1.2.3 err/s: 1", f"[ {'9' * 400}s ] thds: 1 tps: 1 err/s: 1"])

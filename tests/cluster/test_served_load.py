@@ -36,12 +36,13 @@ def test_client_metrics_replace_store_metrics() -> None:
     for n in range(5):
         cluster = _scrape(cluster, 5.0 * n, {"tikv0": 500.0 * n})
     assert cluster.workload.by_stores
+
     for n in range(1, 5):
         line = SUMMARY.format(10.0 * n, 1000 * n)
         cluster = fold(cluster, Observation(20.0 + 10 * n, YCSB, "line", line))
         cluster = _scrape(cluster, 21.0 + 10 * n, {"tikv0": 4000.0 + 500.0 * n})
     assert not cluster.workload.by_stores
-    assert {i.seconds for i in cluster.workload.intervals} == {10.0}
+    assert {interval.seconds for interval in cluster.workload.intervals} == {10.0}
     assert measure_cluster("throughput", cluster) == pytest.approx(100)
 
 

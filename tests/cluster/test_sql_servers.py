@@ -52,15 +52,16 @@ def test_role_is_detected_from_binary_or_image(image: str, command: str, role: R
     assert find_program_role(image, command.split()) is role
 
 
-def test_tidb_status_flag_is_parsed_as_port_number() -> None:
-    assert [find_bound_port(words, "--status") for words in (["--status=10081"], ["-status", "9"])] == [10081, 9]
+@pytest.mark.parametrize(("args", "port"), [(["--status=10081"], 10081), (["-status", "9"], 9)])
+def test_tidb_status_flag_is_parsed_as_port_number(args: list[str], port: int) -> None:
+    assert find_bound_port(args, "--status") == port
 
 
-def test_tidb_pod_is_identified_by_label_not_port() -> None:
+@pytest.mark.parametrize(("labels", "role"), [({COMPONENT_LABEL: "tidb"}, Role.TIDB), ({}, Role.OTHER)])
+def test_tidb_pod_is_identified_by_label_not_port(labels: dict[str, str], role: Role) -> None:
     spec = {"containers": [{"name": "tidb", "image": "own", "ports": [{"containerPort": 4000}]}]}
-    labels = ({COMPONENT_LABEL: "tidb"}, {})
-    roles = [parse_pod({"metadata": {"name": "a", "labels": each}, "spec": spec}, {}).role for each in labels]
-    assert roles == [Role.TIDB, Role.OTHER]
+    pod = parse_pod({"metadata": {"name": "a", "labels": labels}, "spec": spec}, {})
+    assert pod.role is role
 
 
 def _list_container(role: Role) -> Observation:
@@ -73,19 +74,22 @@ def test_server_exit_opens_incident_without_status_port(role: Role) -> None:
     pipeline = DiagnosisPipeline()
     for obs in (_list_container(role), Observation(5, "console", "tick", {})):
         pipeline.feed(obs)
-    assert [h.well for h in evaluate_components(pipeline.cluster, role)] == [True]
-    pipeline.feed(Observation(6, DOCKER, "event", build_instance_event("die", "", "a", 137)))
+    assert [health.well for health in evaluate_components(pipeline.cluster, role)] == [True]
+
+    pipeline.feed(
+        Observation(6, DOCKER, "event", build_instance_event("die", container_id="", name="a", exit_code=137))
+    )
     pipeline.feed(Observation(8, "console", "tick", {}))
     assert [(j.incident.component, j.diagnosis.fault) for j in pipeline.diagnosed] == [("a", "kill")]
 
 
 def test_guessed_port_is_ignored_until_first_response() -> None:
     cluster = fold(Cluster(), _list_container(Role.TIFLASH))
-    seen = []
-    for t, answer in enumerate((REFUSED, OK, REFUSED)):
-        cluster = fold(cluster, Observation(t, "a", "status", answer))
-        seen += [h.well for h in evaluate_components(cluster, Role.TIFLASH)]
-    assert seen == [True, True, False]
+    is_healthy = []
+    for t, response in enumerate((REFUSED, OK, REFUSED)):
+        cluster = fold(cluster, Observation(t, "a", "status", response))
+        is_healthy += [health.well for health in evaluate_components(cluster, Role.TIFLASH)]
+    assert is_healthy == [True, True, False]
 
 
 def _list_in_etcd(t: float, **leases: bool) -> Observation:
@@ -103,13 +107,21 @@ def _list_in_etcd(t: float, **leases: bool) -> Observation:
 
 
 def test_pd_lease_shows_tidb_liveness_without_a_platform() -> None:
-    cluster = fold(Cluster(), _list_in_etcd(1, tidb0=True, tidb1=False, node=True))
+    cluster = fold(Cluster(), _list_in_etcd(t=1, tidb0=True, tidb1=False, node=True))
     assert cluster.sql_servers["tidb0"].status_address == "tidb0:10080"
     assert [(h.name, h.well) for h in evaluate_components(cluster, Role.TIDB)] == [("node:4000", True), ("tidb0", True)]
     assert list_notes(cluster) == ["PD still lists SQL server tidb1, which is not running"]
-    cluster = fold(cluster, _list_in_etcd(2, tidb0=False, tidb1=False, node=True))
+
+
+def test_tidb_is_down_when_its_lease_expires() -> None:
+    cluster = fold(Cluster(), _list_in_etcd(t=1, tidb0=True, tidb1=False, node=True))
+    cluster = fold(cluster, _list_in_etcd(t=2, tidb0=False, tidb1=False, node=True))
     assert list_reasons(cluster, []) == ["tidb0 is down: its PD lease expired"]
-    assert list_reasons(fold(Cluster(), _list_in_etcd(1, tidb0=False)), []) == ["tidb0 is down: its PD lease expired"]
+
+
+def test_only_tidb_is_down_if_it_has_no_lease() -> None:
+    cluster = fold(Cluster(), _list_in_etcd(t=1, tidb0=False))
+    assert list_reasons(cluster, []) == ["tidb0 is down: its PD lease expired"]
 
 
 def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:
@@ -122,33 +134,55 @@ def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:
     return cluster
 
 
-def test_tidb_remains_workload_source_after_it_goes_down() -> None:
-    cluster = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(6), per_round=500)
+def _build_tidb_cluster() -> Cluster:
+    return fold(Cluster(), _list_container(Role.TIDB))
+
+
+def test_workload_is_measured_from_tidb_counters() -> None:
+    cluster = _scrape(_build_tidb_cluster(), range(6), per_round=500)
+
+    # Every 5s, 500 queries and 500 prepared statements succeed, and 250 queries fail.
     assert cluster.workload.counted_by == "tidb"
-    assert [measure_cluster(name, cluster) for name in ("throughput", "latency", "errors")] == pytest.approx(
-        [200, 4, 20]
-    )
+    assert measure_cluster("throughput", cluster) == pytest.approx(200)
+    assert measure_cluster("latency", cluster) == pytest.approx(4)  # ms
+    assert measure_cluster("errors", cluster) == pytest.approx(20)  # percent
+
+
+def test_tidb_remains_workload_source_after_it_goes_down() -> None:
+    cluster = _scrape(_build_tidb_cluster(), range(6), per_round=500)
+
     cluster = fold_all([Observation(t, "a", "status", REFUSED) for t in range(27, 45)], cluster)
-    assert (cluster.workload.counted_by, measure_cluster("throughput", cluster)) == ("tidb", 0)
-    assert _scrape(cluster, range(9, 150), per_round=None).workload.counted_by == "tidb", (
-        "background requests are ignored"
-    )
+    assert cluster.workload.counted_by == "tidb"
+    assert measure_cluster("throughput", cluster) == 0
+
+    cluster = _scrape(cluster, range(9, 150), per_round=None)
+    assert cluster.workload.counted_by == "tidb", "background requests are ignored"
 
 
-def test_idle_tidb_and_client_output_take_precedence_over_tidb_counters() -> None:
-    start = fold(Cluster(), _list_container(Role.TIDB))
-    assert _scrape(start, range(6), per_round=0).workload.counted_by == "stores"
+def test_store_counters_are_used_while_tidb_is_idle() -> None:
+    cluster = _scrape(_build_tidb_cluster(), range(6), per_round=0)
+    assert cluster.workload.counted_by == "stores"
+
+
+def test_client_output_takes_precedence_over_tidb_counters() -> None:
     line = "[ 10s ] thds: 4 tps: 50.00 qps: 900.00 (r/w/o: 1/1/1) lat (ms,95%): 9.00 err/s: 0.00 reconn/s: 0.00"
-    with_client_output = fold_all([Observation(26, YCSB, "line", line)], _scrape(start, range(6), per_round=500))
-    assert _scrape(with_client_output, range(6, 9), per_round=500).workload.counted_by == "client"
+    cluster = _scrape(_build_tidb_cluster(), range(6), per_round=500)
+
+    cluster = fold_all([Observation(26, YCSB, "line", line)], cluster)
+    cluster = _scrape(cluster, range(6, 9), per_round=500)
+
+    assert cluster.workload.counted_by == "client"
 
 
 def test_idle_tidb_background_requests_are_not_client_load() -> None:
-    idle = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(8), per_round=0)
-    assert (measure_cluster("throughput", idle), is_serving_load(idle)) == (None, False)
-    assert is_serving_load(_scrape(Cluster(), range(8), per_round=None)), (
-        "without TiDB, the same requests are a client's"
-    )
+    idle = _scrape(_build_tidb_cluster(), range(8), per_round=0)
+    assert measure_cluster("throughput", idle) is None
+    assert is_serving_load(idle) is False
+
+
+def test_store_requests_without_tidb_are_client_load() -> None:
+    cluster = _scrape(Cluster(), range(8), per_round=None)
+    assert is_serving_load(cluster)
 
 
 def test_hung_tidb_contributes_no_throughput_until_it_recovers() -> None:
@@ -158,8 +192,11 @@ def test_hung_tidb_contributes_no_throughput_until_it_recovers() -> None:
         cluster = fold(cluster, Observation(t, "a", "sql-metrics", {"sql_n": 50.0 * t}))
         cluster = fold(cluster, Observation(t, "b", "status", REFUSED if is_hung else OK))
         if not is_hung:
-            cluster = fold(cluster, Observation(t + 0.3, "b", "sql-metrics", {"sql_n": 50.0 * (t - 20 * (t > 30))}))
+            served_s = t - 20 if t > 30 else t
+            cluster = fold(cluster, Observation(t + 0.3, "b", "sql-metrics", {"sql_n": 50.0 * served_s}))
+
     rates = {round(each.t): round(each.ops) for each in cluster.workload.intervals}
-    assert [rates[t] for t in (8, 15, 29, 35)] == [100, 50, 50, 100]
+    assert rates[8] == rates[35] == 100, "both servers count before and after the hang"
+    assert rates[15] == rates[29] == 50, "only `a` counts during the hang"
     # At 50 statements/s, `a` serves for 39s and `b` for 19s.
     assert sum(each.count for each in cluster.workload.intervals) == pytest.approx(50 * 39 + 50 * 19, abs=40)

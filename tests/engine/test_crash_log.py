@@ -51,16 +51,21 @@ async def test_long_panic_is_read_after_restart_but_not_after_later_kill(image: 
     run_docker("run", "-d", "--name", image, *limits, image, "/bin/sh", "-c", SERVER, "tikv-server", log, *option)
     engine = Engine(find_endpoint(ENGINE_URL))
     try:
-        first = second = parse_container(await engine.inspect(image), engine.where)
+        panicked = parse_container(await engine.inspect(image), engine.where)
+
+        # Trigger the panic, and wait for the engine to restart the container.
+        restarted = panicked
         run_docker("exec", image, "touch", "/data/go")
         async with asyncio.timeout(60):
-            while second.started_at == first.started_at or second.state != "running":
+            while restarted.started_at == panicked.started_at or restarted.state != "running":
                 await asyncio.sleep(0.1)
-                second = parse_container(await engine.inspect(image), engine.where)
-        crash_log = await read_crash_log(engine, first)
+                restarted = parse_container(await engine.inspect(image), engine.where)
+
+        crash_log = await read_crash_log(engine, panicked)
         assert crash_log is not None
         assert crash_log.summary == SNAPSHOT_WORDS
+
         await engine.kill(image)
-        assert await read_crash_log(engine, second) is None
+        assert await read_crash_log(engine, restarted) is None
     finally:
         await engine.close()

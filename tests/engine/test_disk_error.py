@@ -1,4 +1,7 @@
-"""Test `disk-error` on a real engine, with a store that exits on its first failed sync, as TiKV does."""
+"""Test `disk-error` on a real engine, with a store that exits on its first failed sync, as TiKV does.
+
+`bed` is a cluster of mock servers on a real Docker engine.
+"""
 
 from __future__ import annotations
 
@@ -42,20 +45,23 @@ async def test_syncs_fail_and_the_revert_restarts_the_store_with_its_data(
 ) -> None:
     async def wait_for_log(text: str) -> None:
         async def is_logged() -> bool:
-            return text in await lab.engine.read_log_tail(store.id, 10_000)
+            return text in await lab.engine.read_log_tail(store.id, lines=10_000)
 
         await bed.wait_until(is_logged, text)
 
     kind = DiskError()
     assert (await kind.check_availability(lab)).ok
+
     await wait_for_log("synced after start 1")
-    undo = await kind.plan(lab, store, InjectionSpec(f"eio-{bed.token}", {}, 120))
+    undo = await kind.plan(lab, store, InjectionSpec(f"eio-{bed.token}", params={}, duration_s=120))
     try:
         await kind.apply(lab, undo)
         await wait_for_log("[Errno 5]")
         assert (await bed.run_docker("wait", store.id)).strip() == "1"
         assert await kind.check_effect(lab, undo) == f"{STORE} exited"
-        assert not all(check.ok for check in (await kind.verify(lab, undo))[:2])
+
+        helper_removed, store_running, *_ = await kind.verify(lab, undo)
+        assert not (helper_removed.ok and store_running.ok)
     finally:
         await kind.revert(lab, undo)
     await wait_for_log("synced after start 2")

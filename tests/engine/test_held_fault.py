@@ -1,4 +1,7 @@
-"""Run the tests of tests/faults/test_held_fault.py on a real engine, and one that only a real disk can fail."""
+"""Run the tests of tests/faults/test_held_fault.py on a real engine, and one that only a real disk can fail.
+
+`bed` is a cluster of mock servers on a real Docker engine.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ async def test_throttled_disk_does_not_delay_its_own_revert(bed: Bed, injector: 
     """While a container that syncs is limited to 64 kB/s, the engine cannot start another one for minutes."""
     if not (availability := (await injector.actor.list_availability())["disk-slow"]).ok:
         pytest.skip(availability.reason)
-    injection = await injector.inject_or_fail("disk-slow", "tikv1", 120, kilobytes=64)
+    injection = await injector.inject_or_fail("disk-slow", "tikv1", duration_s=120, kilobytes=64)
     await bed.run_docker("exec", "-d", bed.name("tikv1"), "sh", "-c", WRITE_AND_SYNC)
 
     async def is_written() -> bool:

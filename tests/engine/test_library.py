@@ -2,6 +2,8 @@
 
 Each must reach the result stated in its file. Experiments that the engine cannot run are skipped with the reason
 from the preflight check.
+
+`shipped` is the bundled Compose lab, already running.
 """
 
 from __future__ import annotations
@@ -62,6 +64,8 @@ async def test_experiment_runs_to_its_stated_result(
     """The run is confirmed and reverted, mandatory gates pass, and canary records use the store protocol."""
     relax_deadlines(monkeypatch.setattr)
     run = await _run_experiment(name, shipped, tmp_path)
+
+    # Some experiments cannot run here, or are not expected to be confirmed.
     if run.refused == "UNAVAILABLE" or "requires a spare store" in run.why:
         pytest.skip(run.why)
     if run.experiment.stale_reads:
@@ -72,10 +76,12 @@ async def test_experiment_runs_to_its_stated_result(
         assert run.rollback is Outcome.COMPLETE
         assert all(criterion.startswith("throughput") for criterion, _ in missed), missed
         return
-    assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), (run.why, missed, run.gates)
-    assert all(g.passed for g in run.gates if g.mandatory), run.gates
+
+    assert run.status == Status.CONFIRMED, (run.why, missed, run.gates)
+    assert run.rollback == Outcome.COMPLETE, (run.why, missed, run.gates)
+    assert all(gate.passed for gate in run.gates if gate.mandatory), run.gates
     if run.experiment.canary:
-        (data_gate,) = (g for g in run.gates if g.name == "No Data Corruption")
+        (data_gate,) = (gate for gate in run.gates if gate.name == "No Data Corruption")
         assert "read back through the store protocol" in data_gate.message
     assert has_run_files(tmp_path / "experiments" / run.id, run.id)
     assert not await shipped.list_helpers()

@@ -1,4 +1,7 @@
-"""Test a full session on a real engine while external Docker commands change the cluster."""
+"""Test a full session on a real engine while external Docker commands change the cluster.
+
+`bed` is a cluster of mock servers on a real Docker engine.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ UNSAFE_CHARACTERS = {chr(c) for c in (*range(0x20), *range(0x7F, 0xA0))} - {"\n"
 
 def list_open_incidents(session: Session) -> list[Incident]:
     """Return the incidents that have not ended."""
-    return [i for i in session.view().incidents if i.ended is None]
+    return [incident for incident in session.view().incidents if incident.ended is None]
 
 
 async def open_steady_session(
@@ -37,7 +40,7 @@ async def open_steady_session(
     await wait_until_observed(session)
 
     def is_cluster_known(cluster: Cluster) -> bool:
-        stores = [s.pd.state for s in cluster.stores.values() if s.pd is not None]
+        stores = [store.pd.state for store in cluster.stores.values() if store.pd is not None]
         return stores == ["Up"] * 3 and len(cluster.workload.intervals) >= 3
 
     assert await session.wait_until(lambda: is_cluster_known(session.view().cluster), DEADLINE_S), (
@@ -56,24 +59,25 @@ async def test_external_docker_command_is_an_incident(
 ) -> None:
     """`docker kill` or `pause` in another terminal opens an incident on its target, which ends with the fault."""
     session = await open_steady_session(bed, sessions, blind=blind)
-    earlier = {i.id for i in session.view().incidents}
+    earlier = {incident.id for incident in session.view().incidents}
     await bed.run_docker(command, bed.name(target))
 
     def is_found() -> bool:
-        return any(i.component == target and i.id not in earlier for i in session.view().incidents)
+        return any(incident.component == target and incident.id not in earlier for incident in session.view().incidents)
 
     assert await session.wait_until(is_found, DEADLINE_S), session.view().incidents
     assert session.view().injections == ()
+
     await bed.run_docker({"kill": "start", "pause": "unpause"}[command], bed.name(target))
 
-    assert await session.wait_until(lambda: not list_open_incidents(session), 90), list_open_incidents(session)
+    assert await session.wait_until(lambda: not list_open_incidents(session), seconds=90), list_open_incidents(session)
 
 
 async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) -> None:
     """Both consoles see a store die and return; there is one ticket, which counts it once."""
-    one = await open_steady_session(bed, sessions, record=True)
-    two = await sessions()
-    await wait_until_observed(two)
+    first_console = await open_steady_session(bed, sessions, record=True)
+    second_console = await sessions()
+    await wait_until_observed(second_console)
     await bed.run_docker("kill", bed.name("tikv1"))
 
     async def find_ticket(session: Session) -> Ticket | None:
@@ -81,7 +85,7 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
         entries = await session.lookups.tickets.list_tickets()
         return next((t for t in entries if (t.component, t.symptom) == ("tikv1", "exited") and t.incidents), None)
 
-    for session in (one, two):
+    for session in (first_console, second_console):
         await bed.wait_until(lambda s=session: find_ticket(s), "the ticket in both consoles")  # type: ignore[misc]
     await bed.run_docker("start", bed.name("tikv1"))
 
@@ -89,14 +93,14 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
         ticket = await find_ticket(session)
         return ticket is not None and ticket.state is TicketState.RESOLVED and not list_open_incidents(session)
 
-    for session in (one, two):
-        await bed.wait_until(lambda s=session: is_resolved(s), "its end in both consoles", 90)  # type: ignore[misc]
-    for session in (one, two):
+    for session in (first_console, second_console):
+        await bed.wait_until(lambda s=session: is_resolved(s), "its end in both consoles", seconds=90)  # type: ignore[misc]
+    for session in (first_console, second_console):
         ticket = await find_ticket(session)
         assert ticket is not None
         assert ticket.count == 1
         assert ticket.incidents[-1] in {i.id for i in session.view().incidents if i.component == "tikv1"}
-        assert [e.what for e in await session.lookups.tickets.read_history(ticket.id)] == ["opened", "over"]
+        assert [entry.what for entry in await session.lookups.tickets.read_history(ticket.id)] == ["opened", "over"]
 
 
 async def test_session_survives_hostile_responses(bed: RealBed, sessions: Sessions, tmp_path: Path) -> None:
@@ -109,15 +113,18 @@ async def test_session_survives_hostile_responses(bed: RealBed, sessions: Sessio
     await wait_until_observed(session)
     await asyncio.sleep(6)  # time for every answer and every line to arrive
     assert session.view().cluster.sources["docker"].ok
+
     await bed.run_docker("kill", bed.name("tikv1"))
 
     def is_found() -> bool:
-        return any("tikv1" in i.component for i in session.view().incidents)
+        return any("tikv1" in incident.component for incident in session.view().incidents)
 
     assert await session.wait_until(is_found, DEADLINE_S), session.view().incidents
+
     view = session.view()
-    texts = [e.text for e in view.timeline] + [f.text for i in view.incidents for f in i.findings]
+    texts = [event.text for event in view.timeline] + [f.text for i in view.incidents for f in i.findings]
     assert not [text for text in texts if set(text) & UNSAFE_CHARACTERS]
+
     await session.close("seen enough")
     (record,) = (tmp_path / "state" / "records").rglob("*.jsonl*")
     for row in record.read_text(errors="strict").splitlines() if record.suffix == ".jsonl" else ():

@@ -1,4 +1,7 @@
-"""Test one cluster on a real Docker engine and a real Podman."""
+"""Test one cluster on a real Docker engine and a real Podman.
+
+`two` is a cluster with tikv0 on the first engine and tikv1 on the second.
+"""
 
 from __future__ import annotations
 

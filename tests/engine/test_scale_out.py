@@ -20,7 +20,9 @@ async def test_new_store_is_reachable_like_its_target(injector: Injector) -> Non
     injection = await injector.inject_or_fail("scale-out", "tikv1")
     added = await lab.find_added_store(ADDRESS)
     assert set(added.published) == set(target.published) & {"20160/tcp"}
+
     endpoint = await open_store_endpoint(lab, added, ADDRESS)
     socket.create_connection((endpoint.host, endpoint.port), 10).close()
     (result,) = await injector.actor.revert_injections([injection.id])
-    assert (result.outcome, await lab.find_added_store(ADDRESS)) == (Outcome.COMPLETE, None)
+    assert result.outcome == Outcome.COMPLETE
+    assert await lab.find_added_store(ADDRESS) is None

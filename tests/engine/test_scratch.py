@@ -76,14 +76,17 @@ async def check_fixed_address(lab: DockerLab, address: str) -> None:
     """The store is known by its address through a kill and a partition, and has it again after a revert or a repair."""
     store = (await lab.list_instances())[-1]
     partition = Partition()
-    undo = await partition.plan(lab, store, InjectionSpec("test", {}, duration_s=60))
+    undo = await partition.plan(lab, store, InjectionSpec("test", params={}, duration_s=60))
+
     await lab.engine.kill(store.id)
     assert resolve_component(address, await lab.list_instances()) == "tikv0"
     await lab.engine.start(store.id)
+
     await partition.apply(lab, undo)
     assert resolve_component(f"{address}:20160", await lab.list_instances()) == "tikv0"
     await lab.repair_instance("connect", (await lab.list_instances())[-1])
     assert (await lab.list_instances())[-1].own_addresses == (address,)
+
     await partition.apply(lab, undo)
     await partition.revert(lab, undo)
     await lab.engine.restart(store.id, 0)
@@ -102,24 +105,31 @@ async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monke
         addresses = [container.own_addresses for container in await lab.list_instances()]
         await check_fixed_address(lab, addresses[-1][0])
         first_volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", record.instances[-1])
+
+        # Apply every destructive fault to the store. The last one damages its Raft log.
         for kind in DESTRUCTIVE_KINDS:
             store = (await lab.list_instances())[-1]
             undo = await kind.plan(lab, store, InjectionSpec("test", {"seconds": 0.1, "table": 0}, duration_s=60))
             await kind.apply(lab, undo)
             effect = await kind.check_effect(lab, undo)
         assert "64 bytes of raft-engine/1.raftlog" in effect
+
+        # The revert rebuilds the lab with new containers at the same addresses.
         await kind.revert(lab, undo)
-        fresh = read_record(record.name)
-        assert fresh is not None
-        assert "the log is damaged" in read_destroyed_logs(fresh)["tikv0"]
-        assert {c.id for c in await lab.list_instances()} == set(fresh.instances) - set(record.instances)
+        rebuilt = read_record(record.name)
+        assert rebuilt is not None
+        assert "the log is damaged" in read_destroyed_logs(rebuilt)["tikv0"]
+        assert {c.id for c in await lab.list_instances()} == set(rebuilt.instances) - set(record.instances)
         assert [container.own_addresses for container in await lab.list_instances()] == addresses
-        volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", fresh.instances[-1])
+
+        # Removal must also delete a volume that a leftover helper uses.
+        volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", rebuilt.instances[-1])
         label = f"{HELPER_LABEL}={record.name}"  # as on the helper of a console that was killed
-        run_docker("create", "--label", label, "--volumes-from", fresh.instances[-1], image, "true")
+        run_docker("create", "--label", label, "--volumes-from", rebuilt.instances[-1], image, "true")
     finally:
         await lab.disconnect()
         await scratch_labs.remove_lab(record.name)
+
     assert not {first_volume, volume} & set(run_docker("volume", "ls", "-q").split())
     assert record.name not in run_docker("network", "ls") + run_docker("ps", "-a")
 
@@ -137,10 +147,12 @@ async def test_sql_lab_has_a_proxy_that_is_not_a_target(
     lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())
     try:
         instances = {instance.service: instance for instance in await lab.list_instances()}
-        zones = dict(zip(record.spec.server_names, "abaabab", strict=True))
+        zones = {"pd0": "a", "pd1": "b", "pd2": "a", "tikv0": "a", "tikv1": "b", "tidb0": "a", "tidb1": "b"}
+        assert list(record.spec.server_names) == list(zones)
         assert {name: instance.zone for name, instance in instances.items()} == zones
         assert {find_backend(record.ports["haproxy"].client) for _ in range(10)} == {"tidb0", "tidb1"}
-        undo = await Partition().plan(lab, instances["tidb0"], InjectionSpec("test", {}, duration_s=60))
+
+        undo = await Partition().plan(lab, instances["tidb0"], InjectionSpec("test", params={}, duration_s=60))
         await Partition().apply(lab, undo)
         await Partition().revert(lab, undo)
         if has_fixed_addresses:
@@ -149,6 +161,7 @@ async def test_sql_lab_has_a_proxy_that_is_not_a_target(
     finally:
         await lab.disconnect()
         await scratch_labs.remove_lab(record.name)
+
     assert record.name not in run_docker("network", "ls") + run_docker("ps", "-a")
 
 

@@ -1,4 +1,7 @@
-"""Test the bundled lab from `up` to `down` on a real engine with mock images."""
+"""Test the bundled lab from `up` to `down` on a real engine with mock images.
+
+`shipped` is the bundled Compose lab, already running.
+"""
 
 from __future__ import annotations
 
@@ -35,13 +38,17 @@ async def test_shipped_lab_is_healthy_and_confirms_an_experiment(shipped: Shippe
     """A new user sees GREEN, a confirmed hypothesis, passed mandatory gates and a complete rollback."""
     shell = shipped.create_shell(tmp_path)
     status = await shell.run("status", "--project", shipped.project, "--wait", "60", "--json")
-    assert (status.code, status.data["level"]) == (0, "GREEN"), status.out + status.err
+    assert status.code == 0, status.out + status.err
+    assert status.data["level"] == "GREEN", status.out + status.err
+
     run = await shell.run("experiment", "run", "tier-client", "--live", "--project", shipped.project, "--json")
     assert run.code == 0, run.out + run.err
+
     (journal,) = run.data
     result = journal["chaos-console"]
-    assert (result["status"], result["rollback"]) == ("HYPOTHESIS_CONFIRMED", "COMPLETE")
-    assert all(g["passed"] for g in result["gates"] if g["mandatory"]), result["gates"]
+    assert result["status"] == "HYPOTHESIS_CONFIRMED"
+    assert result["rollback"] == "COMPLETE"
+    assert all(gate["passed"] for gate in result["gates"] if gate["mandatory"]), result["gates"]
 
 
 async def test_open_file_limit_is_applied_to_container(shipped: Shipped) -> None:
@@ -59,6 +66,7 @@ async def test_excessive_open_file_limit_is_a_one_line_error(unstarted_lab: Ship
     shell = unstarted_lab.create_shell(tmp_path, NOFILE="100000000")
     failed = await shell.run("up", "--project", unstarted_lab.project)
     assert failed.code == ExitCode.UNREACHABLE
+
     line = read_error_line(failed)
     for expected in ("tikv0", "rlimit", "NOFILE=", f"`chaos-console down --volumes --project {unstarted_lab.project}`"):
         assert expected in line
@@ -81,6 +89,7 @@ async def test_lab_works_with_the_older_compose(unstarted_lab: Shipped, tmp_path
     (bin_dir / "docker-compose").symlink_to(old)
     shell = unstarted_lab.create_shell(tmp_path, PATH=str(bin_dir))
     started = await shell.run("up", "--project", unstarted_lab.project)
+
     assert started.code == 0, started.out + started.err
     assert (await shell.run("down", "--volumes", "--project", unstarted_lab.project)).code == 0
     assert unstarted_lab.list_remains() == ""

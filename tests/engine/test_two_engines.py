@@ -1,4 +1,7 @@
-"""Test a cluster that spans two real engines, one of which is killed during a fault or frozen."""
+"""Test a cluster that spans two real engines, one of which is killed during a fault or frozen.
+
+`two` is a cluster with tikv0 on the first engine and tikv1 on the second.
+"""
 
 from __future__ import annotations
 
@@ -47,6 +50,7 @@ async def test_kill_switch_reverts_faults_on_both_engines(two: TwoEngineBed, ses
     if kind == "kill":
         assert {two.read_status("tikv0"), two.read_status("tikv1")} == {"exited"}
     results = await session.operations.revert_all("enough", disarm=False)
+
     assert {r.component: r.outcome for r in results} == dict.fromkeys(("tikv0", "tikv1"), Outcome.COMPLETE), results
     assert {two.read_status("tikv0"), two.read_status("tikv1")} == {"running"}
 
@@ -56,10 +60,12 @@ async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineBe
     for target in ("tikv0", "tikv1"):
         await inject(session, "pause", target)
     two.second.signal(signal.SIGKILL)
-    results = {r.component: r for r in await session.operations.revert_all("enough", disarm=False)}
-    assert (results["tikv0"].outcome, results["tikv1"].outcome) == (Outcome.COMPLETE, Outcome.FAILED), results
+    results = {result.component: result for result in await session.operations.revert_all("enough", disarm=False)}
+    assert results["tikv0"].outcome == Outcome.COMPLETE, results
+    assert results["tikv1"].outcome == Outcome.FAILED, results
     assert "b: " in results["tikv1"].detail
     assert two.read_status("tikv0") == "running"
+
     await asyncio.to_thread(two.second.start)
     assert await session.wait_until(lambda: not session.view().active, TIMEOUT_S), session.view().active
     assert two.read_status("tikv1") == "running"
@@ -67,18 +73,19 @@ async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineBe
 
 async def test_frozen_engine_leaves_its_containers_unobserved(session: Session, two: TwoEngineBed) -> None:
     """No incident reports the unobserved containers as down."""
-    before = {i.id for i in session.view().incidents}
+    before = {incident.id for incident in session.view().incidents}
 
     def read_states() -> set[str]:
         containers = session.view().cluster.instances
         return {containers[name].state if name in containers else "unknown" for name in SECOND_HOST}
 
     assert await session.wait_until(lambda: read_states() == {"running"}, TIMEOUT_S), "the engine lists nothing"
+
     two.second.signal(signal.SIGSTOP)
     try:
         assert await session.wait_until(lambda: read_states() == {"unobservable"}, TIMEOUT_S)
         await asyncio.sleep(10)
-        assert not [i for i in session.view().incidents if i.id not in before]
+        assert not [incident for incident in session.view().incidents if incident.id not in before]
     finally:
         two.second.signal(signal.SIGCONT)
     assert await session.wait_until(lambda: read_states() == {"running"}, TIMEOUT_S)

@@ -1,4 +1,8 @@
-"""Test host failures: a full journal disk, a clock change, a corrupt database and a reboot."""
+"""Test host failures: a full journal disk, a clock change, a corrupt database and a reboot.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session. `sessions()` starts a console.
+"""
 
 from __future__ import annotations
 
@@ -32,11 +36,14 @@ async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, open_inj
     before = await bed.snapshot_service("tikv1")
     injection = await injector.inject_or_fail("pause", "tikv1")
     await fill_disk(injector)
+
     began = await bed.read_time()
     refused = await injector.inject("cpu", "tikv2")
     assert isinstance(refused, Refusal)
-    assert (refused.code, "full" in refused.reason) == ("NO_JOURNAL", True)
+    assert refused.code == "NO_JOURNAL"
+    assert "full" in refused.reason
     assert await bed.list_changes(began) == []
+
     (result,) = await injector.actor.revert_all("full", disarm=False)
     assert result.injection == injection.id
     assert result.outcome is Outcome.COMPLETE, result.detail
@@ -56,9 +63,9 @@ async def test_wall_clock_change_does_not_affect_expiry(
     assert injector.actor.list_due() == []
 
     async def is_due() -> bool:
-        return [i.id for i in injector.actor.list_due()] == [short.id]
+        return [injection.id for injection in injector.actor.list_due()] == [short.id]
 
-    await bed.wait_until(is_due, "the expiry", 10)
+    await bed.wait_until(is_due, "the expiry", seconds=10)
     (result,) = await injector.actor.revert_injections([short.id])
     assert result.outcome is Outcome.COMPLETE
 
@@ -69,7 +76,8 @@ async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Se
     home.mkdir()
     (home / "console.db").write_bytes(b"SQLite format 3\0" + b"\xff" * 8000)
     session = await sessions()
-    assert any("the journal was found damaged" in e.text for e in session.timeline.events)
+
+    assert any("the journal was found damaged" in event.text for event in session.timeline.events)
     assert "check the cluster" in session.view().disarmed
     kept = [p for p in home.iterdir() if p.name.startswith("console.db.") and not p.name.endswith(("-wal", "-shm"))]
     assert len(kept) == 1
@@ -86,6 +94,7 @@ async def test_reboot_makes_all_injections_due(bed: Bed, open_injector: Injector
     await db.close()
     after_reboot = await open_injector()
     await after_reboot.actor.refresh()
-    assert [i.id for i in after_reboot.actor.list_due()] == [injection.id]
+    assert [each.id for each in after_reboot.actor.list_due()] == [injection.id]
+
     await after_reboot.actor.revert_injections([injection.id])
     assert map_states(after_reboot.database) == {injection.id: InjectionState.REVERTED.value}

@@ -1,4 +1,8 @@
-"""Test the fault commands as a script uses them: exit codes, JSON output and watchdog reverts."""
+"""Test the fault commands as a script uses them: exit codes, JSON output and watchdog reverts.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`shell` runs `chaos-console` commands.
+"""
 
 from __future__ import annotations
 
@@ -23,35 +27,43 @@ from .shell import Shell
 async def test_watchdog_reverts_the_fault_of_an_inject_command(bed: Bed, shell: Shell) -> None:
     """`inject` exits immediately. The watchdog reverts the fault later, with no console running."""
     before = await bed.snapshot_service("tikv1")
-    done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "20", "--json")
-    assert done.code == ExitCode.OK, done.err
-    assert (done.data["kind"], done.data["target"], done.data["state"]) == ("pause", "tikv1", "verified")
-    assert done.data["containers"] == [bed.name("tikv1")]
+
+    injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "20", "--json")
+    assert injected.code == ExitCode.OK, injected.err
+    assert injected.data["kind"] == "pause"
+    assert injected.data["target"] == "tikv1"
+    assert injected.data["state"] == "verified"
+    assert injected.data["containers"] == [bed.name("tikv1")]
     assert (await bed.inspect("tikv1"))["State"]["Paused"]
+
     listed = await shell.run("injections", "--json")
-    assert (listed.code, [i["id"] for i in listed.data]) == (ExitCode.OK, [done.data["id"]])
+    assert listed.code == ExitCode.OK
+    assert [injection["id"] for injection in listed.data] == [injected.data["id"]]
     assert find_watchdog(shell.database) is not None
 
     async def is_reverted() -> bool:
-        return map_states(shell.database)[done.data["id"]] == "reverted"
+        return map_states(shell.database)[injected.data["id"]] == "reverted"
 
-    await bed.wait_until(is_reverted, "the watchdog", 60)
+    await bed.wait_until(is_reverted, "the watchdog", seconds=60)
     assert await bed.snapshot_service("tikv1") == before
-    assert list_steps(shell.database, done.data["id"])[-2:] == ["reverting", "reverted"]
-    reason = read_revert_reason(shell.database, done.data["id"])
+    assert list_steps(shell.database, injected.data["id"])[-2:] == ["reverting", "reverted"]
+    reason = read_revert_reason(shell.database, injected.data["id"])
     assert reason == "duration expired, so the watchdog reverts it"
-    gone = await shell.run("injections")
-    assert (gone.code, gone.out.strip()) == (ExitCode.OK, "no active faults")
+
+    listed_after = await shell.run("injections")
+    assert listed_after.code == ExitCode.OK
+    assert listed_after.out.strip() == "no active faults"
     audit = await shell.run("audit", "verify", "--json")
-    assert (audit.code, audit.data["intact"]) == (ExitCode.OK, True)
+    assert audit.code == ExitCode.OK
+    assert audit.data["intact"] is True
 
 
 @pytest.mark.thorough
 async def test_one_shot_fault_does_not_announce_auto_revert(shell: Shell) -> None:
-    done = await shell.run("inject", "restart", "tikv1", *shell.cluster_options)
-    assert done.code == ExitCode.OK, done.err
-    assert "restart on tikv1, done: " in done.out
-    assert "auto-reverts" not in done.out
+    injected = await shell.run("inject", "restart", "tikv1", *shell.cluster_options)
+    assert injected.code == ExitCode.OK, injected.err
+    assert "restart on tikv1, done: " in injected.out
+    assert "auto-reverts" not in injected.out
 
 
 @pytest.mark.thorough
@@ -64,8 +76,10 @@ async def test_watch_with_open_console_reverts_and_writes_no_recording(
         # The timeline is printed once the fault is in place.
         assert await watching.stdout.readline(), (await watching.stderr.read()).decode()
         assert (await bed.inspect("tikv1"))["State"]["Paused"]
+
         watching.terminate()
         _, stderr = await watching.communicate()
+
     assert "pause on tikv1: COMPLETE" in stderr.decode()
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
     assert list(record.parent.glob("*.jsonl")) == [record]
@@ -79,9 +93,9 @@ async def test_interrupted_watch_reports_its_revert(bed: Bed, shell: Shell) -> N
     async def is_paused() -> bool:
         return bool((await bed.inspect("tikv1"))["State"]["Paused"])
 
-    await bed.wait_until(is_paused, "the pause", 60)
+    await bed.wait_until(is_paused, "the pause", seconds=60)
     watching.send_signal(signal.SIGINT)
-    _, stderr = await asyncio.wait_for(watching.communicate(), 60)
+    _, stderr = await asyncio.wait_for(watching.communicate(), timeout=60)
     assert watching.returncode == ExitCode.INTERRUPTED, stderr.decode()
     assert "pause on tikv1: COMPLETE" in stderr.decode()
     assert not await is_paused()
@@ -91,6 +105,7 @@ async def test_interrupted_watch_reports_its_revert(bed: Bed, shell: Shell) -> N
 async def test_dry_run_and_refusal_keep_existing_fault(bed: Bed, shell: Shell) -> None:
     existing = await shell.run("inject", "pause", "tikv0", *shell.cluster_options, "--duration", "300", "--json")
     assert existing.code == ExitCode.OK, existing.err
+
     for code, args in (
         (ExitCode.USAGE, ["--dry-run", "--abort-if", "foo > 3"]),
         (ExitCode.REFUSED, ["--dry-run", "--abort-if", "errors > 5%"]),
@@ -107,45 +122,62 @@ async def test_dry_run_and_refusal_keep_existing_fault(bed: Bed, shell: Shell) -
 async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Shell) -> None:
     """`revert` reverts and disarms, `arm` with a reason allows `inject` again, and each has its exit code."""
     before = await bed.snapshot_service("pd1")
-    done = await shell.run("inject", "stop", "pd1", *shell.cluster_options, "--param", "grace=5", "--json")
-    assert done.code == ExitCode.OK, done.err
+    injected = await shell.run("inject", "stop", "pd1", *shell.cluster_options, "--param", "grace=5", "--json")
+    assert injected.code == ExitCode.OK, injected.err
     assert (await bed.inspect("pd1"))["State"]["Status"] == "exited"
+
+    # The active fault fails `status` and blocks a second fault.
     status = await shell.run("status", *shell.cluster_options, "--json")
     assert status.code == ExitCode.CHECK_FAILED
-    assert [i["id"] for i in status.data["injections"]] == [done.data["id"]]
-    again = await shell.run("inject", "kill", "pd1", *shell.cluster_options)
-    assert (again.code, "CONFLICT" in again.err) == (ExitCode.REFUSED, True)
+    assert [injection["id"] for injection in status.data["injections"]] == [injected.data["id"]]
+    conflicting = await shell.run("inject", "kill", "pd1", *shell.cluster_options)
+    assert conflicting.code == ExitCode.REFUSED
+    assert "CONFLICT" in conflicting.err
+
+    # `revert` restores the target and disarms the lab.
     revert = await shell.run("revert", "--json")
-    assert (revert.code, [r["outcome"] for r in revert.data]) == (ExitCode.OK, ["COMPLETE"])
+    assert revert.code == ExitCode.OK
+    assert [result["outcome"] for result in revert.data] == ["COMPLETE"]
     assert await bed.snapshot_service("pd1") == before
     refused = await shell.run("inject", "pause", "tikv1", *shell.cluster_options)
-    assert (refused.code, "DISARMED" in refused.err) == (ExitCode.REFUSED, True)
+    assert refused.code == ExitCode.REFUSED
+    assert "DISARMED" in refused.err
+
+    # `arm` requires a reason, and can be repeated.
     assert (await shell.run("arm", " ")).code == ExitCode.USAGE
     assert (await shell.run("arm", "seen to")).code == ExitCode.OK
     assert (await shell.run("arm", "seen to")).out.strip() == "no lab is disarmed"
-    dry = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--dry-run", "--json")
-    assert (dry.code, dry.data["refused"], dry.data["targets"]) == (ExitCode.OK, None, [bed.name("tikv1")])
-    nothing = await shell.run("revert")
-    assert (nothing.code, nothing.out.strip()) == (ExitCode.OK, "no active faults")
+
+    # Injection is allowed again. A dry run leaves nothing to revert.
+    dry_run = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--dry-run", "--json")
+    assert dry_run.code == ExitCode.OK
+    assert dry_run.data["refused"] is None
+    assert dry_run.data["targets"] == [bed.name("tikv1")]
+    idle_revert = await shell.run("revert")
+    assert idle_revert.code == ExitCode.OK
+    assert idle_revert.out.strip() == "no active faults"
 
 
 @pytest.mark.thorough
 async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: Shell) -> None:
     faults = await shell.run("faults", *shell.cluster_options, "--json")
     assert faults.code == ExitCode.OK, faults.err
-    assert {f["kind"] for f in faults.data} == {
+    assert {fault["kind"] for fault in faults.data} == {
         *ALL_KINDS,
         *DockerPlatform().missing,
         game_master.GAME_MASTER_SPEC.kind,
     }
-    assert all(f["available"] or f["reason"] for f in faults.data)
+    assert all(fault["available"] or fault["reason"] for fault in faults.data)
+
     status = await shell.run("status", *shell.cluster_options, "--wait", "30", "--json", module=unhurried.MODULE_NAME)
-    assert (status.code, status.data["level"]) == (ExitCode.OK, "GREEN"), status.out
+    assert status.code == ExitCode.OK, status.out
+    assert status.data["level"] == "GREEN", status.out
     assert sorted(status.data["stores"]) == ["tikv0", "tikv1", "tikv2"]
-    assert {s["pd"] for s in status.data["stores"].values()} == {"Up"}
-    members = (await shell.run("status", *shell.cluster_options)).out
-    assert "pd0" in members
-    assert "tikv2" in members
+    assert {store["pd"] for store in status.data["stores"].values()} == {"Up"}
+
+    status_text = (await shell.run("status", *shell.cluster_options)).out
+    assert "pd0" in status_text
+    assert "tikv2" in status_text
 
 
 @pytest.mark.thorough
@@ -165,8 +197,10 @@ async def test_exit_codes_for_bad_usage_refusal_and_missing_cluster(bed: Bed, sh
     began = await bed.read_time()
     for code, message, args in cases:
         result = await shell.run(*args)
-        assert (result.code, message in result.err) == (code, True), (args, result)
+        assert result.code == code, (args, result)
+        assert message in result.err, (args, result)
         assert result.err.strip().count("\n") == 0
+
     assert await bed.list_changes(began) == []
 
 
@@ -176,8 +210,11 @@ async def test_failed_revert_exits_with_4_and_stays_listed(bed: Bed, shell: Shel
     second = await bed.add_network()
     await bed.run_docker("network", "connect", second, bed.name("tikv1"))
     assert (await shell.run("inject", "partition", "tikv1", *shell.cluster_options)).code == ExitCode.OK
+
     await bed.remove_network(second)
     revert = await shell.run("revert", "--json")
-    assert (revert.code, [r["outcome"] for r in revert.data]) == (ExitCode.ROLLBACK, ["FAILED"])
+    assert revert.code == ExitCode.ROLLBACK
+    assert [result["outcome"] for result in revert.data] == ["FAILED"]
+
     listed = await shell.run("injections", "--json")
-    assert [i["state"] for i in listed.data] == ["failed"]
+    assert [injection["state"] for injection in listed.data] == ["failed"]

@@ -1,4 +1,8 @@
-"""Test composite faults: rolling restart, quorum loss and game master."""
+"""Test composite faults: rolling restart, quorum loss and game master.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session. `sessions()` starts a console.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +22,20 @@ async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, open_injector
     """The stores restart in order, and at most one is down at a time."""
     injector = await open_injector()
     services = ("tikv0", "tikv1", "tikv2")
-    before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in services}
+    before = {service: (await bed.inspect(service))["State"]["StartedAt"] for service in services}
     began = await bed.read_time()
-    done = await injector.actor.inject(
+
+    injections = await injector.actor.inject(
         InjectionRequest("rolling-restart", "all-stores", {"grace": 1}), read_monitored_cluster
     )
-    assert not isinstance(done, Refusal), done
-    assert [i.component for i in done] == [*services]
-    after = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in services}
-    assert all(after[s] > before[s] for s in services)
-    steps = [c for c in await bed.list_changes(began) if c.split()[0] in ("die", "start")]
+
+    assert not isinstance(injections, Refusal), injections
+    assert [injection.component for injection in injections] == [*services]
+    after = {service: (await bed.inspect(service))["State"]["StartedAt"] for service in services}
+    assert all(after[service] > before[service] for service in services)
+
+    # Replay the engine events to count the stores that are down at each moment.
+    steps = [change for change in await bed.list_changes(began) if change.split()[0] in ("die", "start")]
     down: set[str] = set()
     for step in steps:
         action, name = step.split()
@@ -45,23 +53,26 @@ async def test_rolling_restart_stops_while_the_clients_stall(
     timeout_s = 30.0 if bed.kind == "real" else 5.0  # the store itself has to recover within it
 
     async def read_stuck_client(_: object) -> list[Summary]:
-        return [Summary(10.0, 1000), Summary(20.0, 2000)]
+        return [Summary(seconds=10.0, operations=1000), Summary(seconds=20.0, operations=2000)]
 
     monkeypatch.setattr(process, "read_summaries", read_stuck_client)
     monkeypatch.setattr(process, "RECOVERY_TIMEOUT_S", timeout_s)
-    skipped = {s: await bed.snapshot_service(s) for s in ("tikv1", "tikv2")}
-    before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in ("tikv0", *skipped)}
+    skipped = {service: await bed.snapshot_service(service) for service in ("tikv1", "tikv2")}
+    before = {service: (await bed.inspect(service))["State"]["StartedAt"] for service in ("tikv0", *skipped)}
     began = await bed.read_time()
+
     refused = await injector.inject("rolling-restart", "all-stores", grace=1)
+
     assert isinstance(refused, Refusal)
     reason = "throughput is 0 ops/s (baseline 100)"
     assert f"tikv0 has not recovered within {timeout_s:g}s: {reason}" in refused.reason
     assert "tikv1, tikv2: skipped" in refused.reason
-    assert {s: await bed.snapshot_service(s) for s in skipped} == skipped
-    after = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in before}
-    assert [s for s in before if after[s] != before[s]] == ["tikv0"]
+
+    assert {service: await bed.snapshot_service(service) for service in skipped} == skipped
+    after = {service: (await bed.inspect(service))["State"]["StartedAt"] for service in before}
+    assert [service for service in before if after[service] != before[service]] == ["tikv0"]
     if bed.kind != "real":  # a real engine remembers its last 256 events only
-        died = [c for c in await bed.list_changes(began) if c.startswith("die ")]
+        died = [change for change in await bed.list_changes(began) if change.startswith("die ")]
         assert died == [f"die {bed.name('tikv0')}"]
 
 
@@ -72,8 +83,8 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
     async def read_start(service: str) -> str:
         return str((await bed.inspect(service))["State"]["StartedAt"])
 
-    before = {s: await read_start(s) for s in ("tikv0", "tikv1", "ycsb")}
-    summaries = [Summary(0.0, 0)]
+    before = {each: await read_start(each) for each in ("tikv0", "tikv1", "ycsb")}
+    summaries = [Summary(seconds=0.0, operations=0)]
 
     async def read_old_client(_: object) -> list[Summary]:
         """Report 100 ops/s, but only 6 from tikv0's restart until the client's own restart."""
@@ -84,11 +95,14 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
 
     monkeypatch.setattr(process, "read_summaries", read_old_client)
     monkeypatch.setattr(process, "MIN_STUCK_S", 0.0)
+
     request = InjectionRequest("rolling-restart", "tikv0,tikv1", {"grace": 1})
-    done = await injector.actor.inject(request, read_monitored_cluster)
-    assert not isinstance(done, Refusal), done
-    assert [s for s in before if await read_start(s) == before[s]] == []
-    assert "did not reconnect and was restarted" in repr(done[0])
+    injections = await injector.actor.inject(request, read_monitored_cluster)
+
+    assert not isinstance(injections, Refusal), injections
+    for service, started_at in before.items():
+        assert await read_start(service) != started_at, f"{service} was not restarted"
+    assert "did not reconnect and was restarted" in repr(injections[0])
 
 
 @pytest.mark.thorough
@@ -96,26 +110,28 @@ async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, open_inje
     """Quorum loss must be requested, allowed and within the blast radius. All targets are reverted."""
     narrow, wide = await open_injector(), await open_injector(limit=2)
 
-    async def inject_quorum_loss(injector: object, target: str, allow: bool) -> object:
-        request = InjectionRequest("quorum-loss", target, {}, 60, allow_quorum_loss=allow)
-        return await injector.actor.inject(request, read_monitored_cluster)  # type: ignore[attr-defined]
+    async def inject_quorum_loss(injector: Injector, target: str, allow: bool) -> object:
+        request = InjectionRequest("quorum-loss", target, duration_s=60, allow_quorum_loss=allow)
+        return await injector.actor.inject(request, read_monitored_cluster)
 
-    for injector, target, allow, code in (
-        (wide, "majority", False, "QUORUM"),
-        (narrow, "majority", True, "BLAST_RADIUS"),
-        (wide, "pd1", True, "WRONG_TARGET"),
-    ):
-        refused = await inject_quorum_loss(injector, target, allow)
-        assert isinstance(refused, Refusal)
-        assert refused.code == code
-    snapshots = {s: await bed.snapshot_service(s) for s in ("pd0", "pd1", "pd2")}
-    done = await inject_quorum_loss(wide, "majority", allow=True)
-    assert not isinstance(done, Refusal), done
-    states = [(await bed.inspect(s))["State"]["Status"] for s in ("pd0", "pd1", "pd2")]
+    not_allowed = await inject_quorum_loss(wide, "majority", allow=False)
+    over_limit = await inject_quorum_loss(narrow, "majority", allow=True)
+    single_member = await inject_quorum_loss(wide, "pd1", allow=True)
+    assert all(isinstance(result, Refusal) for result in (not_allowed, over_limit, single_member))
+    assert not_allowed.code == "QUORUM"
+    assert over_limit.code == "BLAST_RADIUS"
+    assert single_member.code == "WRONG_TARGET"
+
+    snapshots = {service: await bed.snapshot_service(service) for service in ("pd0", "pd1", "pd2")}
+    injections = await inject_quorum_loss(wide, "majority", allow=True)
+    assert not isinstance(injections, Refusal), injections
+
+    states = [(await bed.inspect(service))["State"]["Status"] for service in ("pd0", "pd1", "pd2")]
     assert sorted(states) == ["paused", "paused", "running"]
+
     results = await wide.actor.revert_all("enough", disarm=False)
-    assert [r.outcome for r in results] == [Outcome.COMPLETE] * 2, results
-    assert {s: await bed.snapshot_service(s) for s in snapshots} == snapshots
+    assert [result.outcome for result in results] == [Outcome.COMPLETE] * 2, results
+    assert {service: await bed.snapshot_service(service) for service in snapshots} == snapshots
 
 
 @pytest.mark.thorough
@@ -123,19 +139,26 @@ async def test_game_master_hides_the_fault_until_its_revert(bed: Bed, sessions: 
     """No view, event or response reveals the fault until it is reverted."""
     session = await sessions(seed=7)
     assert await session.wait_until(
-        lambda: bool(session.view().cluster.instances and session.view().cluster.leader), 20
+        lambda: bool(session.view().cluster.instances and session.view().cluster.leader), seconds=20
     )
     await session.operations.check_availability()
     earlier_event_count = len(session.timeline.events)
-    done = await session.operations.inject(InjectionRequest("game-master", "random", duration_s=60))
-    assert not isinstance(done, Refusal), done
+
+    injections = await session.operations.inject(InjectionRequest("game-master", "random", duration_s=60))
+    assert not isinstance(injections, Refusal), injections
+
+    # Only the actor knows the real fault.
     (real,) = session.resources.actor.live  # type: ignore[union-attr]
     (shown,) = session.view().active
-    assert (done[0].kind, shown.kind, shown.component) == ("hidden", "hidden", "hidden")
-    assert real.component not in repr((done, shown, session.view().latest_record))
+    assert injections[0].kind == "hidden"
+    assert shown.kind == "hidden"
+    assert shown.component == "hidden"
+    assert real.component not in repr((injections, shown, session.view().latest_record))
     operator_events = [e.text for e in session.timeline.events[earlier_event_count:] if e.source == "operator"]
     assert operator_events
-    assert not any(real.kind in t or real.component in t for t in operator_events)
+    assert not any(real.kind in text or real.component in text for text in operator_events)
+
+    # The revert reveals it.
     await session.operations.revert(real.id)
-    assert f"hidden fault: {real.kind} on {real.component}" in [e.text for e in session.timeline.events]
+    assert f"hidden fault: {real.kind} on {real.component}" in [event.text for event in session.timeline.events]
     assert session.view().injections[-1].kind == real.kind

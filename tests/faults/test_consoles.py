@@ -1,4 +1,8 @@
-"""Test the console lifecycle: fault expiry, the lab lease, revert on exit and the shared kill switch."""
+"""Test the console lifecycle: fault expiry, the lab lease, revert on exit and the shared kill switch.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`shell` runs `chaos-console` commands.
+"""
 
 from __future__ import annotations
 
@@ -36,9 +40,9 @@ async def test_fault_expires_automatically(bed: Bed, sessions: Sessions, kind: s
 
     await bed.wait_until(is_reverted, "the end of the injection")
     assert await bed.snapshot_service(target) == before
-    texts = [e.text for e in session.view().timeline]
+    texts = [event.text for event in session.view().timeline]
     assert f"{injection.kind} on {injection.component} expired" in texts
-    assert any(": COMPLETE, reverted" in t for t in texts)
+    assert any(": COMPLETE, reverted" in text for text in texts)
 
 
 async def _do_nothing(session: Session) -> None:
@@ -61,17 +65,18 @@ async def test_journal_records_the_revert_reason(
 ) -> None:
     session = await sessions()
     await wait_until_observed(session)
-    done = await session.operations.inject(InjectionRequest("pause", "tikv1", **options))
-    assert not isinstance(done, Refusal), done
+    injections = await session.operations.inject(InjectionRequest("pause", "tikv1", **options))
+    assert not isinstance(injections, Refusal), injections
     assert session.resources.recording is not None
+
     database = session.resources.recording.path.parents[1] / "console.db"
     await end(session)
 
     async def is_reverted() -> bool:
-        return map_states(database)[done[0].id] == "reverted"
+        return map_states(database)[injections[0].id] == "reverted"
 
     await bed.wait_until(is_reverted, "the revert")
-    assert read_revert_reason(database, done[0].id).startswith(reason)
+    assert read_revert_reason(database, injections[0].id).startswith(reason)
 
 
 @pytest.mark.thorough
@@ -83,20 +88,26 @@ async def test_second_console_is_read_only(bed: Bed, sessions: Sessions) -> None
     assert view.read_only
     assert first.resources.actor is not None
     assert first.resources.actor.policy.owner in view.read_only_reason
+
+    # The second console cannot inject.
     await asyncio.gather(wait_until_observed(first), wait_until_observed(second))
     began = await bed.read_time()
     refused = await second.operations.inject(InjectionRequest("pause", "tikv1"))
     assert isinstance(refused, Refusal)
     assert refused.code == "READ_ONLY"
     assert await bed.list_changes(began) == []
+
+    # It sees the first console's fault, and does not revert it on exit.
     injection = await inject_or_fail(first, "pause", "tikv1")
 
     async def is_known() -> bool:
-        return injection.id in {i.id for i in second.view().active}
+        return injection.id in {each.id for each in second.view().active}
 
     await bed.wait_until(is_known, "the first console's injection on the second")
     await second.close("only looking")
     assert (await bed.inspect("tikv1"))["State"]["Paused"], "a read-only console reverted another console's fault"
+
+    # Closing the first console releases the lab.
     await first.close("done")
     third = await sessions(record=False)
     assert not third.view().read_only
@@ -107,14 +118,16 @@ async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Ses
     """After `:detach` the next console finds the fault and can revert it."""
     first = await sessions()
     await wait_until_observed(first)
-    injection = await inject_or_fail(first, "pause", "tikv1", 60)
+    injection = await inject_or_fail(first, "pause", "tikv1", seconds=60)
     is_detached, message = await first.operations.detach()
     assert is_detached
     assert message.startswith("still active: pause on tikv1; auto-revert within ")
     assert await first.close("quit") == ()
     assert (await bed.inspect("tikv1"))["State"]["Paused"]
+
     second = await sessions(record=False)
-    assert [i.id for i in second.view().active] == [injection.id]
+    assert [each.id for each in second.view().active] == [injection.id]
+
     await second.operations.revert_all("enough")
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
 
@@ -124,7 +137,9 @@ async def test_refusal_names_the_owner_of_the_lab(bed: Bed, sessions: Sessions, 
     """The message gives the process that holds the lease, its owner and the next step."""
     await sessions(record=False)
     refused = await shell.run("experiment", "rehearse", "tier-client", *shell.cluster_options)
-    assert (refused.code, refused.out) == (ExitCode.REFUSED, "")
+
+    assert refused.code == ExitCode.REFUSED
+    assert refused.out == ""
     (line,) = refused.err.strip().splitlines()
     assert line.startswith("chaos-console: READ_ONLY: this lab is locked by console ")
     for message in (f"(process {os.getpid()} of ", "`q` in that console", "`chaos-console revert`"):
@@ -139,7 +154,8 @@ async def test_closing_the_session_reverts_its_faults(bed: Bed, sessions: Sessio
     before = await bed.snapshot_service("pd1")
     await inject_or_fail(session, "kill", "pd1")
     results = await session.close("quit")
-    assert [r.outcome.value for r in results] == ["COMPLETE"]
+
+    assert [result.outcome.value for result in results] == ["COMPLETE"]
     assert await bed.snapshot_service("pd1") == before
     assert await session.close("quit again") == results
 
@@ -163,20 +179,18 @@ async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions
     await first.operations.revert_all("too loud")
     assert (await bed.inspect("tikv0"))["State"]["Status"] == "running"
 
-    async def wait_for_kill_switch(engaged: bool) -> Any:
-        await bed.wait_until(
-            lambda: _is_same(bool(second.view().disarmed), engaged), "the kill switch on the other console"
-        )
+    async def wait_for_kill_switch(engaged: bool) -> None:
+        async def has_propagated() -> bool:
+            return bool(second.view().disarmed) == engaged
+
+        await bed.wait_until(has_propagated, "the kill switch on the other console")
 
     await wait_for_kill_switch(engaged=True)
     assert "too loud" in second.view().disarmed
     assert await first.operations.arm("quiet now") is None
+
     await wait_for_kill_switch(engaged=False)
     await inject_or_fail(first, "pause", "tikv0")
-
-
-async def _is_same(one: bool, other: bool) -> bool:
-    return one == other
 
 
 @pytest.mark.thorough
@@ -187,4 +201,5 @@ async def test_injection_renews_expired_console_lease(sessions: Sessions) -> Non
     actor = session.resources.actor
     await actor.db.execute("UPDATE leases SET expires = 0 WHERE name = ?", (CONSOLE_LEASE,))
     await inject_or_fail(session, "pause", "tikv1")
+
     assert (await find_holder(actor.db, actor.lab.id, CONSOLE_LEASE)).alive

@@ -1,4 +1,7 @@
-"""Test that cgroup faults find the target's cgroup on each engine type, or are refused."""
+"""Test that cgroup faults find the target's cgroup on each engine type, or are refused.
+
+`injector` injects and reverts faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -46,9 +49,13 @@ async def test_target_cgroup_is_found(
 ) -> None:
     patch_engine(injector, monkeypatch, info, parent)
     lab = injector.actor.lab
-    assert [(await KINDS[kind].check_availability(lab)).ok for kind in ("cpu-stress", "disk-slow")] == [True, True]
-    target = next(c for c in await lab.list_instances() if c.service == "tikv1")
-    undo = await KINDS["cpu-stress"].plan(lab, target, InjectionSpec("test", {"workers": 2}, 60))
+
+    for kind in ("cpu-stress", "disk-slow"):
+        availability = await KINDS[kind].check_availability(lab)
+        assert availability.ok
+
+    target = next(instance for instance in await lab.list_instances() if instance.service == "tikv1")
+    undo = await KINDS["cpu-stress"].plan(lab, target, InjectionSpec("test", {"workers": 2}, duration_s=60))
     assert undo.get("members") == (procs_file and procs_file.format(target.id))
 
 

@@ -1,4 +1,7 @@
-"""Test that one correlation ID links a request's entries in the audit log and the console log."""
+"""Test that one correlation ID links a request's entries in the audit log and the console log.
+
+`sessions()` starts a console.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +41,7 @@ async def test_correlation_id_links_intent_injection_and_revert(
     root = logging.getLogger("console")
     root.addHandler(log)
     root.setLevel(logging.INFO)
+
     try:
         session = await sessions()
         await wait_until_observed(session)
@@ -51,12 +55,16 @@ async def test_correlation_id_links_intent_injection_and_revert(
         root.removeHandler(log)
         root.setLevel(logging.NOTSET)
         read_login.cache_clear()
+
+    # Each request has its own ID in the audit log.
     rows = await audit.read_rows(session.resources.database)
-    id_by_action = {r.action: json.loads(r.data).get("correlation") for r in rows}
+    id_by_action = {row.action: json.loads(row.data).get("correlation") for row in rows}
     assert {"session", "inject", "revert", "refused", "disarm", "arm", "note"} <= set(id_by_action)
     assert id_by_action["inject"] == id_by_action["revert"], "the revert is correlated with its injection"
     assert len({id_by_action[a] for a in ("inject", "refused", "disarm", "arm")}) == 4
     assert json.loads(rows[0].data)["login"]["ssh"] == "10.0.0.7 50000 10.0.0.1 22"
+
+    # The console log uses the same ID.
     messages = [e["message"] for e in log.entries if e.get("correlation") == id_by_action["inject"]]
     for part in ("engine: pause ", "engine: unpause ", f"injected {first.id}", f"reverted {first.id}: COMPLETE"):
         assert any(part in line for line in messages), (part, messages)

@@ -2,6 +2,9 @@
 
 The seed in each test ID selects the steps and fault types. Set CHAOS_SEED to repeat a run, or CHAOS_CRASH=all to run
 every combination.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`shell` runs `chaos-console` commands.
 """
 
 from __future__ import annotations
@@ -25,23 +28,29 @@ def name_case(case: Case) -> str:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("case", draw_crashes(6), ids=name_case)
+@pytest.mark.parametrize("case", draw_crashes(count=6), ids=name_case)
 async def test_next_start_reverts_the_fault(bed: Bed, sessions: Sessions, tmp_path: Path, case: Case) -> None:
     """The console is killed at one step without a watchdog; then another is started."""
     shell = Shell(bed, tmp_path / "state")
-    before = await snapshot_cluster(bed, case[0])
+    kind, _role, _step = case
+    before = await snapshot_cluster(bed, kind)
+
     await crash_console(bed, shell, case, watched=False)
     console = await sessions(record=False)
     await wait_until_reverted(bed, shell)
     await console.close("seen")  # so that helpers of the new console do not count as leftovers of the dead one
-    await wait_until_restored(bed, case[0], before)
+
+    await wait_until_restored(bed, kind, before)
 
 
-@parametrize_first_quick("case", draw_crashes(2, watched=True), ids=name_case)
+@parametrize_first_quick("case", draw_crashes(count=2, watched=True), ids=name_case)
 async def test_watchdog_reverts_the_fault(bed: Bed, shell: Shell, case: Case) -> None:
     """The console is killed at one step, and no other is started."""
-    before = await snapshot_cluster(bed, case[0])
+    kind, _role, step = case
+    before = await snapshot_cluster(bed, kind)
+
     await crash_console(bed, shell, case, watched=True)
-    if case[2] != "intent":  # at that step there is neither a fault nor a watchdog yet
+
+    if step != "intent":  # at that step there is neither a fault nor a watchdog yet
         await wait_until_reverted(bed, shell)
-    await wait_until_restored(bed, case[0], before)
+    await wait_until_restored(bed, kind, before)

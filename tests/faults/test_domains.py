@@ -1,4 +1,7 @@
-"""A host or zone as one fault, through the real CLI and a simulated Docker engine."""
+"""A host or zone as one fault, through the real CLI and a simulated Docker engine.
+
+`shell` runs `chaos-console` commands.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ def list_broken_links(world: World) -> set[frozenset[str]]:
     return {
         frozenset(pair)
         for pair in combinations(servers, 2)
-        if not world.fabric.find_path(servers[pair[0]], servers[pair[1]], 20160).up
+        if not world.fabric.find_path(servers[pair[0]], servers[pair[1]], port=20160).up
     }
 
 
@@ -48,7 +51,8 @@ async def test_zone_needs_a_confirmation_that_is_audited(shell: Shell) -> None:
     assert "exceed-limit" in (await shell.run("audit", "list")).out
 
     second = await shell.run("inject", "latency", "zone:a", "--exceed-limit", *shell.cluster_options)
-    assert (second.code, "3 already faulted" in second.err) == (ExitCode.REFUSED, True)
+    assert second.code == ExitCode.REFUSED
+    assert "3 already faulted" in second.err
 
     reverted = await shell.run("revert", injected.data[1]["id"], "--json")
     assert {(each["target"], each["outcome"]) for each in reverted.data} == {(name, "COMPLETE") for name in ZONE_B}
@@ -57,7 +61,8 @@ async def test_zone_needs_a_confirmation_that_is_audited(shell: Shell) -> None:
 @pytest.mark.thorough
 async def test_confirmation_does_not_apply_to_other_selectors(shell: Shell) -> None:
     result = await shell.run("inject", "pause", "tikv1,tikv4", "--exceed-limit", *shell.cluster_options)
-    assert (result.code, "applies only to one host or zone" in result.err) == (ExitCode.USAGE, True)
+    assert result.code == ExitCode.USAGE
+    assert "applies only to one host or zone" in result.err
 
 
 @pytest.mark.thorough
@@ -73,6 +78,7 @@ async def test_quorum_guard_applies_to_a_zone(shell: Shell, confirmation: tuple[
 async def test_partitioned_zone_stays_connected_internally(bed: SimBed, shell: Shell) -> None:
     result = await shell.run("inject", "partition", "zone:b", "--exceed-limit", *shell.cluster_options)
     assert result.code == ExitCode.OK, result.err
+
     broken = await asyncio.to_thread(bed.server.call, list_broken_links)
     assert len(broken) == 3 * 6  # each of zone b's servers to each of the other six
     assert all(len(link & ZONE_B) == 1 for link in broken)

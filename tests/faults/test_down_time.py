@@ -19,6 +19,8 @@ from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from tests.experiments.stored_runs import load_experiment
 
+DEFAULT_SETTINGS = ("30m0s", set())  # the result of `read_settings` on an unchanged cluster
+
 
 def read_settings(world: World) -> tuple[str, set[object]]:
     """Return PD's max-store-down-time, and all setting values that were changed on any store."""
@@ -44,10 +46,10 @@ def test_unsupported_down_time_is_refused_before_any_change(
 ) -> None:
     async def scenario() -> None:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=stores)) as session:
-            await session.wait_until(lambda: session.now() > 3, 10)
+            await session.wait_until(lambda: session.now() > 3, seconds=10)
             refusal = await session.operations.inject(InjectionRequest("stop", target, {"down_time": seconds}))
             assert refusal == Refusal("NOT_HERE", reason)
-            assert read_settings(get_world_lab(session).world) == ("30m0s", set())
+            assert read_settings(get_world_lab(session).world) == DEFAULT_SETTINGS
 
     run_in_virtual_time(scenario())
 
@@ -59,10 +61,10 @@ def test_tikv_older_than_7_4_is_refused(monkeypatch: pytest.MonkeyPatch, kind: s
 
     async def scenario() -> None:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4)) as session:
-            await session.wait_until(lambda: session.now() > 3, 10)
+            await session.wait_until(lambda: session.now() > 3, seconds=10)
             refusal = await session.operations.inject(InjectionRequest(kind, "tikv1", params))
             assert "this fault requires TiKV 7.4" in str(refusal)
-            assert read_settings(get_world_lab(session).world) == ("30m0s", set())
+            assert read_settings(get_world_lab(session).world) == DEFAULT_SETTINGS
 
     run_in_virtual_time(scenario())
 
@@ -73,13 +75,20 @@ def test_revert_does_not_modify_replaced_cluster(kind: str, params: dict) -> Non
     async def scenario() -> None:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4)) as session:
             lab = get_world_lab(session)
-            await session.wait_until(lambda: session.now() > 3, 10)
+            await session.wait_until(lambda: session.now() > 3, seconds=10)
             (injection,) = await session.operations.inject(InjectionRequest(kind, "tikv1", params))
             lab.world.pd.id += 1  # A new cluster ID means that the cluster was replaced.
-            before = read_settings(lab.world)[0], dict(lab.world.stores[1].config), await list_evicted_stores(lab)
+            down_time, _ = read_settings(lab.world)
+            store_config = dict(lab.world.stores[1].config)
+            evicted_stores = await list_evicted_stores(lab)
+
             (revert,) = await session.operations.revert_injections([injection.id], "the test")
-            assert (revert.outcome, "the cluster was replaced" in revert.detail) == (Outcome.COMPLETE, True)
-            assert before == (read_settings(lab.world)[0], lab.world.stores[1].config, await list_evicted_stores(lab))
+
+            assert revert.outcome == Outcome.COMPLETE
+            assert "the cluster was replaced" in revert.detail
+            assert read_settings(lab.world)[0] == down_time
+            assert lab.world.stores[1].config == store_config
+            assert await list_evicted_stores(lab) == evicted_stores
 
     run_in_virtual_time(scenario())
 
@@ -94,14 +103,16 @@ def test_revert_restores_previous_settings(monkeypatch: pytest.MonkeyPatch, is_t
         async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4)) as session:
             lab = get_world_lab(session)
             lab.world.pd.config.update_values({"schedule.max-store-down-time": "1h"})
-            await session.wait_until(lambda: session.now() > 3, 10)
-            done = await session.operations.inject(InjectionRequest("stop", "tikv1", {"down_time": 60}))
-            assert not isinstance(done, Refusal), done
+            await session.wait_until(lambda: session.now() > 3, seconds=10)
+
+            injections = await session.operations.inject(InjectionRequest("stop", "tikv1", {"down_time": 60}))
+            assert not isinstance(injections, Refusal), injections
             # The stores get max-peer-down-duration, and half of it as peer-stale-state-check-interval.
             assert read_settings(lab.world) == ("1m0s", {"60s", "30s"})
+
             if is_target_gone:
                 monkeypatch.setattr(get_platform(lab).kinds["stop"], "revert", lose_target)
-            (revert,) = await session.operations.revert_injections([done[0].id], "the test")
+            (revert,) = await session.operations.revert_injections([injections[0].id], "the test")
             assert revert.outcome is Outcome.COMPLETE
             assert read_settings(lab.world) == ("1h0m0s", {"10m", "5m"})
 
@@ -114,8 +125,9 @@ def test_replica_repair_experiment_is_confirmed(tmp_path: Path) -> None:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4, regions=8)) as session:
             assert session.resources.actor is not None
             experiment = load_experiment("domain-replica-repair")
-            run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda what, said: None)
+            run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
         # The stopped store had six replicas, and none is left to repair.
-        assert (run.status, run.effects.lost_replicas) == (Status.CONFIRMED, (6, 0)), run.why
+        assert run.status == Status.CONFIRMED, run.why
+        assert run.effects.lost_replicas == (6, 0), run.why
 
     run_in_virtual_time(scenario())

@@ -1,4 +1,8 @@
-"""Test that faults ended externally are detected, cleaned up and reported."""
+"""Test that faults ended externally are detected, cleaned up and reported.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +34,7 @@ async def test_external_docker_command_ends_fault_early(
 ) -> None:
     injection = await injector.inject_or_fail(kind, "tikv1")
     assert await revert_procedure.find_early_end(injector.actor.lab, injection) == ""
+
     await bed.run_docker(command, bed.name("tikv1"))
 
     async def is_due() -> bool:
@@ -52,5 +57,8 @@ async def test_watchdog_closes_externally_reverted_fault(open_injector: Injector
     actor = injector.actor
     injection = await injector.inject_or_fail("eviction", "tikv1")
     await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
-    assert await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), 60) == 1  # one revert
+
+    revert_count = await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), timeout=60)
+
+    assert revert_count == 1
     assert "ended early: it was reverted externally" in (await actor.journal.get(injection.id)).note

@@ -1,6 +1,8 @@
 """Test that active faults are reverted after an engine outage.
 
-The `behind` fixture is an actor that reaches the engine through a proxy. `behind.door.shut()` starts the outage.
+The `relayed` fixture is an actor that reaches the engine through a proxy. `relayed.proxy.shut()` starts the outage.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 """
 
 from __future__ import annotations
@@ -32,11 +34,13 @@ async def test_failed_revert_is_retried_until_the_engine_answers(
     actor = relayed.injector.actor
     before = await bed.snapshot_service(target)
     injection = await relayed.injector.inject_or_fail(kind, target)
+
     await relayed.proxy.shut()
     (result,) = await actor.revert_all("the kill switch", disarm=False)
     assert result.outcome is Outcome.FAILED
     assert map_states(relayed.injector.database) == {injection.id: "reverting"}
-    assert injection.id in {i.id for i in actor.live}
+    assert injection.id in {each.id for each in actor.live}
+
     await relayed.proxy.open()
     (result,) = await actor.revert_all("again", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
@@ -55,6 +59,7 @@ async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, relayed: 
     await asyncio.sleep(0.5)
     await relayed.proxy.open()
     (result,) = await reverting
+
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == before
 
@@ -74,13 +79,14 @@ async def test_watchdog_retries_until_engine_returns(bed: Bed, relayed: ActorBeh
     await bed.wait_until(has_begun, "the watchdog's first attempt")
     await asyncio.sleep(1)
     assert not watchdog.done()
+
     await relayed.proxy.open()
 
     async def is_reverted() -> bool:
         return map_states(relayed.injector.database)[injection.id] == "reverted"
 
-    await bed.wait_until(is_reverted, "the watchdog's success", 60)
-    await asyncio.wait_for(watchdog, 30)
+    await bed.wait_until(is_reverted, "the watchdog's success", seconds=60)
+    await asyncio.wait_for(watchdog, timeout=30)
     assert await bed.snapshot_service("tikv1") == before
 
 
@@ -90,6 +96,7 @@ async def test_injection_is_refused_without_an_engine(bed: Bed, relayed: ActorBe
     await relayed.injector.actor.list_availability()
     await relayed.proxy.shut()
     refused = await relayed.injector.inject("pause", "tikv1")
+
     assert isinstance(refused, Refusal)
     assert refused.code == "CANNOT_CHECK"
     assert map_states(relayed.injector.database) == {}
@@ -101,16 +108,20 @@ async def test_session_survives_an_engine_outage(bed: Bed, sessions: Sessions, t
     proxy = EngineProxy(bed.docker_host, tmp_path)
     await proxy.open()
     session = await sessions(address=proxy.url, record=False)
-    assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, 20)
+    assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, seconds=20)
     assert session.resources.actor is not None
     await session.resources.actor.list_availability()  # finished first: a helper could not be removed without an engine
+
     await proxy.shut()
-    assert await session.wait_until(lambda: not session.view().cluster.sources["docker"].ok, 20)
+    assert await session.wait_until(lambda: not session.view().cluster.sources["docker"].ok, seconds=20)
     refused = await session.operations.inject(InjectionRequest("pause", "tikv1"))
     assert isinstance(refused, Refusal)
+
     await proxy.open()
-    assert await session.wait_until(lambda: session.view().cluster.sources["docker"].ok, 30)
-    assert not isinstance(await session.operations.inject(InjectionRequest("pause", "tikv1")), Refusal)
+    assert await session.wait_until(lambda: session.view().cluster.sources["docker"].ok, seconds=30)
+    injections = await session.operations.inject(InjectionRequest("pause", "tikv1"))
+    assert not isinstance(injections, Refusal)
+
     await session.close("done")
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "running"
     await proxy.shut()

@@ -1,4 +1,8 @@
-"""Test the effect, revert and journal states of every fault type on every target role."""
+"""Test the effect, revert and journal states of every fault type on every target role.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +24,18 @@ JOURNAL_STEPS = ["intent", "applying", "applied", "verified", "reverting", "reve
 
 async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
     """Return the state of the target before the injection."""
-    defaults = {p.name: p.default for p in KINDS[kind].spec.params}
+    defaults = {param.name: param.default for param in KINDS[kind].spec.params}
     params = {**defaults, **bed.params.get(kind, {})}
     pd_state = await bed.read_pd_state() if KINDS[kind].spec.family == "control plane" else {}
-    return InjectedFault(bed, target, "", await bed.inspect(target), pd_state, await bed.read_time(), params)
+    return InjectedFault(
+        bed,
+        target,
+        injection="",
+        before=await bed.inspect(target),
+        reported=pd_state,
+        since=await bed.read_time(),
+        params=params,
+    )
 
 
 @parametrize_first_quick(("kind", "target"), CASES)
@@ -33,19 +45,23 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, injector: Injector, 
     # The targets run on the last host.
     availability = await injector.actor.check_availability(kind, injector.actor.lab.hosts[-1:])
     assert availability.ok == (kind not in bed.cannot), (availability, bed.cannot.get(kind))
-    before = await observe_before(bed, kind, target)
+    baseline = await observe_before(bed, kind, target)
     snapshot = await bed.snapshot_all()
+
+    # A fault that this cluster cannot support must be refused.
     if not availability.ok:
         await check_refusal(bed, injector, kind, target, "UNAVAILABLE", availability.reason)
         return
-    if kind == "memory" and not before.before["HostConfig"]["Memory"]:
+    if kind == "memory" and not baseline.before["HostConfig"]["Memory"]:
         await check_refusal(bed, injector, kind, target, "NOT_HERE", "no memory limit")
         return
     if kind == "scale-out" and len(injector.actor.lab.hosts) > 1:
         await check_refusal(bed, injector, kind, target, "NOT_HERE", "could not resolve the new store's name")
         return
-    injection = await injector.inject_or_fail(kind, target, **before.params)
-    assert await EFFECT_CHECKS[kind](replace(before, injection=injection.id))
+
+    # Inject, then check the effect and the journal.
+    injection = await injector.inject_or_fail(kind, target, **baseline.params)
+    assert await EFFECT_CHECKS[kind](replace(baseline, injection=injection.id))
     if kind in ("kill", "stop", "partition"):
         assert await bed.probe_port(target) in bed.lost_port
     if KINDS[kind].spec.momentary:
@@ -53,14 +69,16 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, injector: Injector, 
     else:
         assert list_steps(injector.database, injection.id) == JOURNAL_STEPS[:4]
         assert injection.state is InjectionState.VERIFIED
+
+    # Revert, then check that everything is restored.
     (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_all() == snapshot
     assert await bed.list_helpers() == []
     if target != "ycsb":
         assert await bed.probe_port(target) == 200
-    if before.reported:
-        assert await bed.read_pd_state() == before.reported
+    if baseline.reported:
+        assert await bed.read_pd_state() == baseline.reported
     if not KINDS[kind].spec.momentary:
         assert list_steps(injector.database, injection.id) == JOURNAL_STEPS
     assert not injector.actor.live
@@ -78,6 +96,7 @@ async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, injector: Inje
     snapshot = await bed.snapshot_service("tikv2")
     injection = await injector.inject_or_fail("stop", "tikv2", grace=1)
     assert (await bed.inspect("tikv2"))["State"]["ExitCode"] == 137  # 128 + SIGKILL
+
     (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv2") == snapshot
@@ -89,5 +108,7 @@ async def test_role_selects_its_container_at_injection(bed: Bed, injector: Injec
     injection = await injector.inject_or_fail("pause", "random")
     (target,) = injection.targets
     raw = await bed.inspect(target.service)
-    assert (raw["Id"], raw["State"]["StartedAt"]) == (target.container_id, target.started_at)
+
+    assert raw["Id"] == target.container_id
+    assert raw["State"]["StartedAt"] == target.started_at
     assert raw["State"]["Paused"]

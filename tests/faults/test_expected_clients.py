@@ -83,8 +83,11 @@ def test_impact_follows_from_the_fault_and_the_roles(kind: str, targets: str, ex
     assert predict(kind, targets) == expected
 
 
-def test_election_time_comes_from_the_remaining_stores_and_is_never_assumed() -> None:
+def test_election_time_comes_from_the_remaining_stores() -> None:
     assert predict("kill", "tikv0", build_cluster(ticks_s=(1, 0.2, 0.2))) == f"{ELECTIONS} (2–4s)"
+
+
+def test_unknown_election_time_is_omitted() -> None:
     assert predict("kill", "tikv0", build_cluster(ticks_s=(0, 0, 0))) == ELECTIONS
     assert predict("kill", "pd0", replace(build_cluster(), config={})) == f"expected: {PD_ELECTION}"
 
@@ -104,4 +107,8 @@ def test_a_limit_slows_clients_only_if_the_target_reaches_it() -> None:
 def test_stop_causes_an_election_on_older_stores(version: str, stalls: bool) -> None:
     cluster = build_cluster()
     stores = {name: replace(each, pd=replace(each.pd, version=version)) for name, each in cluster.stores.items()}
-    assert (predict("stop", "tikv1", replace(cluster, stores=stores)) == f"{ELECTIONS} (10–20s)") is stalls
+
+    impact = predict("stop", "tikv1", replace(cluster, stores=stores))
+
+    predicts_election = impact == f"{ELECTIONS} (10–20s)"
+    assert predicts_election is stalls

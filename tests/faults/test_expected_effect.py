@@ -58,12 +58,14 @@ def test_ineffective_default_suggests_effective_value(kind: str, message: str) -
 def test_no_value_is_offered_if_none_has_an_effect(kind: str, use: TargetUse) -> None:
     effect = predict_effect(FAULTS[kind], list_defaults(kind), use)
     assert "expect no effect at any value" in effect.text
-    assert (effect.is_felt, effect.offer) == (False, {})
+    assert effect.is_felt is False
+    assert effect.offer == {}
 
 
 def test_store_without_leaders_has_little_effect() -> None:
     effect = predict_effect(FAULTS["latency"], list_defaults("latency"), replace(IDLE, leads_nothing=True))
-    assert (effect.text, effect.is_felt) == ("tikv1 has no region leaders, so expect little client impact", False)
+    assert effect.text == "tikv1 has no region leaders, so expect little client impact"
+    assert effect.is_felt is False
 
 
 @pytest.mark.parametrize("kind", FAULTS)

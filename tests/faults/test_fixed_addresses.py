@@ -24,7 +24,7 @@ from console.tikv.address import resolve_component
 from console.tikv.command_line import list_advertised_addresses
 
 LAB = "scratch-abcdef"
-SPEC = InjectionSpec("test", {}, 60)
+SPEC = InjectionSpec("test", params={}, duration_s=60)
 
 
 class StubEngine:
@@ -84,7 +84,7 @@ async def build_lab(engine: StubEngine, stores: int = 1) -> list[InstanceFacts]:
     """Build or rebuild a lab, and return its servers: three PD members, then the stores."""
     spec = ScratchSpec(stores)
     ports = dict.fromkeys(spec.server_names, ServerPorts(1, 2))
-    record = ScratchRecord(LAB, "docker", spec, ports, {"pd": "pd", "tikv": "tikv"}, "")
+    record = ScratchRecord(LAB, "docker", spec, ports, {"pd": "pd", "tikv": "tikv"}, address="")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(scratch_host, "_open_engine", lambda _: contextlib.nullcontext(engine))
         await scratch_host.DockerScratchHost().destroy_servers(record)
@@ -95,30 +95,39 @@ async def build_lab(engine: StubEngine, stores: int = 1) -> list[InstanceFacts]:
 @pytest.mark.parametrize(
     ("quirks", "host"),
     [
-        ({}, "172.18.0.5"),
-        ({"subnet_conflicts": 2}, "172.20.0.5"),
-        ({"subnet_conflicts": 99}, "tikv0"),
-        ({"prefix_length": 27}, "172.18.0.5"),
-        ({"prefix_length": 28}, "tikv0"),
-        ({"has_ranges": False}, "tikv0"),
-        ({"refusal": "static ip is not supported"}, "tikv0"),
+        pytest.param({}, "172.18.0.5", id="default"),
+        pytest.param({"subnet_conflicts": 2}, "172.20.0.5", id="third subnet is free"),
+        pytest.param({"subnet_conflicts": 99}, "tikv0", id="no subnet is free"),
+        pytest.param({"prefix_length": 27}, "172.18.0.5", id="smallest subnet"),
+        pytest.param({"prefix_length": 28}, "tikv0", id="subnet too small"),
+        pytest.param({"has_ranges": False}, "tikv0", id="no IP ranges"),
+        pytest.param({"refusal": "static ip is not supported"}, "tikv0", id="no static IPs"),
     ],
 )
 async def test_lab_advertises_fixed_addresses_or_falls_back_to_names(quirks: dict[str, Any], host: str) -> None:
     engine = StubEngine(**quirks)
     servers = await build_lab(engine, MAX_STORES)
-    assert list_advertised_addresses(servers[3].command) == (f"{host}:20160", f"{host}:20180")
+
+    first_store = servers[3]
+    assert list_advertised_addresses(first_store.command) == (f"{host}:20160", f"{host}:20180")
+
+    uses_names = host == "tikv0"
     for server in servers:
         advertised_host = list_advertised_addresses(server.command)[0].partition(":")[0]
         assert resolve_component(advertised_host, servers) == server.service
-        assert (advertised_host == server.service) == (host == "tikv0")
-    assert await build_lab(engine, MAX_STORES) == servers
+        assert (advertised_host == server.service) == uses_names
+
+    rebuilt = await build_lab(engine, MAX_STORES)
+    assert rebuilt == servers
 
 
 async def test_lab_on_a_network_of_an_earlier_version_keeps_its_names() -> None:
     engine = StubEngine()
     await engine.create_network(LAB)
-    assert list_advertised_addresses((await build_lab(engine))[0].command) == ("pd0:2379",)
+
+    pd0, *_ = await build_lab(engine)
+
+    assert list_advertised_addresses(pd0.command) == ("pd0:2379",)
 
 
 async def test_unrelated_error_does_not_fall_back_to_names() -> None:
@@ -145,5 +154,5 @@ async def test_added_store_gets_unused_host(has_ranges: bool, host: str) -> None
     servers = await build_lab(engine)
     queries = SimpleNamespace(list_stores=AsyncMock(return_value=[{"addr": "172.18.0.6:20160"}]))
     lab = cast("DockerLab", SimpleNamespace(engine=engine, pd_queries=queries))
-    spec = InjectionSpec("test", {}, 60, others=tuple(servers))
+    spec = InjectionSpec("test", params={}, duration_s=60, others=tuple(servers))
     assert await scale_out._choose_host(lab, servers[-1], spec, LAB) == host

@@ -25,7 +25,7 @@ def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), *
     containers = tuple(build_container(n) for n in SERVICE_NAMES)
     base = GuardInput(
         fault=KINDS[kind].spec,
-        params={p.name: p.default for p in KINDS[kind].spec.params},
+        params={param.name: param.default for param in KINDS[kind].spec.params},
         duration_s=60,
         targets=tuple(container for container in containers if container.service in targets),
         selector=",".join(targets),
@@ -51,7 +51,7 @@ def change_container(situation: GuardInput, service: str, **more: object) -> Gua
     containers = tuple(
         replace(container, **more) if container.service == service else container for container in situation.instances
     )
-    wanted = {t.service for t in situation.targets}
+    wanted = {target.service for target in situation.targets}
     return replace(
         situation,
         instances=containers,
@@ -59,10 +59,9 @@ def change_container(situation: GuardInput, service: str, **more: object) -> Gua
     )
 
 
-def test_valid_request_is_allowed() -> None:
-    assert find_refusal(build_situation()) is None
-    assert find_refusal(build_situation("kill", ("pd0",))) is None
-    assert find_refusal(build_situation("client-paused", ("ycsb",))) is None
+@pytest.mark.parametrize(("kind", "target"), [("kill", "tikv1"), ("kill", "pd0"), ("client-paused", "ycsb")])
+def test_valid_request_is_allowed(kind: str, target: str) -> None:
+    assert find_refusal(build_situation(kind, targets=(target,))) is None
 
 
 REFUSED_SITUATIONS = {
@@ -90,34 +89,40 @@ REFUSED_SITUATIONS = {
 }
 
 
-def test_network_fault_on_shared_namespace_is_refused() -> None:
+@pytest.mark.parametrize("kind", ["flapping", "partition", "latency"])
+def test_network_fault_on_host_network_is_refused(kind: str) -> None:
     """With host networking, the fault would also drop the operator's SSH connection."""
-    for kind in ("flapping", "partition", "latency"):
-        host_refusal = find_refusal(change_container(build_situation(kind), "tikv1", network_mode="host"))
-        assert host_refusal is not None
-        assert "the entire host" in host_refusal.reason
-        shared_refusal = find_refusal(
-            change_container(build_situation(kind), "tikv1", network_mode="container:" + "pd1" * 8, networks={})
-        )
-        assert shared_refusal is not None
-        assert "shares a network namespace with pd1" in shared_refusal.reason
-    assert find_refusal(change_container(build_situation("kill"), "tikv1", network_mode="host")) is None
+    situation = change_container(build_situation(kind), "tikv1", network_mode="host")
+    assert "the entire host" in find_refusal(situation).reason
+
+
+@pytest.mark.parametrize("kind", ["flapping", "partition", "latency"])
+def test_network_fault_on_shared_namespace_is_refused(kind: str) -> None:
+    pd1_id = build_container("pd1").id
+    situation = change_container(build_situation(kind), "tikv1", network_mode=f"container:{pd1_id}", networks={})
+    assert "shares a network namespace with pd1" in find_refusal(situation).reason
+
+
+def test_kill_on_host_network_is_allowed() -> None:
+    situation = change_container(build_situation("kill"), "tikv1", network_mode="host")
+    assert find_refusal(situation) is None
 
 
 def test_leftover_container_does_not_count_against_quorum() -> None:
     """A store that never registered with PD holds no replicas."""
-    old = build_container("tikv9", running=False, state="exited")
+    leftover = build_container("tikv9", running=False, state="exited")
     base = build_situation()
-    known = {
-        n: Store(n, build_pd_store(i, f"{n}:20160", leaders=1, regions=1))
-        for i, n in enumerate(("tikv0", "tikv1", "tikv2"))
+    registered_stores = {
+        name: Store(name, build_pd_store(store_id, f"{name}:20160", leaders=1, regions=1))
+        for store_id, name in enumerate(("tikv0", "tikv1", "tikv2"))
     }
     containers = {
         container.service: Instance(container.name, container.service, container.role, container.state)
-        for container in (*base.instances, old)
+        for container in (*base.instances, leftover)
     }
-    cluster = replace(base.cluster, stores=known, instances=containers)
-    assert find_refusal(replace(base, instances=(*base.instances, old), cluster=cluster)) is None
+    cluster = replace(base.cluster, stores=registered_stores, instances=containers)
+
+    assert find_refusal(replace(base, instances=(*base.instances, leftover), cluster=cluster)) is None
 
 
 @pytest.mark.parametrize("code", REFUSAL_CODES)
@@ -130,18 +135,18 @@ def test_every_refusal_has_code_and_one_line_reason(code: str) -> None:
 
 
 def test_guard_rules_apply_in_a_fixed_order() -> None:
-    everything = change_container(
-        build_situation(
-            read_only="x", disarmed="y", duration_s=9999, live=(build_live_injection("tikv1", InjectionState.FAILED),),
-            availability=Availability(ok=False, reason="z"),
-        ),
-        "tikv1",
-        labels={},
-        running=False,
-    )  # fmt: skip
-    assert find_refusal_code(everything) == "READ_ONLY"
-    assert find_refusal_code(replace(everything, read_only="")) == "DISARMED"
-    assert find_refusal_code(replace(everything, read_only="", disarmed="")) == "NOT_ALLOWED"
+    breaks_many_rules = build_situation(
+        read_only="x",
+        disarmed="y",
+        duration_s=9999,
+        live=(build_live_injection("tikv1", InjectionState.FAILED),),
+        availability=Availability(ok=False, reason="z"),
+    )
+    situation = change_container(breaks_many_rules, "tikv1", labels={}, running=False)
+
+    assert find_refusal_code(situation) == "READ_ONLY"
+    assert find_refusal_code(replace(situation, read_only="")) == "DISARMED"
+    assert find_refusal_code(replace(situation, read_only="", disarmed="")) == "NOT_ALLOWED"
 
 
 @pytest.mark.parametrize("seconds", [0, -1, 600.5, float("nan"), float("inf")])
@@ -154,10 +159,8 @@ def test_600_seconds_is_allowed() -> None:
 
 
 def test_production_has_no_override() -> None:
-    assert (
-        find_refusal_code(replace(REFUSED_SITUATIONS["ENV_PRODUCTION"], limit=50, allow_quorum_loss=True))
-        == "ENV_PRODUCTION"
-    )
+    with_overrides = replace(REFUSED_SITUATIONS["ENV_PRODUCTION"], limit=50, allow_quorum_loss=True)
+    assert find_refusal_code(with_overrides) == "ENV_PRODUCTION"
 
 
 def test_monitoring_that_never_began_is_stale() -> None:
@@ -196,26 +199,30 @@ def test_unreachable_pd_member_counts_against_quorum() -> None:
 
 
 def test_allowed_quorum_loss_still_obeys_blast_radius() -> None:
-    two = build_situation("kill", ("tikv0", "tikv1"))
-    assert find_refusal_code(replace(two, allow_quorum_loss=True)) == "BLAST_RADIUS"
-    assert find_refusal(replace(two, allow_quorum_loss=True, limit=2)) is None
+    two_stores = build_situation("kill", ("tikv0", "tikv1"))
+    assert find_refusal_code(replace(two_stores, allow_quorum_loss=True)) == "BLAST_RADIUS"
+    assert find_refusal(replace(two_stores, allow_quorum_loss=True, limit=2)) is None
 
 
 def test_preview_counts_the_remaining_stores() -> None:
     assert describe_quorum_effect(build_situation()) == "2 of 3 stores remain; quorum holds"
+
+
+def test_preview_warns_of_pd_quorum_loss() -> None:
     assert "PD would lose quorum" in describe_quorum_effect(build_situation("kill", ("pd0", "pd1"), limit=5))
+
+
+def test_preview_of_a_client_fault_leaves_quorum_unaffected() -> None:
     assert describe_quorum_effect(build_situation("client-paused", ("ycsb",))) == "quorum is unaffected"
 
 
 @pytest.mark.parametrize("state_fields", [{"running": False, "state": "exited"}, {"paused": True, "state": "paused"}])
 def test_preview_counts_a_lost_store_once(state_fields: dict[str, object]) -> None:
-    assert (
-        describe_quorum_effect(change_container(build_situation("stop"), "tikv1", **state_fields))
-        == "2 of 3 stores remain; quorum holds"
-    )
-    assert "tikv0 is already down" in describe_quorum_effect(
-        change_container(build_situation("stop"), "tikv0", **state_fields)
-    )
+    target_down = change_container(build_situation("stop"), "tikv1", **state_fields)
+    other_store_down = change_container(build_situation("stop"), "tikv0", **state_fields)
+
+    assert describe_quorum_effect(target_down) == "2 of 3 stores remain; quorum holds"
+    assert "tikv0 is already down" in describe_quorum_effect(other_store_down)
 
 
 def test_preview_warns_of_an_allowed_quorum_loss() -> None:
@@ -239,40 +246,56 @@ def test_no_sequence_of_requests_gets_past_a_limit(requests: list[tuple[str, set
         situation = build_situation(kind, tuple(sorted(targets)), live=tuple(injected), limit=limit)
         for service in down:
             situation = change_container(situation, service, running=False, state="exited")
-        # One kind takes its targets in turn, one at a time, and the other counts as no target.
+        # A rolling restart affects one target at a time, and a background fault does not count toward the limit.
         if find_refusal(situation) is not None or situation.fault.one_by_one or situation.fault.is_background:
             continue
-        injected += [build_live_injection(t.service) for t in situation.targets]
-        down |= {t.service for t in situation.targets} if situation.fault.removes_target else set()
-        faulted = {t.container_id for i in injected for t in i.targets}
+
+        injected += [build_live_injection(target.service) for target in situation.targets]
+        down |= {target.service for target in situation.targets} if situation.fault.removes_target else set()
+
+        faulted = {target.container_id for injection in injected for target in injection.targets}
         assert len(faulted) <= limit
         assert len(faulted) == len(injected), "nothing carries two faults"
         assert sum(n.startswith("tikv") for n in down) <= 1
         assert sum(n.startswith("pd") for n in down) <= 1
 
 
+# Every store is Up, but region 7 has only two replicas left.
+TWO_REPLICAS = RegionPeers((RegionVoters(id=7, voters=frozenset(("tikv1", "tikv2"))),))
+UNREAD_REGIONS = RegionPeers(unread="1,000,000 regions lack a replica")
+
+
 def test_region_majority_counts_its_own_replicas() -> None:
-    """Every store is Up, but region 7 has only two replicas left."""
-    two_replicas = RegionPeers((RegionVoters(7, frozenset(("tikv1", "tikv2"))),))
-    refused = find_refusal(build_situation("kill", ("tikv1",), peers=two_replicas))
-    assert refused is not None
-    assert (refused.code, "region 7 would lose quorum" in refused.reason) == ("QUORUM", True)
-    assert "at most 0 of 2 may be lost" in describe_quorum_effect(
-        build_situation("kill", ("tikv1",), peers=two_replicas)
-    )
-    assert find_refusal(build_situation("kill", ("tikv0",), peers=two_replicas)) is None
-    assert find_refusal(build_situation("kill", ("tikv1",), peers=two_replicas, allow_quorum_loss=True)) is None
-    assert find_refusal(build_situation("cpu", ("tikv1",), peers=two_replicas)) is None, (
-        "no replica becomes unavailable"
-    )
+    situation = build_situation("kill", ("tikv1",), peers=TWO_REPLICAS)
+
+    refusal = find_refusal(situation)
+
+    assert refusal.code == "QUORUM"
+    assert "region 7 would lose quorum" in refusal.reason
+    assert "at most 0 of 2 may be lost" in describe_quorum_effect(situation)
 
 
 def test_unread_regions_count_as_under_replicated() -> None:
-    peers = RegionPeers(unread="1,000,000 regions lack a replica")
-    refused = find_refusal(build_situation("kill", ("tikv1",), peers=peers))
-    assert refused is not None
-    assert (refused.code, "1,000,000 regions" in refused.reason) == ("QUORUM", True)
-    assert find_refusal(build_situation("kill", ("pd1",), peers=peers)) is None, "PD holds no region"
+    refusal = find_refusal(build_situation("kill", ("tikv1",), peers=UNREAD_REGIONS))
+
+    assert refusal.code == "QUORUM"
+    assert "1,000,000 regions" in refusal.reason
+
+
+@pytest.mark.parametrize(
+    ("kind", "target", "peers"),
+    [
+        pytest.param("kill", "tikv0", TWO_REPLICAS, id="store without a replica"),
+        pytest.param("cpu", "tikv1", TWO_REPLICAS, id="replica stays available"),
+        pytest.param("kill", "pd1", UNREAD_REGIONS, id="PD holds no regions"),
+    ],
+)
+def test_fault_that_removes_no_replica_is_allowed(kind: str, target: str, peers: RegionPeers) -> None:
+    assert find_refusal(build_situation(kind, (target,), peers=peers)) is None
+
+
+@pytest.mark.parametrize("peers", [TWO_REPLICAS, UNREAD_REGIONS], ids=["two replicas", "unread regions"])
+def test_allowed_quorum_loss_overrides_under_replication(peers: RegionPeers) -> None:
     assert find_refusal(build_situation("kill", ("tikv1",), peers=peers, allow_quorum_loss=True)) is None
 
 
@@ -296,39 +319,67 @@ def test_member_that_never_started_counts_toward_quorum() -> None:
 
 
 FIVE_STORES = tuple(build_container(f"tikv{n}") for n in range(5))
-ONLY_FIRST_TWO = VoterRule(2, excluded=frozenset(("tikv2", "tikv3", "tikv4")))
+ONLY_FIRST_TWO = VoterRule(count=2, excluded=frozenset(("tikv2", "tikv3", "tikv4")))
+ONLY_LAST_THREE = VoterRule(count=3, excluded=frozenset(("tikv0", "tikv1")))
+
+
+def build_five_store_kill(placement: Placement, killed: int) -> GuardInput:
+    """Return a request to kill the first `killed` of five stores."""
+    return replace(build_situation(), instances=FIVE_STORES, targets=FIVE_STORES[:killed], limit=5, placement=placement)
 
 
 @pytest.mark.parametrize(
-    ("placement", "targets", "reason"),
+    ("placement", "killed", "reason"),
     [
-        (Placement.from_count(3), 2, "at most 1 of 3 may be lost"),
-        (Placement.from_count(5), 2, None),
-        (Placement.from_count(100), 3, "at most 2 of 5 may be lost"),
-        (Placement(((ONLY_FIRST_TWO,),)), 1, "at most 0 of 2 may be lost"),
-        (Placement(((VoterRule(5),), (VoterRule(1),))), 1, "at most 0 of 1 may be lost"),
-        (Placement(((VoterRule(3, excluded=frozenset(("tikv0", "tikv1"))),),)), 2, None),
-        (Placement.from_count(3, doubt="PD's placement rules cannot be read"), 1, "cannot be read"),
+        pytest.param(Placement.from_count(3), 2, "at most 1 of 3 may be lost", id="three replicas"),
+        pytest.param(Placement.from_count(100), 3, "at most 2 of 5 may be lost", id="more replicas than stores"),
+        pytest.param(Placement(((ONLY_FIRST_TWO,),)), 1, "at most 0 of 2 may be lost", id="voters on two stores"),
+        pytest.param(
+            Placement(((VoterRule(count=5),), (VoterRule(count=1),))),
+            1,
+            "at most 0 of 1 may be lost",
+            id="one range has one voter",
+        ),
+        pytest.param(
+            Placement.from_count(3, doubt="PD's placement rules cannot be read"),
+            1,
+            "cannot be read",
+            id="unknown rules",
+        ),
     ],
 )
-def test_majority_follows_the_voters_of_the_placement_rules(
-    placement: Placement, targets: int, reason: str | None
+def test_majority_follows_the_voters_of_the_placement_rules(placement: Placement, killed: int, reason: str) -> None:
+    refusal = find_refusal(build_five_store_kill(placement, killed))
+
+    assert refusal.code == "QUORUM"
+    assert reason in refusal.reason
+
+
+@pytest.mark.parametrize(
+    "placement", [Placement.from_count(5), Placement(((ONLY_LAST_THREE,),))], ids=["five replicas", "voters elsewhere"]
+)
+def test_two_stores_can_be_killed_if_a_voter_majority_remains(placement: Placement) -> None:
+    assert find_refusal(build_five_store_kill(placement, killed=2)) is None
+
+
+BACKGROUND_SHUFFLE = replace(build_live_injection("pd0"), kind="shuffle-leader")
+STORE_PAUSE = build_live_injection("tikv1")
+
+
+@pytest.mark.parametrize(
+    ("kind", "target", "live", "code"),
+    [
+        pytest.param("random-merge", "pd0", (BACKGROUND_SHUFFLE, STORE_PAUSE), None, id="second background fault"),
+        pytest.param("kill", "pd0", (BACKGROUND_SHUFFLE,), None, id="same target"),
+        pytest.param("kill", "tikv2", (BACKGROUND_SHUFFLE,), None, id="other target"),
+        pytest.param("shuffle-leader", "pd1", (BACKGROUND_SHUFFLE,), "CONFLICT", id="same background fault"),
+        pytest.param("kill", "pd1", (BACKGROUND_SHUFFLE, STORE_PAUSE), "BLAST_RADIUS", id="second regular fault"),
+    ],
+)
+def test_background_faults_can_overlap_one_other_fault(
+    kind: str, target: str, live: tuple[Injection, ...], code: str | None
 ) -> None:
-    situation = replace(
-        build_situation(), instances=FIVE_STORES, targets=FIVE_STORES[:targets], limit=5, placement=placement
-    )
-    refused = find_refusal(situation)
-    assert refused is None if reason is None else (refused.code, reason in refused.reason) == ("QUORUM", True)
-
-
-def test_background_faults_can_overlap_one_other_fault() -> None:
-    shuffling = replace(build_live_injection("pd0"), kind="shuffle-leader")
-    pause = build_live_injection("tikv1")
-    assert find_refusal_code(build_situation("random-merge", ("pd0",), live=(shuffling, pause))) is None
-    assert find_refusal_code(build_situation("kill", ("pd0",), live=(shuffling,))) is None
-    assert find_refusal_code(build_situation("kill", ("tikv2",), live=(shuffling,))) is None
-    assert find_refusal_code(build_situation("shuffle-leader", ("pd1",), live=(shuffling,))) == "CONFLICT"
-    assert find_refusal_code(build_situation("kill", ("pd1",), live=(shuffling, pause))) == "BLAST_RADIUS"
+    assert find_refusal_code(build_situation(kind, (target,), live=live)) == code
 
 
 def test_quorum_guard_applies_during_background_fault() -> None:
@@ -337,27 +388,33 @@ def test_quorum_guard_applies_during_background_fault() -> None:
     assert find_refusal_code(situation) == "QUORUM"
 
 
-@pytest.mark.parametrize(
-    ("targets", "live", "already"),
-    [(("tikv0", "tikv1"), (), ""), (("tikv1",), (build_live_injection("tikv0"),), " (1 already faulted)")],
-)
-def test_blast_radius_refusal_gives_the_total(targets: tuple[str, ...], live: object, already: str) -> None:
-    refusal = find_refusal(build_situation(targets=targets, live=live))
-    remedy = f"{'revert a fault, or ' if live else ''}raise `safety.limit` to 2 in the config file"
-    assert refusal.reason == f"2 targets would have a fault{already}; the limit is 1: {remedy}"
+def test_blast_radius_refusal_gives_the_total() -> None:
+    refusal = find_refusal(build_situation(targets=("tikv0", "tikv1")))
+    assert (
+        refusal.reason == "2 targets would have a fault; the limit is 1: raise `safety.limit` to 2 in the config file"
+    )
+
+
+def test_blast_radius_refusal_counts_active_faults() -> None:
+    refusal = find_refusal(build_situation(targets=("tikv1",), live=(build_live_injection("tikv0"),)))
+    assert refusal.reason == (
+        "2 targets would have a fault (1 already faulted); the limit is 1: "
+        "revert a fault, or raise `safety.limit` to 2 in the config file"
+    )
 
 
 @pytest.mark.parametrize(
     ("targets", "alongside", "code"),
     [
-        (("pd0",), ("tikv0",), None),
-        (("pd0",), (), "BLAST_RADIUS"),
-        (("pd0",), ("tikv2",), "BLAST_RADIUS"),  # the user saw a different fault
-        (("pd0", "tikv1"), ("tikv0",), "BLAST_RADIUS"),
-        (("tikv1",), ("tikv0",), "QUORUM"),  # although tikv0 still looks healthy
+        pytest.param(("pd0",), ("tikv0",), None, id="confirmed"),
+        pytest.param(("pd0",), (), "BLAST_RADIUS", id="not confirmed"),
+        pytest.param(("pd0",), ("tikv2",), "BLAST_RADIUS", id="stale"),  # the user saw a different fault
+        pytest.param(("pd0", "tikv1"), ("tikv0",), "BLAST_RADIUS", id="two more targets"),
+        pytest.param(("tikv1",), ("tikv0",), "QUORUM", id="second store"),  # although tikv0 still looks healthy
     ],
 )
 def test_confirmed_second_fault(targets: tuple[str, ...], alongside: tuple[str, ...], code: str | None) -> None:
+    """`alongside` lists the already faulted targets that the user saw when confirming."""
     live = (build_live_injection("tikv0"),)
     situation = build_situation("kill", targets, live=live, exceed_limit=True, alongside=alongside)
     assert find_refusal_code(situation) == code

@@ -1,4 +1,8 @@
-"""Test faults held by a helper container, which can revert them without a new container."""
+"""Test faults held by a helper container, which can revert them without a new container.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ async def inject_if_possible(bed: Bed, injector: Injector, kind: str, duration_s
         pytest.skip(f"{kind} cannot work on this engine: {availability.reason}")
     if kind == "memory" and not (await bed.inspect("tikv1"))["HostConfig"]["Memory"]:
         pytest.skip("the store has no memory limit")
-    defaults = {p.name: p.default for p in KINDS[kind].spec.params}
+    defaults = {param.name: param.default for param in KINDS[kind].spec.params}
     return (await injector.inject_or_fail(kind, "tikv1", duration_s, **{**defaults, **bed.params.get(kind, {})})).id
 
 
@@ -38,6 +42,7 @@ async def test_the_revert_needs_no_new_container(
     injection = await inject_if_possible(bed, injector, kind)
     monkeypatch.setattr(Engine, "create", refuse_creation)
     (result,) = await injector.actor.revert_injections([injection])
+
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == before
     assert await bed.list_helpers() == []
@@ -58,6 +63,7 @@ async def test_revert_trusts_the_log_of_an_expired_helper(
 
     await bed.wait_until(has_ended, "the end of the helper")
     assert await bed.snapshot_service("tikv1") == before
+
     monkeypatch.setattr(Engine, "create", refuse_creation)
     (result,) = await injector.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
@@ -72,6 +78,7 @@ async def test_new_helper_reverts_the_fault_of_a_killed_one(bed: Bed, injector: 
     injection = await inject_if_possible(bed, injector, kind)
     await bed.run_docker("kill", *await bed.list_helpers(injection))
     assert await bed.snapshot_service("tikv1") != before
+
     (result,) = await injector.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == before

@@ -1,4 +1,8 @@
-"""Test that the hottest store is selected by PD's request counts."""
+"""Test that the hottest store is selected by PD's request counts.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,8 @@ from .fixtures import Injector
 async def test_hottest_store_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, injector: Injector) -> None:
     hottest = await lab.pd_queries.find_hottest_store()
     assert hottest in STORES
-    done = await injector.inject_or_fail("pause", "hottest-store")
-    assert [t.service for t in done.targets] == [hottest]
+    injection = await injector.inject_or_fail("pause", "hottest-store")
+    assert [target.service for target in injection.targets] == [hottest]
     assert (await bed.inspect(hottest))["State"]["Paused"]
 
 
@@ -34,11 +38,13 @@ async def test_no_store_is_hottest_before_any_request(lab: DockerLab, monkeypatc
 @pytest.mark.parametrize(
     ("response", "rate_by_store"),
     [
-        ({"query-read-rate": {"1": 5, "2": 1}, "query-write-rate": {"2": 9}}, {1: 5, 2: 10}),
-        ({"query-read-rate": {"1": 0}, "bytes-read-rate": {"1": 7.5}}, {1: 7.5}),
-        ({"query-read-rate": {"x": 1, "1": "9", "2": float("inf")}}, {}),
-        ("panic", {}),
-        (None, {}),
+        pytest.param(
+            {"query-read-rate": {"1": 5, "2": 1}, "query-write-rate": {"2": 9}}, {1: 5, 2: 10}, id="reads plus writes"
+        ),
+        pytest.param({"query-read-rate": {"1": 0}, "bytes-read-rate": {"1": 7.5}}, {1: 7.5}, id="bytes as fallback"),
+        pytest.param({"query-read-rate": {"x": 1, "1": "9", "2": float("inf")}}, {}, id="invalid values"),
+        pytest.param("panic", {}, id="not an object"),
+        pytest.param(None, {}, id="no body"),
     ],
 )
 def test_flow_prefers_requests_to_bytes(response: object, rate_by_store: dict[int, float]) -> None:

@@ -105,13 +105,17 @@ async def test_an_unsuitable_engine_is_refused_before_any_download(info, message
     monkeypatch.setattr(scratch_host, "_open_engine", lambda _: contextlib.nullcontext(engine))
     request = ScratchRequest(ScratchSpec(version="8.5.5"), "docker", needs_host_access="MemTotal" not in info)
     with pytest.raises(EngineError, match=message):
-        await scratch_labs.start_lab(request, print, 60)
+        await scratch_labs.start_lab(request, print, timeout_s=60)
     assert engine.pulled == []
 
 
 def test_a_custom_image_on_a_small_engine_is_only_a_warning():
     budget = preflight.build_budget({"MemTotal": 4096 * MIB})
     assert preflight.check_memory(budget, 7168 * MIB, "tikv-stripped").startswith("warning:")
+
+
+def test_lab_that_fits_in_memory_gets_no_warning():
+    budget = preflight.build_budget({"MemTotal": 4096 * MIB})
     assert preflight.check_memory(budget, 3072 * MIB, "pingcap/tikv:v8.5.5") == ""
 
 
@@ -136,14 +140,23 @@ def test_config_check_decides_about_an_unlisted_key(output, expected):
     assert is_accepted("raftdb.key", output) is expected
 
 
+def test_workload_constants_match_the_compose_file():
+    compose_text = find_compose_file().read_text()
+    table, key_prefix = YCSB_PREFIX.split(":")
+
+    assert f"recordcount={YCSB_RECORDS}\n" in compose_text
+    assert f"-p table={table} -p keyprefix={key_prefix}\n" in compose_text
+
+
 def test_split_keys_divide_the_workload_evenly():
-    assert f"recordcount={YCSB_RECORDS}\n" in find_compose_file().read_text()
-    assert "-p table={} -p keyprefix={}\n".format(*YCSB_PREFIX.split(":")) in find_compose_file().read_text()
     boundaries = list_workload_boundaries()
+    keys = [build_key(number, YCSB_PREFIX).encode() for number in range(YCSB_RECORDS)]
+
+    keys_per_region = Counter(bisect.bisect(boundaries, key) for key in keys)
+
     assert [find_encoded_prefix(boundary) for boundary in boundaries] == boundaries
-    counts = Counter(bisect.bisect(boundaries, build_key(n, YCSB_PREFIX).encode()) for n in range(YCSB_RECORDS))
-    assert sorted(counts) == list(range(6))
-    assert min(counts.values()) > YCSB_RECORDS / 7
+    assert sorted(keys_per_region) == list(range(6))
+    assert min(keys_per_region.values()) > YCSB_RECORDS / 7  # close to a sixth each
 
 
 async def test_empty_regions_do_not_count_toward_the_balance():
@@ -154,7 +167,8 @@ async def test_empty_regions_do_not_count_toward_the_balance():
     class MockPd:
         async def request_any(self, method, path, body=None):
             if path == "/operators":
-                leaders[list(leaders)[body["region_id"] - 1]] = body["to_store_id"]
+                start_key = list(leaders)[body["region_id"] - 1]
+                leaders[start_key] = body["to_store_id"]
             regions = [
                 {"id": number, "start_key": key.hex(), "peers": peers, "leader": {"store_id": store}}
                 for number, (key, store) in enumerate(leaders.items(), 1)
@@ -162,6 +176,7 @@ async def test_empty_regions_do_not_count_toward_the_balance():
             stores = [{"store": {"id": store, "state_name": "Up"}} for store in (1, 2, 3)]
             return PdResponse("pd0", 200, {"regions": regions, "stores": stores})
 
+    # Each store leads two regions, but store 1 leads two of the three that hold data.
     assert await advance_layout(MockPd(), [first, second]) == "Balancing leaders"
     assert await advance_layout(MockPd(), [first, second]) is None
     assert {leaders[key] for key in (b"r", first, second)} == {1, 2, 3}
@@ -187,4 +202,5 @@ async def test_a_config_check_supplies_the_reason_that_a_server_did_not_log(chec
     monkeypatch.setattr(lifecycle, "get_host", lambda _: host)
     spec = ScratchSpec(settings=("raftstore.raft-base-tick-interval=200ms",))
     record = SimpleNamespace(spec=spec, memory=DEFAULT_BUDGET)
-    assert reason in await lifecycle._explain_exit(record, ServerExit("tikv0", 1))
+
+    assert reason in await lifecycle._explain_exit(record, ServerExit("tikv0", code=1))

@@ -1,4 +1,8 @@
-"""Test that engine calls that take effect after a timeout or console crash are still reverted."""
+"""Test that engine calls that take effect after a timeout or console crash are still reverted.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session. `sessions()` starts a console. `shell` runs `chaos-console` commands.
+"""
 
 from __future__ import annotations
 
@@ -58,13 +62,18 @@ async def test_call_that_lands_after_verification_is_reverted(
     """While a call is pending, `revert` and the next console give no all-clear, and each leaves a watchdog running."""
     before = await bed.snapshot_service("tikv1")
     await kill_during_call(shell, proxy)
+
     if reverted_by == "revert":
-        done = await shell.run("revert")
-        assert (done.code, "which may still take effect" in done.out) == (0, True), done
+        result = await shell.run("revert")
+        assert result.code == 0, result
+        assert "which may still take effect" in result.out, result
     else:
         console = await sessions(home=shell.home, address=proxy.url, record=False)
         await console.close("seen")
+
     assert set(map_states(shell.database).values()) == {"watched"}
+
+    # The delayed call reaches the engine, and the watchdog reverts it.
     since = await bed.read_time()
     proxy.let_go()
 
@@ -72,7 +81,7 @@ async def test_call_that_lands_after_verification_is_reverted(
         changes = await bed.list_changes(since)
         return {f"pause {bed.name('tikv1')}", f"unpause {bed.name('tikv1')}"} <= set(changes)
 
-    await bed.wait_until(has_landed_and_reverted, "the call, and its undoing", 60)
+    await bed.wait_until(has_landed_and_reverted, "the call, and its undoing", seconds=60)
     assert await bed.snapshot_service("tikv1") == before
 
 
@@ -89,22 +98,25 @@ async def test_late_engine_call_is_reverted(
     path = tmp_path / "console.db"
     db = await Database.open(path)
     injector = Injector(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), path)
+
+    # The engine call times out, so the injection stays watched for late effects.
     proxy.hold(held_path)
     refused = await injector.inject(kind, "tikv1")
     assert isinstance(refused, Refusal)
     assert map_states(path).popitem()[1] == "watched", refused
+
+    # The call reaches the engine after all.
     since = await bed.read_time()
     proxy.let_go()
 
     async def revert_due() -> bool:
         """Run the due reverts, and return whether tikv1 is restored and still watched for late calls."""
-        await injector.actor.revert_injections([i.id for i in injector.actor.list_due()])
-        return [i.state.value for i in injector.actor.injections] == ["watched"] and await bed.snapshot_service(
-            "tikv1"
-        ) == before
+        await injector.actor.revert_injections([each.id for each in injector.actor.list_due()])
+        states = [injection.state.value for injection in injector.actor.injections]
+        return states == ["watched"] and await bed.snapshot_service("tikv1") == before
 
     await bed.wait_until(lambda: bed.list_changes(since), "the call")
-    await bed.wait_until(revert_due, "all as before", 30)
+    await bed.wait_until(revert_due, "all as before", seconds=30)
     await engine.close()
     await db.close()
 
@@ -122,7 +134,8 @@ async def test_helper_created_too_late_is_removed(
         await helper.run_once(lab, "late", ("probe",), helper.HelperSpec())
     proxy.let_go()
     (late,) = await bed.wait_until(bed.list_helpers, "the helper")
-    assert [o.name for o, _ in await orphans.sweep_helpers(lab, ())] == [late]
+
+    assert [orphan.name for orphan, _ in await orphans.sweep_helpers(lab, ())] == [late]
     assert await bed.list_helpers() == []
     await engine.close()
 
@@ -132,17 +145,17 @@ async def test_injection_closes_when_no_call_can_land(
     bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
-    done = await injector.inject_or_fail("pause", "tikv1")
-    await injector.actor.revert_injections([done.id])
-    reverted = replace(done, state=InjectionState.REVERTED)
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    await injector.actor.revert_injections([injection.id])
+    reverted = replace(injection, state=InjectionState.REVERTED)
     await injector.actor.journal.transition(reverted, InjectionEvent.RECOVERED_EARLY, lands_boot=1.0)
     await injector.actor.refresh()
 
     async def is_ended() -> bool:
         assert injector.actor.list_due() == []
-        return map_states(injector.database) == {done.id: "reverted"}
+        return map_states(injector.database) == {injection.id: "reverted"}
 
-    await bed.wait_until(is_ended, "its end", 30)
+    await bed.wait_until(is_ended, "its end", seconds=30)
 
 
 @pytest.mark.thorough
@@ -153,4 +166,5 @@ async def test_revert_by_another_process_is_still_reported(injector: Injector) -
     result = await revert_procedure.revert_one(
         injector.actor.lab, injector.actor.journal, stale, on_undone=lambda i: ended.append(i.id)
     )
-    assert (result.detail, ended) == (revert_procedure.REVERTED_ELSEWHERE, [stale.id])
+    assert result.detail == revert_procedure.REVERTED_ELSEWHERE
+    assert ended == [stale.id]

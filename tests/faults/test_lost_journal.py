@@ -1,4 +1,8 @@
-"""Test faults missing from the journal: marked ones are removed, and others are reported until acknowledged."""
+"""Test faults missing from the journal: marked ones are removed, and others are reported until acknowledged.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session. `shell` runs `chaos-console` commands.
+"""
 
 from __future__ import annotations
 
@@ -46,16 +50,18 @@ async def test_unmarked_drift_is_detected(
     bed: Bed, lab: DockerLab, injector: Injector, kind: str, target: str, reported: str
 ) -> None:
     assert await find_drift(lab) == []
-    done = await injector.inject_or_fail(kind, target)
+    injection = await injector.inject_or_fail(kind, target)
     assert any(reported in message for message in await find_drift(lab)), await find_drift(lab)
-    await injector.actor.revert_injections([done.id])
+    await injector.actor.revert_injections([injection.id])
 
 
 @pytest.mark.thorough
 async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: Shell) -> None:
     """Every command that reads the journal reports the corruption and any drift, until `arm` acknowledges it."""
-    done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--json")
-    assert done.code == ExitCode.OK, done.err
+    injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--json")
+    assert injected.code == ExitCode.OK, injected.err
+
+    # Lose the injection and corrupt the database file.
     kill_watchdog(shell.database)  # while the watchdog has the file open, the console does not replace it
     with sqlite3.connect(shell.database) as db:
         db.execute("DELETE FROM injections")
@@ -65,21 +71,26 @@ async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: S
     db.close()
     with shell.database.open("r+b") as file:
         file.write(bytes(100))  # Erase the SQLite header.
+
+    # Commands report the damage, and new faults are refused.
     for args in (["injections"], ["doctor", "--docker-host", bed.docker_host]):
         result = await shell.run(*args)
-        assert (result.code, "damaged" in result.err + result.out) == (ExitCode.CHECK_FAILED, True), result
+        assert result.code == ExitCode.CHECK_FAILED, result
+        assert "damaged" in result.err + result.out, result
         assert "no active faults" not in result.out
     revert = await shell.run("revert")
-    assert (revert.code, "damaged" in revert.err, "tikv1 is paused" in revert.err) == (
-        ExitCode.CHECK_FAILED,
-        True,
-        True,
-    )
+    assert revert.code == ExitCode.CHECK_FAILED
+    assert "damaged" in revert.err
+    assert "tikv1 is paused" in revert.err
     refused = await shell.run("inject", "kill", "tikv2", *shell.cluster_options)
-    assert (refused.code, "DISARMED" in refused.err) == (ExitCode.REFUSED, True)
+    assert refused.code == ExitCode.REFUSED
+    assert "DISARMED" in refused.err
+
+    # The operator reverts the fault manually and acknowledges the damage.
     await bed.run_docker("unpause", bed.name("tikv1"))
     armed = await shell.run("arm", "looked, and put it back")
-    assert (armed.code, "acknowledged: the journal was found damaged" in armed.out) == (ExitCode.OK, True), armed
+    assert armed.code == ExitCode.OK, armed
+    assert "acknowledged: the journal was found damaged" in armed.out, armed
     assert (await shell.run("injections")).code == ExitCode.OK
 
 
@@ -98,8 +109,9 @@ async def test_revert_removes_orphaned_helper(bed: Bed, lab: DockerLab, shell: S
         return not (await bed.inspect_named("chaos-console-hold-dead"))["State"]["Running"]
 
     await bed.wait_until(has_ended, "its end")
-    done = await shell.run("revert")
-    assert (done.code, "helper container chaos-console-hold-dead" in done.out) == (ExitCode.OK, True), done
+    result = await shell.run("revert")
+    assert result.code == ExitCode.OK, result
+    assert "helper container chaos-console-hold-dead" in result.out, result
     assert await bed.list_helpers() == []
 
 
@@ -107,11 +119,11 @@ async def test_revert_removes_orphaned_helper(bed: Bed, lab: DockerLab, shell: S
 @pytest.mark.parametrize("event", [InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_FAILED])
 async def test_removed_container_does_not_block_injections(bed: Bed, injector: Injector, event: InjectionEvent) -> None:
     """If somebody removed the container, its failed revert no longer blocks other injections."""
-    done = await injector.inject_or_fail("pause", "tikv1")
-    await injector.actor.journal.transition(done, event, "it did not come back")
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    await injector.actor.journal.transition(injection, event, "it did not come back")
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
     await injector.inject_or_fail("pause", "tikv2")
-    assert map_states(injector.database)[done.id] == "gone-with-target"
+    assert map_states(injector.database)[injection.id] == "gone-with-target"
 
 
 @pytest.mark.thorough
@@ -122,8 +134,8 @@ async def test_down_closes_unreverted_injections(
     db = await Database.open_in(get_state_dir())
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
     journal = Journal(db, lab.id)
-    done = await injector.inject_or_fail("pause", "tikv1")
-    await journal.begin(done)
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    await journal.begin(injection)
 
     async def fail_verification(*_: Any) -> list[Check]:
         return [Check(ok=False, message="it died again")]
@@ -135,8 +147,11 @@ async def test_down_closes_unreverted_injections(
     monkeypatch.setenv("DOCKER_HOST", bed.docker_host)
     monkeypatch.setattr(type(KINDS["pause"]), "verify", fail_verification)
     monkeypatch.setattr("console.platforms.docker.commands.run_compose", remove_containers)
-    assert await lab_commands._remove_lab(bed.project, volumes=False) == 0
-    assert [i.state for i in await journal.list_recent()] == [InjectionState.GONE]
+
+    exit_code = await lab_commands._remove_lab(bed.project, volumes=False)
+
+    assert exit_code == 0
+    assert [each.state for each in await journal.list_recent()] == [InjectionState.GONE]
     await db.close()
 
 
@@ -145,12 +160,16 @@ async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, inje
     """An eviction ends only if the container is removed with its volumes."""
     db = await Database.open_in(get_state_dir())
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
-    done = await injector.inject_or_fail("eviction", "tikv1")
-    await Journal(db, lab.id).begin(done)
+    injection = await injector.inject_or_fail("eviction", "tikv1")
+    await Journal(db, lab.id).begin(injection)
     await db.close()
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
-    assert [i.id for i in await close_removed_lab(bed.project, with_data=False)] == [done.id]
-    assert await close_removed_lab(bed.project, with_data=True) == []
+
+    still_active = await close_removed_lab(bed.project, with_data=False)
+    assert [each.id for each in still_active] == [injection.id]
+
+    still_active = await close_removed_lab(bed.project, with_data=True)
+    assert still_active == []
 
 
 @pytest.mark.thorough
@@ -158,8 +177,8 @@ async def test_injection_is_not_reverted_while_a_call_may_land(
     injector: Injector, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The injection stays open and the revert is retried."""
-    done = await injector.inject_or_fail("pause", "tikv1")
-    late = replace(done, state=InjectionState.APPLYING, lands_boot=read_boot_clock() + 60)
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    late = replace(injection, state=InjectionState.APPLYING, lands_boot=read_boot_clock() + 60)
 
     async def fail_verification(*_: Any) -> list[Check]:
         return [Check(ok=False, message="it died again")]
@@ -167,7 +186,8 @@ async def test_injection_is_not_reverted_while_a_call_may_land(
     with monkeypatch.context() as patch:
         patch.setattr(type(KINDS["pause"]), "verify", fail_verification)
         result = await revert_procedure.revert_one(lab, injector.actor.journal, late, pace=bed.pace)
-    assert (result.outcome, map_states(injector.database)[done.id]) == (Outcome.PARTIAL, "reverting")
+    assert result.outcome == Outcome.PARTIAL
+    assert map_states(injector.database)[injection.id] == "reverting"
 
 
 async def test_a_damaged_journal_keeps_the_console_disarmed_during_a_refresh(

@@ -1,4 +1,8 @@
-"""Test a partition with two networks, with a fixed address, and with a network that is removed before the revert."""
+"""Test a partition with two networks, with a fixed address, and with a network that is removed before the revert.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +24,10 @@ async def test_revert_restores_two_networks_and_a_fixed_address(bed: Bed, inject
     )
     before = await bed.snapshot_service("tikv1")
     assert len(before["networks"]) == 2
+
     await injector.inject_or_fail("partition", "tikv1")
     assert (await bed.snapshot_service("tikv1"))["networks"] == {}
+
     (result,) = await injector.actor.revert_all("back", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == before
@@ -37,6 +43,7 @@ async def test_revert_fails_and_names_a_removed_network(bed: Bed, injector: Inje
     injection = await injector.inject_or_fail("partition", "tikv1")
     await bed.remove_network(second_network)
     (result,) = await injector.actor.revert_all("back", disarm=False)
+
     assert result.outcome is Outcome.FAILED
     assert second_network in result.detail
     assert map_states(injector.database) == {injection.id: "failed"}

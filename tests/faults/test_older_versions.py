@@ -63,10 +63,17 @@ async def test_only_an_eviction_of_the_target_is_canceled(
     undo = {"service": "tikv1", "role": "store", **await slow_store_eviction.plan_release(lab)}
     for number in slow_store_ids:
         lab.stores[number].update(slow_score=90, leaders=0)
-    assert bool(await slow_store_eviction.plan_release(lab)) == (not slow_store_ids)
-    assert bool(await slow_store_eviction.describe_eviction(lab, undo)) == (1 in slow_store_ids)
-    assert all(check.ok for check in await slow_store_eviction.release_store(lab, undo))
-    assert ("DELETE" in lab.methods) == (slow_store_ids == [1])
+
+    next_plan = await slow_store_eviction.plan_release(lab)
+    warning = await slow_store_eviction.describe_eviction(lab, undo)
+    checks = await slow_store_eviction.release_store(lab, undo)
+
+    target_id = 1
+    assert bool(next_plan) == (not slow_store_ids), "no release is planned while a store is already evicted"
+    assert bool(warning) == (target_id in slow_store_ids)
+    assert all(check.ok for check in checks)
+    was_scheduler_removed = "DELETE" in lab.methods
+    assert was_scheduler_removed == (slow_store_ids == [target_id])
 
 
 def test_election_settings_with_go_field_names() -> None:
@@ -89,7 +96,9 @@ async def test_doctor_states_what_a_version_lacks(lab: Lab, monkeypatch: pytest.
     monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.5.7")
     monkeypatch.setattr("console.faults.version_check.TIMEOUT_S", 60)
     pd, tikv = await check_versions(lab)
-    assert (pd.ok, tikv.ok) == (None, None)
+
+    assert pd.ok is None
+    assert tikv.ok is None
     assert "7.5.7: slow-store evictions are inferred" in pd.message
     assert "do not move leaders" in tikv.message
 

@@ -1,4 +1,8 @@
-"""Test that the orphan sweep removes only marked resources that have no journal entry."""
+"""Test that the orphan sweep removes only marked resources that have no journal entry.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session. `sessions()` starts a console. `shell` runs `chaos-console` commands.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ async def sweep_leftovers(bed: Bed, lab: DockerLab) -> list[str]:
     """Return the remaining helpers, and whatever another sweep finds."""
     return [
         *await bed.list_helpers(),
-        *(str(o) for o, _ in await orphans.sweep(lab, live_ids=(), skipped_container_ids=())),
+        *(str(orphan) for orphan, _ in await orphans.sweep(lab, live_ids=(), skipped_container_ids=())),
     ]
 
 
@@ -48,13 +52,15 @@ async def test_orphans_are_found_without_a_journal(
     params = {"megabytes": 3.0} if kind == "disk-full" else {}
     before = await bed.snapshot_service(target)
     injection = await injector.inject_or_fail(kind, target, duration_s=60, **params)
-    helper = (await bed.run_docker("ps", "-q", "--filter", f"label={HELPER_LABEL}={injection.id}")).split()
-    assert helper
-    await bed.run_docker("kill", *helper)  # SIGKILL: the helper cannot revert its fault
-    await bed.run_docker("rm", *helper)
-    found = await orphans.sweep(lab, live_ids=(), skipped_container_ids=())
-    assert [o.injection or injection.id for o, _ in found] == [injection.id], found
-    assert [e for _, e in found] == [""]  # no removal error
+    helper_ids = (await bed.run_docker("ps", "-q", "--filter", f"label={HELPER_LABEL}={injection.id}")).split()
+    assert helper_ids
+    await bed.run_docker("kill", *helper_ids)  # SIGKILL: the helper cannot revert its fault
+    await bed.run_docker("rm", *helper_ids)
+
+    swept = await orphans.sweep(lab, live_ids=(), skipped_container_ids=())
+
+    assert [orphan.injection or injection.id for orphan, _ in swept] == [injection.id], swept
+    assert [error for _, error in swept] == [""]  # no removal error
     assert await sweep_leftovers(bed, lab) == []
     assert await bed.snapshot_service(target) == before
 
@@ -68,13 +74,14 @@ async def test_sweep_leaves_live_injections_alone(
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
     injection: Injection = await injector.inject_or_fail("one-way", "tikv1", duration_s=60)
     (target,) = injection.targets
+
     assert await orphans.sweep(lab, live_ids={injection.id}, skipped_container_ids={target.container_id}) == []
     assert await orphans.sweep(lab, live_ids={injection.id}, skipped_container_ids=()) == []
     other = DockerLab("another engine/another", ComposeProject("another", [Engine(find_endpoint(bed.docker_host))]))
     assert await orphans.sweep(other, live_ids=(), skipped_container_ids=()) == []
     await other.engine.close()
     (found,) = await orphans.list_orphaned_helpers(lab, ())
-    assert found.injection == injection.id, "and without the journal it is an orphan"
+    assert found.injection == injection.id, "a helper without a journal entry is an orphan"
 
 
 @pytest.mark.thorough
@@ -86,9 +93,10 @@ async def test_console_sweeps_at_its_start(
     before = await bed.snapshot_service("tikv1")
     await crash_console(bed, shell, ("one-way", "store", "verified"), watched=False)
     assert len(await bed.list_helpers()) == 1
+
     session = await sessions(home=tmp_path / "another", record=False)
     reported = "not used by any active injection; removed"
-    assert await session.wait_until(lambda: any(reported in e.text for e in session.timeline.events), 30)
+    assert await session.wait_until(lambda: any(reported in e.text for e in session.timeline.events), seconds=30)
 
     async def has_no_helpers() -> bool:  # the new console briefly runs helpers of its own
         return await bed.list_helpers() == []
@@ -112,13 +120,15 @@ async def test_sweep_leaves_faults_of_another_data_directory_alone(
     injection = await injector.inject_or_fail(kind, "tikv1", duration_s=60)
     other = DockerLab(lab.id, ComposeProject(lab.project, [Engine(find_endpoint(bed.docker_host))]))
     other.folder = tmp_path / "another"
+
     assert await orphans.sweep(other, live_ids=(), skipped_container_ids=()) == []
     assert await orphans.list_orphans(other, live_ids=(), skipped_container_ids=()) == []
     assert (await bed.snapshot_service("tikv1"))["traces"], "the fault is still active"
+
+    # An expired fault is removed, whoever owns it.
     monkeypatch.setattr(helper_owner, "is_expired", lambda labels: True)
-    assert {
-        o.injection or injection.id for o, _ in await orphans.sweep(other, live_ids=(), skipped_container_ids=())
-    } == {injection.id}
+    swept = await orphans.sweep(other, live_ids=(), skipped_container_ids=())
+    assert {orphan.injection or injection.id for orphan, _ in swept} == {injection.id}
     assert (await bed.snapshot_service("tikv1"))["traces"] == []
     await other.engine.close()
 
@@ -127,13 +137,17 @@ async def test_owner_is_known_by_its_folder_lock(tmp_path: Path, monkeypatch: py
     """The data directory lock is held until the last process closes the database."""
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     db = await Database.open(theirs / "console.db")
-    labels = helper_owner.build_owner_labels(theirs, 60)
+    labels = helper_owner.build_owner_labels(theirs, seconds=60)
+    expired_labels = helper_owner.build_owner_labels(theirs, seconds=-1)
+
     assert helper_owner.is_owned_elsewhere(labels, ours)
     assert not helper_owner.is_owned_elsewhere(labels, theirs)
-    assert not helper_owner.is_owned_elsewhere(helper_owner.build_owner_labels(theirs, -1), ours), "its time is up"
-    assert not helper_owner.is_owned_elsewhere({}, ours), "a helper of an older console"
+    assert not helper_owner.is_owned_elsewhere(expired_labels, ours)
+    assert not helper_owner.is_owned_elsewhere({}, ours), "older versions set no owner labels"
+
     await db.close()
     assert not helper_owner.is_owned_elsewhere(labels, ours), "the owner has exited"
+
     machine, rest = labels[helper_owner.OWNER_LABEL].split(" ", 1)
     elsewhere = {**labels, helper_owner.OWNER_LABEL: f"{machine}x {rest}"}
     assert helper_owner.is_owned_elsewhere(elsewhere, ours), "a helper from another machine is owned until it expires"
@@ -152,14 +166,17 @@ async def test_failed_search_is_reported(
 
     monkeypatch.setattr(helper, "run_once", raise_timeout)
     found = await orphans.sweep(lab, live_ids=(), skipped_container_ids=())
-    assert {o.what for o, _ in found} == {"unseen"}
+    assert {orphan.what for orphan, _ in found} == {"unseen"}
     assert all("did not end in time" in error for _, error in found)
 
 
 def test_search_failure_is_reported_once_for_all_targets() -> None:
     helper = Orphan("helper", "c1", "chaos-console-hold-9f", "9f")
     unchecked = [Orphan("unseen", f"c{n}", f"pd{n}", unchecked_reason="no such program") for n in range(3)]
-    assert describe_sweep([(helper, ""), *((o, o.unchecked_reason) for o in unchecked)]) == [  # (message, is a problem)
+
+    messages = describe_sweep([(helper, ""), *((orphan, orphan.unchecked_reason) for orphan in unchecked)])
+
+    assert messages == [  # (message, is a problem)
         ("found helper container chaos-console-hold-9f (injection 9f), not used by any active injection; removed",
          False),
         ("fault rules or files may remain in pd0, pd1, pd2, which could not be checked: no such program",

@@ -18,9 +18,10 @@ def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
             before = set(schedulers)
             await asyncio.sleep(5)
             for kind in ("shuffle-leader", "random-merge", "kill"):
-                done = await session.operations.inject(InjectionRequest(kind, "pd-leader"))
-                assert not isinstance(done, Refusal), done
+                injections = await session.operations.inject(InjectionRequest(kind, "pd-leader"))
+                assert not isinstance(injections, Refusal), injections
             assert len(schedulers) == len(before) + 2
+
             await asyncio.sleep(1)
             reverts = await session.operations.revert_all("kill switch")
             assert [revert.outcome for revert in reverts] == [Outcome.COMPLETE] * 3
@@ -36,14 +37,18 @@ def test_revert_removes_scheduler_that_starts_late() -> None:
             pd = get_world_lab(session).world.pd
             name = "shuffle-region-scheduler"
             await asyncio.sleep(5)
-            done = await session.operations.inject(InjectionRequest("shuffle-region", "pd-leader"))
-            assert not isinstance(done, Refusal), done
-            stored = pd.config.parts["schedule"]["schedulers-v2"] = [{"type": "shuffle-region", "disable": False}]
+            injections = await session.operations.inject(InjectionRequest("shuffle-region", "pd-leader"))
+            assert not isinstance(injections, Refusal), injections
+            stored = [{"type": "shuffle-region", "disable": False}]
+            pd.config.parts["schedule"]["schedulers-v2"] = stored
             scheduler = pd.schedule.schedulers.pop(name)  # configured, but not started yet
+
+            # The scheduler starts 4s into the revert.
             reverting = asyncio.create_task(session.operations.revert_all("kill switch"))
             await asyncio.sleep(4)
             pd.schedule.schedulers[name] = scheduler
             stored.clear()  # A real PD does that with the removal.
+
             assert [revert.outcome for revert in await reverting] == [Outcome.COMPLETE]
             assert name not in pd.schedule.schedulers
 

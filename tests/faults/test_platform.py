@@ -49,13 +49,17 @@ async def session(paper_platform: None, tmp_path: Path) -> AsyncIterator[Session
 async def test_plugin_platform_is_observed_injected_diagnosed_and_reverted(
     session: Session, kind: str, commands: tuple[str]
 ) -> None:
-    done = await session.operations.inject(InjectionRequest(kind, "tikv1", allow_quorum_loss=True))  # it has no PD
-    assert not isinstance(done, Refusal), done
+    injections = await session.operations.inject(
+        InjectionRequest(kind, "tikv1", allow_quorum_loss=True)
+    )  # it has no PD
+    assert not isinstance(injections, Refusal), injections
     assert await session.wait_until(
         lambda: getattr(session.view().diagnosis, "diagnosis", None) is not None, DEADLINE_S
     )
     diagnosis = session.view().diagnosis.diagnosis
-    assert (diagnosis.fault, diagnosis.component, diagnosis.commands) == (kind, "tikv1", commands)
+    assert diagnosis.fault == kind
+    assert diagnosis.component == "tikv1"
+    assert diagnosis.commands == commands
     assert diagnosis.hypotheses[0].supporting[0].startswith("paper ")
     assert "docker" not in repr(diagnosis).lower()
 

@@ -45,14 +45,15 @@ async def test_resource_limit_faults_are_unavailable(labs: tuple[DockerLab, Dock
 async def test_a_container_gets_its_address_back(labs: tuple[DockerLab, DockerLab]) -> None:
     """Podman does not say which addresses were fixed, so each counts as fixed."""
     lab = labs[0]
-    target = next(c for c in await lab.list_instances() if c.service == "tikv1")
-    undo = await KINDS["partition"].plan(lab, target, InjectionSpec("partition", {}, 10.0))
+    target = next(instance for instance in await lab.list_instances() if instance.service == "tikv1")
+    undo = await KINDS["partition"].plan(lab, target, InjectionSpec("partition", params={}, duration_s=10.0))
     (network, endpoint), *_ = undo["networks"].items()
+
     assert endpoint["ipv4"] == target.networks[network]["IPAddress"]
     assert f"--ip {endpoint['ipv4']} {network}" in KINDS["partition"].describe_revert(undo)
 
 
 async def test_cpu_stress_uses_podman_cgroup(labs: tuple[DockerLab, DockerLab]) -> None:
-    target = next(c for c in await labs[0].list_instances() if c.service == "tikv1")
-    undo = await KINDS["cpu-stress"].plan(labs[0], target, InjectionSpec("stress", {"workers": 1}, 10.0))
+    target = next(instance for instance in await labs[0].list_instances() if instance.service == "tikv1")
+    undo = await KINDS["cpu-stress"].plan(labs[0], target, InjectionSpec("stress", {"workers": 1}, duration_s=10.0))
     assert undo["group"] == f"/libpod_parent/libpod-{target.id}"

@@ -1,4 +1,8 @@
-"""Test that refused injections never reach the engine, also for disarmed and read-only consoles."""
+"""Test that refused injections never reach the engine, also for disarmed and read-only consoles.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,7 @@ REFUSED_REQUESTS: list[tuple[str, InjectionRequest, dict[str, Any]]] = [
     ("BAD_PARAMETER", InjectionRequest("stop", "tikv1", {"grace": 61}), {}),
     ("BAD_PARAMETER", InjectionRequest("stop", "tikv1", {"grace": float("nan")}), {}),
     ("BAD_PARAMETER", InjectionRequest("kill", "tikv1", {"force": 1}), {}),
-    ("BAD_DURATION", InjectionRequest("kill", "tikv1", NO_PARAMS, 601), {}),
+    ("BAD_DURATION", InjectionRequest("kill", "tikv1", NO_PARAMS, duration_s=601), {}),
     ("BAD_DURATION", InjectionRequest("kill", "tikv1", NO_PARAMS, float("inf")), {}),
     ("BLAST_RADIUS", InjectionRequest("kill", "random:2", NO_PARAMS), {}),
     ("READ_ONLY", InjectionRequest("kill", "tikv1", NO_PARAMS), {"read_only": "started with --read-only"}),
@@ -58,13 +62,16 @@ async def test_a_refusal_touches_nothing(
     """A refusal is audited, but causes no engine event or journal entry."""
     injector = await open_injector(**policy)
     began = await bed.read_time()
+
     refused = await injector.actor.inject(request_, read_monitored_cluster)
+
     assert isinstance(refused, Refusal)
     assert refused.code == code
     assert await bed.list_changes(began) == []
     assert map_states(injector.database) == {}
     ((action, data),) = read_audit(injector.database)
-    assert (action, data["code"]) == ("refused", code)
+    assert action == "refused"
+    assert data["code"] == code
 
 
 @pytest.mark.thorough
@@ -80,13 +87,14 @@ async def test_stopped_or_paused_target_is_refused(bed: Bed, injector: Injector)
 @pytest.mark.thorough
 async def test_conflict_and_blast_radius_are_refused(bed: Bed, open_injector: InjectorFactory) -> None:
     """Each target can have one fault, and the default blast radius is one target."""
-    one = await open_injector()
-    await one.inject_or_fail("pause", "tikv1")
-    assert (await one.inject("kill", "tikv1")).code == "CONFLICT"
-    assert (await one.inject("kill", "pd1")).code == "BLAST_RADIUS"
-    wide = await open_injector(limit=2)
-    assert (await wide.inject("kill", "tikv1")).code == "CONFLICT"
-    await wide.inject_or_fail("pause", "pd1")
+    default_limit = await open_injector()
+    await default_limit.inject_or_fail("pause", "tikv1")
+    assert (await default_limit.inject("kill", "tikv1")).code == "CONFLICT"
+    assert (await default_limit.inject("kill", "pd1")).code == "BLAST_RADIUS"
+
+    limit_of_two = await open_injector(limit=2)
+    assert (await limit_of_two.inject("kill", "tikv1")).code == "CONFLICT"
+    await limit_of_two.inject_or_fail("pause", "pd1")
 
 
 async def test_loss_of_the_majority_is_refused(bed: Bed, injector: Injector) -> None:
@@ -96,6 +104,7 @@ async def test_loss_of_the_majority_is_refused(bed: Bed, injector: Injector) -> 
         refused = await injector.actor.inject(InjectionRequest(kind, "pd1", NO_PARAMS), read_monitored_cluster)
         assert isinstance(refused, Refusal)
         assert refused.code == "QUORUM"
+
     assert (await bed.inspect("pd1"))["State"]["Status"] == "running"
 
 
@@ -107,9 +116,9 @@ async def test_injection_waits_for_fresh_monitoring(injector: Injector) -> None:
     def read_cluster() -> tuple[Cluster, float]:
         return stale.pop() if stale else build_monitored_cluster(), time.monotonic()
 
-    done = await injector.actor.inject(InjectionRequest("pause", "tikv1"), read_cluster, fresh_data_timeout_s=60)
+    injections = await injector.actor.inject(InjectionRequest("pause", "tikv1"), read_cluster, fresh_data_timeout_s=60)
     assert not stale
-    assert not isinstance(done, Refusal)
+    assert not isinstance(injections, Refusal)
     assert [row.action for row in await audit.read_rows(injector.actor.db)] == ["inject"]
 
 
@@ -124,6 +133,7 @@ async def test_stale_monitoring_refuses_injection(bed: Bed, injector: Injector) 
         )
         assert isinstance(refused, Refusal)
         assert refused.code == "STALE_MONITORING"
+
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "running"
 
 
@@ -133,6 +143,7 @@ async def test_missing_or_production_label_refuses_injection(bed: Bed, injector:
     await bed.add_guest("tikv7", {})
     began = await bed.read_time()
     assert (await injector.inject("kill", "tikv7")).code == "NOT_ALLOWED"
+
     await bed.add_guest("tikv8", {ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "Production"})
     began = await bed.read_time()
     for target in ("tikv8", "tikv1"):
@@ -143,25 +154,34 @@ async def test_missing_or_production_label_refuses_injection(bed: Bed, injector:
 @pytest.mark.thorough
 async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, open_injector: InjectorFactory) -> None:
     """After the kill switch every console stays disarmed until somebody arms it with a reason."""
-    one, two = await open_injector(), await open_injector()
-    await one.inject_or_fail("pause", "tikv1")
-    (result,) = await one.actor.revert_all("smoke in the room", disarm=True)
+    first_console, second_console = await open_injector(), await open_injector()
+    await first_console.inject_or_fail("pause", "tikv1")
+    (result,) = await first_console.actor.revert_all("smoke in the room", disarm=True)
     assert result.outcome is Outcome.COMPLETE
+
+    # Both consoles are disarmed.
     began = await bed.read_time()
-    for injector in (one, two):
+    for injector in (first_console, second_console):
         refused = await injector.inject("pause", "tikv1")
-        assert (refused.code, "smoke in the room" in refused.reason) == ("DISARMED", True)
+        assert refused.code == "DISARMED"
+        assert "smoke in the room" in refused.reason
     assert await bed.list_changes(began) == []
-    blank_refusal = await two.actor.arm("  ")
+
+    # Arming requires a reason and a console that is not read-only.
+    blank_refusal = await second_console.actor.arm("  ")
     assert blank_refusal is not None
     assert blank_refusal.code == "NO_REASON"
-    watcher = await open_injector(read_only="only looking")
-    read_only_refusal = await watcher.actor.arm("because")
+    read_only_console = await open_injector(read_only="only looking")
+    read_only_refusal = await read_only_console.actor.arm("because")
     assert read_only_refusal is not None
     assert read_only_refusal.code == "READ_ONLY"
-    assert await two.actor.arm("the smoke is gone") is None
-    await one.inject_or_fail("pause", "tikv1")
-    assert ("arm", "the smoke is gone") in [(a, d.get("reason")) for a, d in read_audit(one.database)]
+
+    # Arming one console arms the other, and is audited.
+    assert await second_console.actor.arm("the smoke is gone") is None
+    await first_console.inject_or_fail("pause", "tikv1")
+    assert ("arm", "the smoke is gone") in [
+        (action, data.get("reason")) for action, data in read_audit(first_console.database)
+    ]
 
 
 @pytest.mark.thorough
@@ -177,16 +197,20 @@ async def test_killing_two_of_three_replicas_is_refused(bed: Bed, open_injector:
     """Quorum is calculated per region from PD's placement rules, not from the container count."""
     injector = await open_injector(limit=3)
     assert (await injector.actor.lab.pd_queries.read_placement()).layouts == Placement.from_count(3).layouts
+
     refused = await injector.actor.inject(InjectionRequest("kill", "n-2", NO_PARAMS), read_monitored_cluster)
     assert isinstance(refused, Refusal)
-    assert (refused.code, "1 of 3 may be lost" in refused.reason) == ("QUORUM", True)
+    assert refused.code == "QUORUM"
+    assert "1 of 3 may be lost" in refused.reason
 
 
 @pytest.mark.parametrize("catches_up", [True, False])
 async def test_the_guard_waits_a_while_for_a_replica_that_lags(
     injector: Injector, monkeypatch, catches_up: bool
 ) -> None:
-    lagging = RegionPeers((RegionVoters(12, frozenset({"tikv0", "tikv1", "tikv2"}), lagging=frozenset({"tikv2"})),))
+    lagging = RegionPeers(
+        (RegionVoters(id=12, voters=frozenset({"tikv0", "tikv1", "tikv2"}), lagging=frozenset({"tikv2"})),)
+    )
     answers = chain([lagging, lagging], repeat(RegionPeers() if catches_up else lagging))
 
     async def read_peers(_) -> RegionPeers:
@@ -196,6 +220,10 @@ async def test_the_guard_waits_a_while_for_a_replica_that_lags(
     monkeypatch.setattr(injection_planner, "SHARED_RESPONSE_S", 0.01)
     if not catches_up:
         monkeypatch.setattr(injection_planner, "REPLICA_WAIT_S", 0.05)
+
     preview = await injector.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)
-    assert (preview.refusal is None) == catches_up
-    assert catches_up or "tikv2 is not up to date" in preview.refusal.reason
+
+    if catches_up:
+        assert preview.refusal is None
+    else:
+        assert "tikv2 is not up to date" in preview.refusal.reason

@@ -96,7 +96,9 @@ async def test_learner_does_not_vote_and_a_witness_does() -> None:
     region = build_region(1, "", "", "Voter", "Voter", "Voter", "Learner")
     region["peers"][2]["is_witness"] = True
     region["pending_peers"] = [region["peers"][3]]
-    assert (await read_listed(region)).regions == (RegionVoters(1, frozenset("abc"), witnesses=frozenset("c")),)
+    assert (await read_listed(region)).regions == (
+        RegionVoters(id=1, voters=frozenset("abc"), witnesses=frozenset("c")),
+    )
 
 
 async def test_joint_consensus_needs_both_quorums() -> None:
@@ -105,28 +107,33 @@ async def test_joint_consensus_needs_both_quorums() -> None:
 
 
 async def test_healthy_regions_need_one_request_per_check() -> None:
-    assert await read_large_cluster(lambda check: build_http_response(200, NO_REGIONS)) == ({}, "", list(REGION_CHECKS))
+    voters, unread_reason, paths = await read_large_cluster(lambda check: build_http_response(200, NO_REGIONS))
+
+    assert voters == {}
+    assert unread_reason == ""
+    assert paths == list(REGION_CHECKS)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("number", [1, 40, MAX_REGIONS_READ])
 async def test_list_within_limit_is_read_completely(number: int) -> None:
     listed = build_http_response(200, build_degraded_regions(number))
-    found, unread_reason, _ = await read_large_cluster(
+    voters, unread_reason, _ = await read_large_cluster(
         lambda check: listed if check == "down-peer" else build_http_response(200, NO_REGIONS)
     )
-    assert (len(found), unread_reason) == (number, "")
-    assert found[1] == {"a", "b"}
+    assert len(voters) == number
+    assert unread_reason == ""
+    assert voters[1] == {"a", "b"}
 
 
 @pytest.mark.thorough
 async def test_oversized_list_is_reported_as_unread() -> None:
     """A large cluster that lost a store lists all of its regions."""
     listed = build_http_response(200, build_degraded_regions(30_000))
-    found, unread_reason, paths = await read_large_cluster(
+    voters, unread_reason, paths = await read_large_cluster(
         lambda check: listed if check == "pending-peer" else build_http_response(200, NO_REGIONS)
     )
-    assert found == {}
+    assert voters == {}
     assert "30,000 regions are under-replicated (pending-peer)" in unread_reason
     assert paths == list(REGION_CHECKS), "each list is requested once, and read only up to its count"
 

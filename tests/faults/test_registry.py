@@ -67,7 +67,9 @@ async def test_injection_reverted_concurrently_stays_reverted(db: Database) -> N
     reported = record_changes(registry)
     await registry.begin(OWN_INJECTION)
     await registry.read_journal()
-    assert (registry.live, reported) == ((), [])
+
+    assert registry.live == ()
+    assert reported == []
 
 
 async def test_injection_of_another_process_is_reported(db: Database) -> None:

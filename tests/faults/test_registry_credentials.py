@@ -111,8 +111,12 @@ async def test_public_images_need_no_working_helper(engine, mock, helper, reason
     if helper == "hung":
         monkeypatch.setattr(credentials, "HELPER_TIMEOUT_S", 0.1)
     write_config(credsStore=helper)
+
     warnings = await pull_and_build(engine)
-    assert [reason in warning for warning in warnings] == [True, True]
+
+    pull_warning, build_warning = warnings
+    assert reason in pull_warning
+    assert reason in build_warning
     assert "expired-password" not in "".join(warnings)
     assert mock.passwords.count(None) == 2  # The pull and the build both fall back to anonymous access.
 
@@ -139,9 +143,11 @@ async def test_only_the_login_of_the_needed_registry_is_used(engine, mock, confi
 async def test_a_private_image_needs_its_login(engine) -> None:
     write_config(credHelpers={"mirror.invalid": "working"})
     await images.pull_missing(engine, ["mirror.invalid/private"], print, stall_s=120)
+
     write_config(credHelpers={"mirror.invalid": "expired"})
     with pytest.raises(EngineError, match=r"unauthorized; docker-credential-expired failed.*log in again"):
         await images.pull_missing(engine, ["mirror.invalid/private"], print, stall_s=120)
+
     write_config(credHelpers={"mirror.invalid": "stale"})
     with pytest.raises(EngineError, match="unauthorized"):
         await images.pull_missing(engine, ["mirror.invalid/private"], print, stall_s=120)
@@ -163,6 +169,10 @@ async def test_compose_builds_without_a_broken_helper(engine, helper, keeps_logi
     (tmp_path / "contexts").write_text("the contexts")
     write_config(credsStore=helper, currentContext="remote")
     lab = ComposeLab(engine, "lab", profiles=("observability",), stall_s=60, emit=print)
+
     await lab._create_containers({})
-    seen = (tmp_path / "seen").read_text()
-    assert ("credsStore" in seen, "remote" in seen, "the contexts" in seen) == (keeps_logins, True, True)
+
+    compose_config = (tmp_path / "seen").read_text()
+    assert ("credsStore" in compose_config) == keeps_logins
+    assert "remote" in compose_config
+    assert "the contexts" in compose_config

@@ -1,4 +1,7 @@
-"""Test that Docker faults can be reverted from a journal written by a released version."""
+"""Test that Docker faults can be reverted from a journal written by a released version.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +29,7 @@ async def test_fault_from_released_journal_is_reverted(
     injector = await open_injector(limit=len(rows))
     injections = await injector.actor.inject(build_same_request(lab, rows), read_monitored_cluster)
     assert isinstance(injections, tuple), injections
+
     for injection in injections:
         injector.actor.registry.forget(injection.id)  # From here on only the released journal knows of it.
 

@@ -19,12 +19,12 @@ ALL_STORES = "all-stores"
 @pytest.mark.parametrize(
     ("console_limit", "request_limit", "selector", "exceeded_limit"),
     [
-        (3, None, ALL_STORES, None),
-        (3, 3, ALL_STORES, None),
-        (3, 1, ALL_STORES, 1),
-        (3, 1, "tikv1", None),
-        (1, 3, ALL_STORES, 1),
-        (1, None, ALL_STORES, 1),
+        pytest.param(3, None, ALL_STORES, None, id="within console limit"),
+        pytest.param(3, 3, ALL_STORES, None, id="within both limits"),
+        pytest.param(3, 1, ALL_STORES, 1, id="request narrows"),
+        pytest.param(3, 1, "tikv1", None, id="within narrowed limit"),
+        pytest.param(1, 3, ALL_STORES, 1, id="request cannot widen"),
+        pytest.param(1, None, ALL_STORES, 1, id="over console limit"),
     ],
 )
 async def test_narrower_limit_applies(
@@ -38,8 +38,10 @@ async def test_narrower_limit_applies(
     injector = await open_injector(limit=console_limit)
     request = InjectionRequest("pause", selector, {}, allow_quorum_loss=True, limit=request_limit)
     refusal = (await injector.actor.preview(request, read_monitored_cluster)).refusal
-    assert (refusal is None) is (exceeded_limit is None), refusal
-    if exceeded_limit is not None and refusal is not None:
+
+    if exceeded_limit is None:
+        assert refusal is None
+    else:
         assert refusal.code == "BLAST_RADIUS"
         assert f"the limit is {exceeded_limit}: raise `safety.limit`" in refusal.reason
 
@@ -54,5 +56,6 @@ async def test_only_a_scratch_lab_grants_the_whole_cluster(
     with mock.patch.object(actor.lab, "find_scratch", return_value=scratch):
         wide = await actor.preview(replace(request, whole_cluster=True), read_monitored_cluster)
         plain = await actor.preview(request, read_monitored_cluster)
+
     assert (wide.refusal and wide.refusal.code) == code
     assert plain.refusal.code == "BLAST_RADIUS"

@@ -1,4 +1,8 @@
-"""Test repeated and concurrent reverts, and reverts after external changes or during injection."""
+"""Test repeated and concurrent reverts, and reverts after external changes or during injection.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +23,14 @@ from .journal_file import list_steps, map_states
 async def test_a_second_revert_changes_nothing(bed: Bed, injector: Injector) -> None:
     """The second revert returns the same result."""
     injection = await injector.inject_or_fail("pause", "tikv1")
-    assert (await injector.actor.revert_injections([injection.id]))[0].outcome is Outcome.COMPLETE
+    (first_revert,) = await injector.actor.revert_injections([injection.id])
+    assert first_revert.outcome is Outcome.COMPLETE
     began = await bed.read_time()
     snapshot = await bed.snapshot_service("tikv1")
+
     again = await injector.actor.revert_injections([injection.id])
-    assert [r.outcome for r in again] == [Outcome.COMPLETE]
+
+    assert [result.outcome for result in again] == [Outcome.COMPLETE]
     assert await injector.actor.revert_all("again", disarm=False) == ()
     assert await bed.list_changes(began) == []
     assert await bed.snapshot_service("tikv1") == snapshot
@@ -35,18 +42,20 @@ async def test_concurrent_reverts_all_complete(
     bed: Bed, open_injector: InjectorFactory, kind: str, target: str
 ) -> None:
     """Two reverts from this console and one from another process all return COMPLETE."""
-    one, two = await open_injector(), await open_injector()
+    owner, other_console = await open_injector(), await open_injector()
     snapshot = await bed.snapshot_service(target)
-    injection = await one.inject_or_fail(kind, target)
-    await two.actor.refresh()
+    injection = await owner.inject_or_fail(kind, target)
+    await other_console.actor.refresh()
+
     results = await asyncio.gather(
-        one.actor.revert_injections([injection.id]),
-        one.actor.revert_all("the kill switch", disarm=False),
-        two.actor.revert_all("another console", disarm=False),
+        owner.actor.revert_injections([injection.id]),
+        owner.actor.revert_all("the kill switch", disarm=False),
+        other_console.actor.revert_all("another console", disarm=False),
     )
-    assert [r.outcome for rs in results for r in rs] == [Outcome.COMPLETE] * 3, results
+
+    assert [result.outcome for batch in results for result in batch] == [Outcome.COMPLETE] * 3, results
     assert await bed.snapshot_service(target) == snapshot
-    assert map_states(one.database) == {injection.id: "reverted"}
+    assert map_states(owner.database) == {injection.id: "reverted"}
 
 
 MANUAL_REVERTS = [
@@ -67,14 +76,16 @@ async def test_revert_completes_after_a_manual_revert(
     snapshot = await bed.snapshot_service(target)
     ((network, endpoint),) = snapshot["networks"].items()
     await injector.inject_or_fail(kind, target)
-    network_args = (
-        [w for a in endpoint["aliases"] for w in ("--alias", a)] + [network]
-        if docker_command == "network connect"
-        else []
-    )
+    network_args = []
+    if docker_command == "network connect":
+        for alias in endpoint["aliases"]:
+            network_args += ["--alias", alias]
+        network_args.append(network)
     await bed.run_docker(*docker_command.split(), *network_args, bed.name(target))
     began = await bed.read_time()
+
     (result,) = await injector.actor.revert_all("too late", disarm=False)
+
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.list_changes(began) == []
     assert await bed.snapshot_service(target) == snapshot
@@ -86,7 +97,9 @@ async def test_revert_of_a_pause_leaves_a_killed_process_alone(bed: Bed, injecto
     injection = await injector.inject_or_fail("pause", "tikv1")
     await bed.run_docker("kill", bed.name("tikv1"))
     await bed.wait_for_status("tikv1", "exited")
+
     (result,) = await injector.actor.revert_all("too late", disarm=False)
+
     assert result.outcome is Outcome.COMPLETE
     assert map_states(injector.database) == {injection.id: "gone-with-target"}
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "exited"
@@ -100,7 +113,9 @@ async def test_revert_restores_the_alias_after_a_manual_reconnect(bed: Bed, inje
     (network,) = snapshot["networks"]
     await bed.run_docker("network", "connect", network, bed.name("tikv1"))
     assert (await bed.snapshot_service("tikv1"))["networks"][network]["aliases"] == []
+
     (result,) = await injector.actor.revert_all("half done", disarm=False)
+
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_service("tikv1") == snapshot
 
@@ -112,6 +127,7 @@ async def test_revert_completes_after_the_container_was_removed(bed: Bed, inject
     injection = await injector.inject_or_fail(kind, "tikv1")
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
     (result,) = await injector.actor.revert_injections([injection.id])
+
     assert result.outcome is Outcome.COMPLETE
     assert map_states(injector.database) == {injection.id: "gone-with-target"}
     assert "removed" in result.detail
@@ -120,7 +136,8 @@ async def test_revert_completes_after_the_container_was_removed(bed: Bed, inject
 async def _has_left_network(bed: Bed, since: float) -> bool:
     """Return whether the container has left its network, which is the engine's last event after an exit."""
     actions = [change.partition(" ")[0] for change in await bed.list_changes(since)]
-    return "disconnect" in actions[max((n for n, word in enumerate(actions) if word == "start"), default=0) :]
+    last_start = max((index for index, action in enumerate(actions) if action == "start"), default=0)
+    return "disconnect" in actions[last_start:]
 
 
 @parametrize_first_quick("kind", ["pause", "kill", "partition"])
@@ -133,11 +150,14 @@ async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, injecto
     await bed.wait_until(lambda: _has_left_network(bed, recreating), "the end of the new one")
     began = await bed.read_time()
     before = await bed.inspect("tikv1")
+
     (result,) = await injector.actor.revert_injections([injection.id])
+
     assert result.outcome is Outcome.COMPLETE
     assert map_states(injector.database) == {injection.id: "gone-with-target"}
     after = await bed.inspect("tikv1")
-    assert (after["Id"], after["State"]) == (before["Id"], before["State"])
+    assert after["Id"] == before["Id"]
+    assert after["State"] == before["State"]
     assert await bed.list_changes(began) == []
 
 
@@ -147,14 +167,18 @@ async def test_revert_is_partial_if_the_process_dies_again(bed: Bed, open_inject
     await bed.make_short_lived("tikv1")
     injector = await open_injector(pace=RevertPace(undo_s=10, verify_s=5, stable_s=2, poll_s=0.05))
     injection = await injector.inject_or_fail("kill", "tikv1")
+
     (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.PARTIAL
     assert "tikv1" in result.detail
     assert map_states(injector.database) == {injection.id: "partial"}
     assert list_steps(injector.database, injection.id)[-2:] == ["reverting", "partial"]
+
+    # The unfinished revert blocks new faults.
     refused = await injector.inject("pause", "tikv2")
     assert isinstance(refused, Refusal)
-    assert (refused.code, injection.id in refused.reason) == ("STUCK", True)
+    assert refused.code == "STUCK"
+    assert injection.id in refused.reason
 
 
 @pytest.mark.thorough
@@ -164,7 +188,9 @@ async def test_failed_revert_does_not_stop_the_others(bed: Bed, open_injector: I
     await bed.make_short_lived("tikv1")
     failing = await injector.inject_or_fail("kill", "tikv1")
     recoverable = await injector.inject_or_fail("pause", "tikv2")
-    results = {r.injection: r.outcome for r in await injector.actor.revert_all("both", disarm=False)}
+
+    results = {result.injection: result.outcome for result in await injector.actor.revert_all("both", disarm=False)}
+
     assert results == {failing.id: Outcome.PARTIAL, recoverable.id: Outcome.COMPLETE}
     assert (await bed.snapshot_service("tikv2"))["status"] == "running"
 
@@ -177,19 +203,21 @@ async def test_kill_switch_reverts_a_stop_in_progress(bed: Bed, injector: Inject
     injecting = asyncio.create_task(injector.inject("stop", "tikv1", grace=9))
 
     async def is_signalled() -> bool:
-        return any(c.startswith("kill") for c in await bed.list_changes(began))
+        return any(each.startswith("kill") for each in await bed.list_changes(began))
 
     await bed.wait_until(is_signalled, "SIGTERM")
+
     (result,) = await injector.actor.revert_all("the kill switch", disarm=False)
     refused = await injecting
     assert isinstance(refused, Refusal) or result.outcome is Outcome.COMPLETE
 
     async def is_settled() -> bool:
         state = (await bed.inspect("tikv1"))["State"]
-        done = injector.actor.injections[-1].state is InjectionState.REVERTED
-        return bool(state["Running"] and done and injector.actor.idle)
+        is_reverted = injector.actor.injections[-1].state is InjectionState.REVERTED
+        return bool(state["Running"] and is_reverted and injector.actor.idle)
 
     await bed.wait_until(is_settled, "tikv1 running and nothing under way")
+
     events = [change.split()[0] for change in await bed.list_changes(began) if change.endswith(bed.name("tikv1"))]
     assert [event for event in events if event in ("die", "start")] == ["die", "start"]
     assert (await bed.snapshot_service("tikv1"))["status"] == "running"

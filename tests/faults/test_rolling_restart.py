@@ -1,4 +1,7 @@
-"""Test the order and the waits of a rolling restart, on a mock clock."""
+"""Test the order and the waits of a rolling restart, on a mock clock.
+
+`injector` injects and reverts faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -72,12 +75,14 @@ async def restart_store(
     return await kind.check_effect(lab, undo)
 
 
+def drain_then_refill(now: float) -> float:
+    """Return a leader count that falls to zero at 300s, then rises again."""
+    return abs(now - 300)
+
+
 async def test_slow_leader_moves_do_not_fail_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
-    # The leader count falls to zero at 300s, then rises again.
-    assert (
-        await restart_store(monkeypatch, lambda now: abs(now - 300), stop_s=45, evicted=[STORE_ID])
-        == "restarted; it has recovered"
-    )
+    effect = await restart_store(monkeypatch, drain_then_refill, stop_s=45, evicted=[STORE_ID])
+    assert effect == "restarted; it has recovered"
 
 
 async def test_unfinished_eviction_and_forced_kill_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -96,9 +101,11 @@ async def test_store_is_not_restarted_after_another_one_fails(monkeypatch: pytes
 
 
 async def test_unreadable_store_list_is_not_a_store_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert "restarted" in await restart_store(
-        monkeypatch, lambda now: abs(now - 300), stop_s=1, evicted=[STORE_ID], failed_reads=2
-    )
+    effect = await restart_store(monkeypatch, drain_then_refill, stop_s=1, evicted=[STORE_ID], failed_reads=2)
+    assert "restarted" in effect
+
+
+async def test_store_list_that_stays_unreadable_fails_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(PlatformError, match="failed to read the store list"):
         await restart_store(monkeypatch, lambda _: 0, stop_s=1, evicted=[STORE_ID], failed_reads=100)
 

@@ -1,4 +1,8 @@
-"""Test that no name, label or record can make an ordinary Docker cluster count as a scratch lab."""
+"""Test that no name, label or record can make an ordinary Docker cluster count as a scratch lab.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -29,13 +33,19 @@ async def test_destructive_fault_requires_original_scratch_container(
     lab: DockerLab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The project and service names match those of a scratch lab."""
-    record = records.ScratchRecord(lab.project, "docker", ScratchSpec(), {}, {}, "", is_ready=True, instances=("a",))
+    record = records.ScratchRecord(
+        lab.project, "docker", ScratchSpec(), ports={}, programs={}, address="", is_ready=True, instances=("a",)
+    )
     monkeypatch.setattr(docker_lab, "read_record", lambda _: record)
     kind = DESTRUCTIVE_KINDS[0]
     assert await lab.find_scratch() is None
-    containers = {c.service: c for c in await lab.list_instances()}
+
+    # Record the real container ID of every server except tikv1.
+    containers = {instance.service: instance for instance in await lab.list_instances()}
     ids = ["another" if name == "tikv1" else containers[name].id for name in record.spec.server_names]
     record = replace(record, instances=tuple(ids))  # The patched `read_record` now returns this one.
-    assert (await kind.plan(lab, containers["tikv0"], InjectionSpec("a", {}, 1)))["lab"] == lab.project
+
+    undo = await kind.plan(lab, containers["tikv0"], InjectionSpec("a", params={}, duration_s=1))
+    assert undo["lab"] == lab.project
     with pytest.raises(PlatformError, match="not one of the scratch lab's original stores"):
-        await kind.plan(lab, containers["tikv1"], InjectionSpec("a", {}, 1))
+        await kind.plan(lab, containers["tikv1"], InjectionSpec("a", params={}, duration_s=1))

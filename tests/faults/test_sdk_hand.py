@@ -1,4 +1,7 @@
-"""Test that the SDK-based Docker CLI emulation matches the real CLI."""
+"""Test that the SDK-based Docker CLI emulation matches the real CLI.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +19,7 @@ async def test_sdk_and_command_line_see_the_same_cluster(bed: SimBed, monkeypatc
     began = await bed.read_time()
     await bed.run_docker("kill", bed.name("tikv1"))
     await bed.add_guest("guest", {"of": "nobody"})
+
     results: list[dict[str, Any]] = []
     for docker in (DOCKER, None):  # None makes the test bed use the SDK.
         monkeypatch.setattr(beds, "DOCKER", docker)
@@ -23,15 +27,17 @@ async def test_sdk_and_command_line_see_the_same_cluster(bed: SimBed, monkeypatc
         listed = await bed.run_docker("ps", "-aq", "--filter", f"label=com.docker.compose.project={bed.project}")
         results.append(
             {
-                "snapshots": {s: await bed.snapshot_service(s) for s in SERVICES},
+                "snapshots": {service: await bed.snapshot_service(service) for service in SERVICES},
                 "engine": (await bed.read_info())["ID"],
                 "helpers": await bed.list_helpers(),
                 "changes": [c for c in await bed.list_changes(began) if c.startswith(("kill", "die", "create"))],
                 "container count": len(listed.split()),
             }
         )
-    assert results[0] == results[1]
-    assert len(results[0]["changes"]) >= 3
+
+    from_cli, from_sdk = results
+    assert from_cli == from_sdk
+    assert len(from_cli["changes"]) >= 3
 
 
 @pytest.mark.thorough
@@ -42,6 +48,7 @@ async def test_the_sdk_acts_as_the_command_line_does(bed: SimBed, monkeypatch: p
         await bed.wait_for_status("tikv1", status)
     assert "is not running" in await bed.run_docker("kill", bed.name("tikv1"), code=1)
     assert "No such container" in await bed.run_docker("inspect", "nobody", code=1)
+
     await bed.recreate_container("tikv2")
     assert (await bed.inspect("tikv2"))["Config"]["Cmd"] == ["sleep", "600"]
 

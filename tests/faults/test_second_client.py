@@ -13,7 +13,7 @@ LAB_COMMAND = "go-ycsb load tikv -p recordcount=20000; exec go-ycsb run tikv -P 
 
 
 def build_spec(kind: HotKeys | Overload) -> InjectionSpec:
-    return InjectionSpec("x1", {p.name: p.default for p in kind.spec.params}, 60.0)
+    return InjectionSpec("x1", {param.name: param.default for param in kind.spec.params}, duration_s=60.0)
 
 
 @pytest.mark.parametrize(

@@ -28,8 +28,11 @@ async def test_error_after_caller_cancels_is_not_cached_or_logged(lab: DockerLab
     caller.cancel()
     with pytest.raises(asyncio.CancelledError):
         await caller
+
+    # The request fails after its only caller has left.
     answered.set()
     await asyncio.sleep(0.01)
+
     assert await lab.request_once("a question", succeed) == "an answer"
     assert await lab.request_once("a question", fail) == "an answer"  # A success is cached.
     assert not loop_errors
@@ -41,4 +44,4 @@ async def test_error_reaches_every_waiting_caller(lab: DockerLab) -> None:
         raise PlatformError("no answer")
 
     answers = await asyncio.gather(*(lab.request_once("another", fail) for _ in range(3)), return_exceptions=True)
-    assert [str(a) for a in answers] == ["no answer"] * 3
+    assert [str(response) for response in answers] == ["no answer"] * 3

@@ -1,4 +1,8 @@
-"""Test that faults are reverted when the console or watchdog receives a signal."""
+"""Test that faults are reverted when the console or watchdog receives a signal.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`shell` runs `chaos-console` commands.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ async def inject_pause(bed: Bed, console: RunTerminal) -> None:
     await asyncio.to_thread(console.read_until, "symptoms", 60)
     await asyncio.to_thread(console.send, b"\r")
     await asyncio.to_thread(console.read_until, "FAULT ACTIVE", 60)
-    await bed.wait_for_status("tikv1", "paused", 60)
+    await bed.wait_for_status("tikv1", "paused", seconds=60)
 
 
 @pytest.mark.thorough
@@ -56,6 +60,7 @@ async def test_signalled_console_reverts_and_restores_the_terminal(
         assert await asyncio.to_thread(console.wait, 60) == 128 + signum
         assert console.restored
     kill_watchdog(home / "console.db")
+
     assert await bed.snapshot_all() == before
     assert await bed.list_helpers() == []
     assert set(map_states(home / "console.db").values()) == {"reverted"}
@@ -81,7 +86,7 @@ async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -
     async def is_reverted() -> bool:
         return set(map_states(home / "console.db").values()) == {"reverted"}
 
-    await bed.wait_until(is_reverted, "the watchdog", 60)
+    await bed.wait_until(is_reverted, "the watchdog", seconds=60)
     assert await bed.snapshot_all() == before
     kill_watchdog(home / "console.db")
 
@@ -90,17 +95,18 @@ async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -
 async def test_watchdog_ignores_terminal_signals(bed: Bed, shell: Shell) -> None:
     """The watchdog ignores SIGHUP and SIGINT, and reverts the fault at its end."""
     before = await bed.snapshot_service("tikv1")
-    done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "6", "--json")
-    assert done.code == 0, done.err
+    injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "6", "--json")
+    assert injected.code == 0, injected.err
     pid = find_watchdog(shell.database)
     assert pid is not None
+
     for signum in (signal.SIGHUP, signal.SIGINT):
         os.kill(pid, signum)
 
     async def is_reverted() -> bool:
-        return map_states(shell.database)[done.data["id"]] == "reverted"
+        return map_states(shell.database)[injected.data["id"]] == "reverted"
 
-    await bed.wait_until(is_reverted, "the watchdog", 40)
+    await bed.wait_until(is_reverted, "the watchdog", seconds=40)
     assert find_watchdog(shell.database) in (pid, None)
     assert await bed.snapshot_service("tikv1") == before
 
@@ -112,8 +118,8 @@ async def test_next_console_reverts_after_the_watchdog_ended(
 ) -> None:
     """A watchdog that ends early leaves the journal as it is, and the next console reverts what is overdue."""
     before = await bed.snapshot_service("tikv1")
-    done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "15", "--json")
-    assert done.code == 0, done.err
+    injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "15", "--json")
+    assert injected.code == 0, injected.err
     assert kill_watchdog(shell.database, signum)
 
     async def is_gone() -> bool:
@@ -121,10 +127,11 @@ async def test_next_console_reverts_after_the_watchdog_ended(
 
     await bed.wait_until(is_gone, "the watchdog's end")
     assert (await bed.inspect("tikv1"))["State"]["Paused"]
+
     await sessions(record=False)
 
     async def is_reverted() -> bool:
-        return map_states(shell.database)[done.data["id"]] == "reverted"
+        return map_states(shell.database)[injected.data["id"]] == "reverted"
 
-    await bed.wait_until(is_reverted, "the next console", 60)
+    await bed.wait_until(is_reverted, "the next console", seconds=60)
     assert await bed.snapshot_service("tikv1") == before

@@ -1,4 +1,7 @@
-"""Test which PD members, stores and zones are single points of failure."""
+"""Test which PD members, stores and zones are single points of failure.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
+"""
 
 from __future__ import annotations
 
@@ -62,39 +65,61 @@ SAME_RACK_NAME = ("zone=a rack=r1", "zone=b rack=r1", "zone=c rack=r1")
 @pytest.mark.parametrize(
     ("search", "points"),
     [
-        (build_search(), []),
-        (build_search(down="pd1"), ["pd0", "pd2"]),
-        (build_search(members=1), ["pd0"]),
-        (build_search(members=2), ["pd0", "pd1"]),
-        (build_search(members=4, down="pd3"), ["pd0", "pd1", "pd2"]),
-        (build_search(members=5, down="pd4"), []),
-        (build_search(replicas=1), list(STORES)),
-        (build_search(replicas=2), list(STORES)),
-        (build_search(down="tikv1"), ["tikv0", "tikv2"]),
-        (build_search([""] * 5, down="tikv1", replicas=5), []),
-        (build_search([""] * 5, down="tikv1", regions=["012", "034"]), ["tikv0", "tikv2"]),
-        (build_search(regions=["02", "012"]), ["tikv0", "tikv2"]),
-        (build_search(TWO_IN_A), ["zone=a"]),
-        (build_search(TWO_IN_A, location_labels="zone"), ["zone=a"]),
-        (build_search(("zone=a", "zone=A", "zone=b"), location_labels="zone"), ["zone=a"]),
-        (build_search(("cell=x", "cell=x", "cell=y"), location_labels="cell"), ["cell=x"]),
-        (build_search(("cell=x", "cell=x", "cell=y"), rule_labels="cell"), ["cell=x"]),
-        (build_search(("disk=ssd", "disk=ssd", "disk=hdd")), []),
-        (build_search(THREE_ZONES, location_labels="zone"), []),
-        (build_search(THREE_ZONES, location_labels="zone", rule_labels=""), ["zone=a"]),
-        (build_search(THREE_ZONES, location_labels="zone", regions=["023", "012"]), ["zone=a"]),
-        (build_search(THREE_ZONES, regions=["023"]), ["zone=a"]),  # PD may move a replica there at any time.
-        (build_search((*THREE_ZONES, "zone=a"), location_labels="zone", replicas=5), ["zone=a"]),
-        (build_search(SAME_RACK_NAME, location_labels="zone rack"), []),
-        (build_search(SAME_RACK_NAME, location_labels="zone"), []),
-        (build_search(SAME_RACK_NAME, location_labels="zone rack", rule_labels="rack"), []),
-        (build_search(SAME_RACK_NAME, location_labels="rack zone"), ["rack=r1"]),
-        (build_search(("az=a row=1", "az=a row=1", "az=b row=1"), location_labels="az row"), ["az=a", "az=a,row=1"]),
-        (build_search(hosts="abcabc"), []),
-        (build_search(hosts="aababb"), ["host:a", "host:b"]),
-        (build_search(zones="aababc"), ["zone:a"]),
-        (build_search(zones="abcabb"), ["zone:b"]),
-        (build_search(TWO_IN_A, zones="abcaab"), ["zone=a"]),
+        pytest.param(build_search(), [], id="healthy"),
+        pytest.param(build_search(down="pd1"), ["pd0", "pd2"], id="1 of 3 PD down"),
+        pytest.param(build_search(members=1), ["pd0"], id="1 PD"),
+        pytest.param(build_search(members=2), ["pd0", "pd1"], id="2 PD"),
+        pytest.param(build_search(members=4, down="pd3"), ["pd0", "pd1", "pd2"], id="1 of 4 PD down"),
+        pytest.param(build_search(members=5, down="pd4"), [], id="1 of 5 PD down"),
+        pytest.param(build_search(replicas=1), list(STORES), id="1 replica"),
+        pytest.param(build_search(replicas=2), list(STORES), id="2 replicas"),
+        pytest.param(build_search(down="tikv1"), ["tikv0", "tikv2"], id="1 of 3 stores down"),
+        pytest.param(build_search([""] * 5, down="tikv1", replicas=5), [], id="1 of 5 replicas down"),
+        pytest.param(
+            build_search([""] * 5, down="tikv1", regions=["012", "034"]), ["tikv0", "tikv2"], id="peers of a down store"
+        ),
+        pytest.param(build_search(regions=["02", "012"]), ["tikv0", "tikv2"], id="under-replicated region"),
+        pytest.param(build_search(TWO_IN_A), ["zone=a"], id="2 of 3 stores in a zone"),
+        pytest.param(build_search(TWO_IN_A, location_labels="zone"), ["zone=a"], id="too few zones"),
+        pytest.param(build_search(("zone=a", "zone=A", "zone=b"), location_labels="zone"), ["zone=a"], id="label case"),
+        pytest.param(
+            build_search(("cell=x", "cell=x", "cell=y"), location_labels="cell"), ["cell=x"], id="custom location label"
+        ),
+        pytest.param(
+            build_search(("cell=x", "cell=x", "cell=y"), rule_labels="cell"), ["cell=x"], id="custom rule label"
+        ),
+        pytest.param(build_search(("disk=ssd", "disk=ssd", "disk=hdd")), [], id="not a location label"),
+        pytest.param(build_search(THREE_ZONES, location_labels="zone"), [], id="spread over 3 zones"),
+        pytest.param(
+            build_search(THREE_ZONES, location_labels="zone", rule_labels=""), ["zone=a"], id="rule ignores zones"
+        ),
+        pytest.param(
+            build_search(THREE_ZONES, location_labels="zone", regions=["023", "012"]), ["zone=a"], id="misplaced region"
+        ),
+        pytest.param(
+            build_search(THREE_ZONES, regions=["023"]), ["zone=a"], id="spread by chance"
+        ),  # PD may move a replica there at any time.
+        pytest.param(
+            build_search((*THREE_ZONES, "zone=a"), location_labels="zone", replicas=5),
+            ["zone=a"],
+            id="3 of 5 replicas in a zone",
+        ),
+        pytest.param(build_search(SAME_RACK_NAME, location_labels="zone rack"), [], id="racks within zones"),
+        pytest.param(build_search(SAME_RACK_NAME, location_labels="zone"), [], id="rack label unused"),
+        pytest.param(
+            build_search(SAME_RACK_NAME, location_labels="zone rack", rule_labels="rack"), [], id="rule spreads by rack"
+        ),
+        pytest.param(build_search(SAME_RACK_NAME, location_labels="rack zone"), ["rack=r1"], id="zones within a rack"),
+        pytest.param(
+            build_search(("az=a row=1", "az=a row=1", "az=b row=1"), location_labels="az row"),
+            ["az=a", "az=a,row=1"],
+            id="nested domains",
+        ),
+        pytest.param(build_search(hosts="abcabc"), [], id="3 hosts"),
+        pytest.param(build_search(hosts="aababb"), ["host:a", "host:b"], id="2 hosts"),
+        pytest.param(build_search(zones="aababc"), ["zone:a"], id="PD majority in a zone"),
+        pytest.param(build_search(zones="abcabb"), ["zone:b"], id="store majority in a zone"),
+        pytest.param(build_search(TWO_IN_A, zones="abcaab"), ["zone=a"], id="zone reported once"),
     ],
 )
 def test_single_points_of_failure_are_listed(search: SinglePointSearch, points: list[str]) -> None:
@@ -105,6 +130,9 @@ def test_point_names_the_loss_and_a_remedy() -> None:
     assert build_search(down="pd1").find_points()[0] == SinglePoint(
         "pd0", "PD quorum: 1 of 3 PD members; pd1 is already down", "restore or replace pd1"
     )
+
+
+def test_zone_point_names_the_region_and_a_remedy() -> None:
     assert build_search(TWO_IN_A, regions=["012"]).find_points() == [
         SinglePoint(
             "zone=a",

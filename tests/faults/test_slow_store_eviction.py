@@ -1,4 +1,8 @@
-"""Test that a revert ends PD's slow-store eviction, or warns that it remains."""
+"""Test that a revert ends PD's slow-store eviction, or warns that it remains.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,8 @@ class MockLab:
 @pytest.fixture
 def pd_evicts_store_7(monkeypatch: pytest.MonkeyPatch) -> None:
     async def request_pd(lab: Any, method: str, path: str) -> Any:
-        assert (method, path) == ("GET", "/scheduler-config/evict-slow-store-scheduler/list")
+        assert method == "GET"
+        assert path == "/scheduler-config/evict-slow-store-scheduler/list"
         return STORE_7_EVICTED
 
     monkeypatch.setattr(pd_admin, "request_pd", request_pd)
@@ -80,6 +85,7 @@ async def test_release_outlasts_an_election(monkeypatch: pytest.MonkeyPatch, err
     lab.pd_queries.list_stores.side_effect = [*empty_lists, [{"id": 7, "component": "tikv1", "slow_score": 1}]]
     undo = {**TARGET, slow_store_eviction.UNDO_KEY: slow_store_eviction.DEFAULT_SETTINGS}
     (check,) = await slow_store_eviction.release_store(lab, undo)
+
     assert "has released tikv1" in check.message
 
 
@@ -99,15 +105,19 @@ async def cause_eviction(bed: Bed, lab: Lab, injector: Injector) -> str:
         return bool((await read_config(lab))["evict-stores"])
 
     injection = await injector.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
-    await bed.wait_until(is_evicted, "the eviction", 60)
+    await bed.wait_until(is_evicted, "the eviction", seconds=60)
     return injection.id
 
 
 @pytest.mark.thorough
 async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab: Lab, injector: Injector) -> None:
-    before = await set_recovery(lab, 900)
-    (result,) = await injector.actor.revert_injections([await cause_eviction(bed, lab, injector)])
-    assert (result.outcome, result.remains) == (Outcome.COMPLETE, "")
+    before = await set_recovery(lab, seconds=900)
+    injection_id = await cause_eviction(bed, lab, injector)
+
+    (result,) = await injector.actor.revert_injections([injection_id])
+
+    assert result.outcome == Outcome.COMPLETE
+    assert result.remains == ""
     assert "has released tikv1" in result.verified[-1]
     assert await read_config(lab) == before
 
@@ -115,22 +125,30 @@ async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab
 @pytest.mark.thorough
 async def test_external_scheduler_changes_are_kept_and_reported(bed: Bed, lab: Lab, injector: Injector) -> None:
     injection = await cause_eviction(bed, lab, injector)
-    external_config = await set_recovery(lab, 700)
-    (changed,) = await injector.actor.revert_injections([injection])
-    (older,) = await injector.actor.revert_injections([await cause_eviction(bed, lab, injector)])
-    assert all("keeps its leaders evicted" in result.remains for result in (changed, older))
+    external_config = await set_recovery(lab, seconds=700)
+    (first_revert,) = await injector.actor.revert_injections([injection])
+    assert "keeps its leaders evicted" in first_revert.remains
+
+    # The eviction now predates the next injection, whose revert must also keep it.
+    next_injection = await cause_eviction(bed, lab, injector)
+    (next_revert,) = await injector.actor.revert_injections([next_injection])
+    assert "keeps its leaders evicted" in next_revert.remains
     assert await read_config(lab) == external_config
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("was_added", [False, True])
 async def test_interrupted_release_is_finished(lab: Lab, injector: Injector, was_added: bool) -> None:
-    before = await set_recovery(lab, 900)
+    before = await set_recovery(lab, seconds=900)
     injection = await injector.inject_or_fail("cpu", "tikv1")
+
+    # A release removes the scheduler, adds it again and restores its settings. Stop after step one or two.
     await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{SCHEDULER}")
     if was_added:
         await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": SCHEDULER})
+
     (result,) = await injector.actor.revert_injections([injection.id])
+
     assert result.outcome is Outcome.COMPLETE
     assert await read_config(lab) == before
 
@@ -159,8 +177,9 @@ async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, inje
         return bed.server.call(hide_and_read_eviction) is not None
 
     assert not await is_evicted()
+
     injection = await injector.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
-    await bed.wait_until(is_evicted, "the eviction", 60)
+    await bed.wait_until(is_evicted, "the eviction", seconds=60)
     (result,) = await injector.actor.revert_injections([injection.id])
     assert "has released tikv1" in result.verified[-1]
     assert not result.remains

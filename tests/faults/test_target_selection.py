@@ -75,16 +75,21 @@ def test_pd_selector_applies_to_pd_only_faults() -> None:
     assert choose_targets("pd", (Role.PD,), containers=[build_container("pd")]) == ["pd"]
 
 
+@pytest.mark.parametrize(
+    ("selector", "region_id"), [("store-of-region:7", 7), ("stores-of-region:7", 7), ("tikv1", None)]
+)
+def test_region_id_is_parsed_from_selector(selector: str, region_id: int | None) -> None:
+    assert parse_region(selector) == region_id
+
+
 def test_region_selectors_choose_region_stores() -> None:
-    assert (parse_region("store-of-region:7"), parse_region("stores-of-region:7"), parse_region("tikv1")) == (
-        7,
-        7,
-        None,
-    )
     holders = (["tikv0", "tikv2"], "tikv2")  # the region's stores and its leader
     assert choose_targets("store-of-region:7", region_holders=holders) == ["tikv2"]
     assert choose_targets("stores-of-region:7", region_holders=holders) == ["tikv0", "tikv2"]
     assert choose_targets("store-of-region:7", region_holders=(["tikv0"], None)) == [], "no leader, no target"
+
+
+def test_non_numeric_region_id_is_rejected() -> None:
     with pytest.raises(SelectorError, match="expected a region ID"):
         parse_region("store-of-region:x")
 
@@ -116,7 +121,8 @@ def test_count_selectors_choose_n_targets(selector: str, count: int) -> None:
 @pytest.mark.parametrize("seed", range(6))
 def test_count_selectors_prefer_stores(seed: int) -> None:
     both = (Role.PD, Role.STORE)
-    assert all(n.startswith("tikv") for n in (*choose_targets("n-2", both, seed), *choose_targets("70%", both, seed)))
+    for selector in ("n-2", "70%"):
+        assert all(name.startswith("tikv") for name in choose_targets(selector, both, seed))
     assert choose_targets("n-1", (Role.PD,), seed)[0].startswith("pd")
 
 
@@ -133,37 +139,49 @@ def test_random_choice_repeats_by_seed_and_takes_only_running_targets(selector: 
         build_container("tikv9", running=False, state="exited"),
         build_container("tikv8", paused=True),
     ]
+
     first = choose_targets(selector, seed=seed, containers=containers)
     assert first == choose_targets(selector, seed=seed, containers=containers)
     assert not {"tikv8", "tikv9"} & set(first)
     assert set(first) <= {"tikv0", "tikv1", "tikv2"}
-    named = choose_targets(f"{selector}@{seed}", seed=0, containers=containers)
-    assert named == choose_targets(f"{selector}@{seed}", seed=99, containers=containers), (
-        "a seed of its own beats the generator's"
-    )
+
+    # A seed in the selector overrides the generator's seed.
+    seeded_selector = f"{selector}@{seed}"
+    chosen = choose_targets(seeded_selector, seed=0, containers=containers)
+    assert chosen == choose_targets(seeded_selector, seed=99, containers=containers)
+
+
+ON_TWO_HOSTS = [replace(each, host="a" if each.service in ("pd0", "tikv0") else "b") for each in ALL_CONTAINERS]
+IN_TWO_ZONES = [replace(each, zone="a" if each.service in ("pd0", "tikv0") else "b") for each in ALL_CONTAINERS]
+UNLABELED = [replace(each, labels={}) for each in ALL_CONTAINERS]
 
 
 def test_host_selector_chooses_its_components() -> None:
-    containers = [replace(c, host="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
-    assert choose_targets("host:a", tuple(Role), containers=containers) == ["pd0", "tikv0"]
-    assert choose_targets("host:b", containers=containers) == ["tikv1", "tikv2"]
-    assert choose_targets("host:any", containers=containers) in (["tikv0"], ["tikv1", "tikv2"])
-    with pytest.raises(SelectorError, match="no such host"):
-        choose_targets("host:c", containers=containers)
-    with pytest.raises(SelectorError, match="a single Docker engine"):
-        choose_targets("host:a")
+    assert choose_targets("host:a", roles=tuple(Role), containers=ON_TWO_HOSTS) == ["pd0", "tikv0"]
+    assert choose_targets("host:b", containers=ON_TWO_HOSTS) == ["tikv1", "tikv2"]
+    assert choose_targets("host:any", containers=ON_TWO_HOSTS) in (["tikv0"], ["tikv1", "tikv2"])
 
 
 def test_zone_selector_chooses_its_components() -> None:
-    containers = [replace(c, zone="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
-    assert choose_targets("zone:a", tuple(Role), containers=containers) == ["pd0", "tikv0"]
-    with pytest.raises(SelectorError, match="no such zone"):
-        choose_targets("zone:c", containers=containers)
-    with pytest.raises(SelectorError, match="zones are unknown"):
-        choose_targets("zone:a", containers=[replace(c, labels={}) for c in ALL_CONTAINERS])
+    assert choose_targets("zone:a", roles=tuple(Role), containers=IN_TWO_ZONES) == ["pd0", "tikv0"]
+
+
+@pytest.mark.parametrize(
+    ("selector", "containers", "message"),
+    [
+        ("host:c", ON_TWO_HOSTS, "no such host"),
+        ("host:a", ALL_CONTAINERS, "a single Docker engine"),
+        ("zone:c", IN_TWO_ZONES, "no such zone"),
+        ("zone:a", UNLABELED, "zones are unknown"),
+    ],
+)
+def test_unknown_host_or_zone_is_rejected(selector: str, containers: list[InstanceFacts], message: str) -> None:
+    with pytest.raises(SelectorError, match=message):
+        choose_targets(selector, containers=containers)
 
 
 def choose_sides(selector: str) -> tuple[list[str], list[str]]:
+    """Return the near and far side, with tikv0 and tikv1 in zone a, tikv2 in zone b and tikv3 in zone c."""
     stores = [replace(build_container(f"tikv{n}"), zone=zone) for n, zone in enumerate("aabc")]
     containers = [build_container("pd0"), *stores]
     near, far = select_sides(

@@ -1,4 +1,8 @@
-"""Test the disk-hang, long-absence and scale-out faults: diagnosis, revert and experiment verdicts."""
+"""Test the disk-hang, long-absence and scale-out faults: diagnosis, revert and experiment verdicts.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session. `shell` runs `chaos-console` commands.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,7 @@ async def wait_in_world(bed: SimBed, condition: Callable[[World], bool]) -> None
     async def is_met() -> bool:
         return bed.server.call(condition)
 
-    await bed.wait_until(is_met, "a state of the simulated world", 60)
+    await bed.wait_until(is_met, "a state of the simulated world", seconds=60)
 
 
 def list_diagnoses(session: Session) -> list[tuple[str, str]]:
@@ -85,13 +89,13 @@ def test_disk_hang_expects_only_its_own_crash(component: str, t: float, log: str
 
 @pytest.mark.parametrize(("message", "is_unexpected"), [(SYNC_ERROR, False), (DAMAGED_LOG_ERROR, True)])
 def test_disk_error_expects_only_sync_crash(message: str, is_unexpected: bool) -> None:
-    crash = Crash("tikv1", 20, CrashLog(message))
+    crash = Crash("tikv1", t=20, log=CrashLog(message))
     injection = Injection("x", "lab", "disk-error", (Target("tikv1", "c", "n", "s"),))
     found = list_crashes(
         Cluster(crashes=(crash,)),
         incidents=(),
         since=0,
-        ordered_ends=list_ordered_ends(injection, 10),
+        ordered_ends=list_ordered_ends(injection, since=10),
         allows_kills=False,
     )
     assert bool(found) is is_unexpected
@@ -103,10 +107,11 @@ def test_disk_hang_is_diagnosed(target: str) -> None:
     async def scenario() -> None:
         async with open_virtual_session(seed=1) as session:
             await wait_for(session, seconds=12)
-            done = await session.operations.inject(InjectionRequest("disk-hang", target))
-            assert not isinstance(done, Refusal), done
+            injections = await session.operations.inject(InjectionRequest("disk-hang", target))
+            assert not isinstance(injections, Refusal), injections
+
             await wait_for(session, seconds=18)
-            assert list_diagnoses(session) == [("disk-hang", done[0].component)]
+            assert list_diagnoses(session) == [("disk-hang", injections[0].component)]
 
     run_in_virtual_time(scenario())
 
@@ -137,18 +142,27 @@ def test_the_revert_says_whether_snapshots_were_sent(kind: str, entries: int, re
     async def scenario() -> None:
         async with open_virtual_session(seed=1) as session:
             await wait_for(session, seconds=6)
-            first, _, last = get_world_lab(session).world.stores.values()
-            first.config[LIMIT_SETTING] = "150000"
-            done = await session.operations.inject(InjectionRequest(kind, "tikv1", {"log_limit": entries}))
-            assert not isinstance(done, Refusal), done
-            assert (first.config[LIMIT_SETTING], last.config[LIMIT_SETTING]) == (str(entries), str(entries))
+            first_store, _, last_store = get_world_lab(session).world.stores.values()
+            first_store.config[LIMIT_SETTING] = "150000"
+
+            # The injection sets the Raft log limit on the other stores.
+            injections = await session.operations.inject(InjectionRequest(kind, "tikv1", {"log_limit": entries}))
+            assert not isinstance(injections, Refusal), injections
+            assert first_store.config[LIMIT_SETTING] == str(entries)
+            assert last_store.config[LIMIT_SETTING] == str(entries)
             await wait_for(session, seconds=22)
-            (revert,) = await session.operations.revert_injections([done[0].id], "the test")
+
+            # The revert restores each store's own limit.
+            (revert,) = await session.operations.revert_injections([injections[0].id], "the test")
             assert revert.outcome is Outcome.COMPLETE
             assert reported in revert.detail
-            assert (first.config[LIMIT_SETTING], last.config[LIMIT_SETTING]) == ("150000", DEFAULT_LOG_LIMIT)
+            assert first_store.config[LIMIT_SETTING] == "150000"
+            assert last_store.config[LIMIT_SETTING] == DEFAULT_LOG_LIMIT
+
             await wait_for(session, seconds=6)
-            assert (("long-absence", "tikv1") in list_diagnoses(session)) == (entries == 20)
+            is_diagnosed = ("long-absence", "tikv1") in list_diagnoses(session)
+            needed_snapshots = entries == 20
+            assert is_diagnosed == needed_snapshots
 
     run_in_virtual_time(scenario())
 
@@ -170,17 +184,22 @@ async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, injecto
     injection = await injector.inject_or_fail("scale-out", "tikv1")
     # The added store has the highest ID.
     await wait_in_world(bed, lambda world: world.pd.count_regions(max(world.stores)) > 0)
+
+    # With replica repair off, PD cannot drain the store, so the revert leaves it running.
     set_repair(bed, is_on=False)
     lab = injector.actor.lab
     pace = replace(bed.pace, undo_s=2, verify_s=0.1)
     result = await revert_one(lab, injector.actor.journal, injection, "the test", pace=pace)
-    assert (result.outcome, "still holds" in result.detail) == (Outcome.PARTIAL, True), result.detail
+    assert result.outcome == Outcome.PARTIAL, result.detail
+    assert "still holds" in result.detail, result.detail
     assert map_states(injector.database) == {injection.id: InjectionState.REVERTING}
-    (row,) = await lab.engine.list_containers({"chaos-console.store-address": None})
-    with pytest.raises(RevertUnderWayError, match="still holds"):  # the sweep after a lost journal
-        await remove_helper(lab, row)
-    assert (await bed.inspect_named(row["Id"]))["State"]["Running"]
 
+    (added_container,) = await lab.engine.list_containers({"chaos-console.store-address": None})
+    with pytest.raises(RevertUnderWayError, match="still holds"):  # the sweep after a lost journal
+        await remove_helper(lab, added_container)
+    assert (await bed.inspect_named(added_container["Id"]))["State"]["Running"]
+
+    # With repair on, the store is drained and removed.
     set_repair(bed, is_on=True)
     (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
@@ -202,9 +221,11 @@ async def test_revert_keeps_new_store_at_reused_address(bed: SimBed, injector: I
     set_strict_labels(bed, is_on=not is_labelled)
     injection = await injector.inject_or_fail("scale-out", "tikv1")
     bed.server.call(replace_store)
-    (row,) = await injector.actor.lab.engine.list_containers({"chaos-console.store-address": None})
-    await remove_helper(injector.actor.lab, row)  # the sweep
+
+    (added_container,) = await injector.actor.lab.engine.list_containers({"chaos-console.store-address": None})
+    await remove_helper(injector.actor.lab, added_container)  # the sweep
     (result,) = await injector.actor.revert_injections([injection.id])
+
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert "store 9001 at the same address was kept" in result.verified[-1]
     assert bed.server.call(list_states) == [StoreState.UP] * 4
@@ -221,8 +242,10 @@ async def test_unlabeled_added_store_is_found_and_removed(bed: SimBed, injector:
     injection = await injector.inject_or_fail("scale-out", "tikv1")
     assert bed.server.call(lambda world: world.pd.stores.metas[max(world.stores)].labels) == {"host": "tikv1"}
     assert (await injector.actor.lab.find_added_store("tikv3:20160")).service == "tikv3"
+
     (result,) = await injector.actor.revert_injections([injection.id])
-    assert (result.outcome, bed.server.call(list_states)) == (Outcome.COMPLETE, [StoreState.UP] * 3), result.detail
+    assert result.outcome == Outcome.COMPLETE, result.detail
+    assert bed.server.call(list_states) == [StoreState.UP] * 3, result.detail
 
 
 def test_added_store_inherits_security_config() -> None:
@@ -249,6 +272,7 @@ async def test_sigkill_of_the_console_leaves_no_fault(bed: SimBed, shell: Shell,
     await wait_until_reverted(bed, shell)
     await wait_until_restored(bed, kind, before)
     nodes = bed.server.call(lambda world: list(world.stores.values()))
+
     assert not any(node.disk.hung for node in nodes)
     assert {node.config.get(LIMIT_SETTING, DEFAULT_LOG_LIMIT) for node in nodes} == {DEFAULT_LOG_LIMIT}
     assert bed.server.call(list_states) == [StoreState.UP] * 3
@@ -261,7 +285,10 @@ def test_expected_disk_hang_crash_does_not_fail_experiment(tmp_path: Path) -> No
             assert session.resources.actor is not None
             experiment = load_experiment("infra-disk-hang")
             run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
-            assert [crash.log.message.startswith("fail-fast") for crash in session.view().cluster.crashes] == [True]
-        assert (run.status, run.crashes) == (Status.CONFIRMED, ()), run.why
+
+            (crash,) = session.view().cluster.crashes
+            assert crash.log.message.startswith("fail-fast")
+        assert run.status == Status.CONFIRMED, run.why
+        assert run.crashes == (), run.why
 
     run_in_virtual_time(scenario())

@@ -72,19 +72,20 @@ async def session(hosts: TwoHosts) -> AsyncIterator[Session]:
 
 
 def list_services(cluster: Cluster, host: str) -> set[str]:
-    return {name for name, c in cluster.instances.items() if c.host == host}
+    return {name for name, instance in cluster.instances.items() if instance.host == host}
 
 
 async def inject(session: Session, kind: str, target: str) -> str:
-    done = await session.operations.inject(InjectionRequest(kind, target, allow_quorum_loss=True))
-    assert not isinstance(done, Refusal), done
-    return done[0].id
+    injections = await session.operations.inject(InjectionRequest(kind, target, allow_quorum_loss=True))
+    assert not isinstance(injections, Refusal), injections
+    return injections[0].id
 
 
 @pytest.mark.thorough
 async def test_two_hosts_form_one_cluster(session: Session) -> None:
     cluster = session.view().cluster
-    assert (list_services(cluster, "a"), list_services(cluster, "b")) == (ON_HOST_A, ON_HOST_B)
+    assert list_services(cluster, "a") == ON_HOST_A
+    assert list_services(cluster, "b") == ON_HOST_B
     assert await session.wait_until(lambda: session.view().level.value == "GREEN", TIMEOUT_S)
 
 
@@ -94,9 +95,11 @@ async def test_a_fault_acts_on_the_host_of_its_target(hosts: TwoHosts, session: 
     """The journal records the host for the revert."""
     for target, host in (("tikv0", "a"), ("tikv1", "b")):
         injection = await inject(session, kind, target)
-        assert {i.host for i in session.view().active} == {host}
+        assert {each.host for each in session.view().active} == {host}
+
         (result,) = await session.operations.revert_all("enough", disarm=False)
-        assert (result.injection, result.outcome) == (injection, Outcome.COMPLETE), result
+        assert result.injection == injection, result
+        assert result.outcome == Outcome.COMPLETE, result
         assert hosts.read_status(target) == "running"
 
 
@@ -110,10 +113,13 @@ async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: T
         return {containers[name].state for name in ON_HOST_B}
 
     assert await session.wait_until(lambda: read_states() == {"unobservable"}, TIMEOUT_S)
+
     await asyncio.sleep(1)  # ten simulated seconds: long enough for an incident
     assert session.view().incidents == ()
+
     refused = await session.operations.inject(InjectionRequest("pause", "tikv0"))
     assert isinstance(refused, Refusal)
+
     await hosts.proxy.open()
     assert await session.wait_until(lambda: read_states() == {"running"}, TIMEOUT_S)
 
@@ -123,17 +129,20 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
     """The fault on the reachable host is reverted immediately, and the other when its engine returns."""
     session.operations.actor.policy = replace(session.operations.actor.policy, limit=2)
     for target in ("tikv0", "tikv1"):
-        done = await session.operations.inject(InjectionRequest("pause", target, allow_quorum_loss=True))
-        assert not isinstance(done, Refusal), done
+        injections = await session.operations.inject(InjectionRequest("pause", target, allow_quorum_loss=True))
+        assert not isinstance(injections, Refusal), injections
+
+    # Host b's engine is unreachable during the revert.
     await hosts.proxy.shut()
-    results = {r.component: r for r in await session.operations.revert_all("enough")}
+    results = {result.component: result for result in await session.operations.revert_all("enough")}
     assert results["tikv0"].outcome is Outcome.COMPLETE
     assert results["tikv1"].outcome is Outcome.FAILED
     assert "b: " in results["tikv1"].detail
     assert "does not expire automatically" in results["tikv1"].detail
-    assert (hosts.read_status("tikv0"), hosts.read_status("tikv1")) == ("running", "paused")
-    await hosts.proxy.open()
+    assert hosts.read_status("tikv0") == "running"
+    assert hosts.read_status("tikv1") == "paused"
 
+    await hosts.proxy.open()
     assert await session.wait_until(lambda: not session.view().active, TIMEOUT_S)
     assert set(map_states(hosts.home / "console.db").values()) == {"reverted"}
     assert hosts.read_status("tikv1") == "running"
@@ -142,10 +151,11 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
 @pytest.mark.thorough
 async def test_host_selector_targets_all_its_containers(hosts: TwoHosts, session: Session) -> None:
     session.operations.actor.policy = replace(session.operations.actor.policy, limit=2)
-    done = await session.operations.inject(InjectionRequest("pause", "host:b"))
-    assert not isinstance(done, Refusal), done
-    assert {i.component for i in done} == ON_HOST_B
+    injections = await session.operations.inject(InjectionRequest("pause", "host:b"))
+    assert not isinstance(injections, Refusal), injections
+    assert {injection.component for injection in injections} == ON_HOST_B
     assert hosts.read_status("tikv1") == hosts.read_status("pd1") == "paused"
+
     unknown = await session.operations.inject(InjectionRequest("pause", "host:c"))
     assert isinstance(unknown, Refusal)
     assert unknown.reason == "host:c: no such host (available: a, b)"
@@ -162,13 +172,16 @@ async def test_engine_order_does_not_change_the_lab(hosts: TwoHosts) -> None:
 
 async def test_partition_requires_address_of_remote_peer(hosts: TwoHosts) -> None:
     lab = await DockerLab.create(map(Engine, find_endpoints(hosts.address)), hosts.project)
-    found = {c.service: c for c in await lab.list_instances()}
+    containers = {instance.service: instance for instance in await lab.list_instances()}
     await lab.disconnect()
-    peers = [found["tikv2"], replace(found["tikv1"], networks={})]
-    spec = InjectionSpec("cut", {}, 10.0)
+    peers = [containers["tikv2"], replace(containers["tikv1"], networks={})]
+    spec = InjectionSpec("cut", params={}, duration_s=10.0)
+
     with pytest.raises(EngineError, match="tikv1 on b, whose address is unknown"):
-        list_addresses(found["tikv0"], peers, spec)
-    assert "192.0.2.7" in list_addresses(replace(found["tikv0"], extra_hosts={"tikv1": "192.0.2.7"}), peers, spec)
+        list_addresses(containers["tikv0"], peers, spec)
+
+    with_hosts_entry = replace(containers["tikv0"], extra_hosts={"tikv1": "192.0.2.7"})
+    assert "192.0.2.7" in list_addresses(with_hosts_entry, peers, spec)
 
 
 @pytest.mark.thorough
@@ -180,6 +193,7 @@ async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
     )
     output = (await process.communicate())[0].decode()
     hosts.proxy.let_go()
+
     assert "the engine on b did not respond" in output
     assert "None" not in output
 

@@ -1,4 +1,8 @@
-"""Test that reverting a fault which was journalled but never injected changes nothing."""
+"""Test that reverting a fault which was journalled but never injected changes nothing.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+faults without a session.
+"""
 
 from __future__ import annotations
 
@@ -34,16 +38,16 @@ async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: Docke
     The revert only runs read-only helpers and removes them.
     """
     before = await snapshot_everything(bed)
+    _, _, pd_state = before
     containers = await lab.list_instances()
 
     async def revert_unapplied(name: str, kind: FaultKind) -> str:
         """Plan and revert a fault without applying it. Return the error, or "" on success."""
-        target = before[2]["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[kind.spec.targets[0].value]
-        params = {p.name: p.default for p in kind.spec.params} | bed.params.get(name, {})
+        target = pd_state["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[kind.spec.targets[0].value]
+        container = next(each for each in containers if each.service == target)
+        params = {param.name: param.default for param in kind.spec.params} | bed.params.get(name, {})
         try:
-            undo = await kind.plan(
-                lab, next(b for b in containers if b.service == target), InjectionSpec(name, params, 60, containers)
-            )
+            undo = await kind.plan(lab, container, InjectionSpec(name, params, duration_s=60, others=containers))
             await kind.revert(lab, undo)
         except TargetGoneError as gone:
             return str(gone)
@@ -51,9 +55,10 @@ async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: Docke
             return f"{name}: {error}"
         return ""
 
-    available = {n: k for n, k in KINDS.items() if n not in bed.cannot}
-    errors = await asyncio.gather(*(revert_unapplied(n, k) for n, k in available.items()))
-    assert [s for s in errors if s] == []
+    reverts = [revert_unapplied(name, kind) for name, kind in KINDS.items() if name not in bed.cannot]
+    errors = await asyncio.gather(*reverts)
+
+    assert [error for error in errors if error] == []
     assert await snapshot_everything(bed) == before
     assert await bed.list_helpers() == []
 
@@ -65,23 +70,26 @@ async def test_reverting_an_intent_makes_no_engine_call(
     async def refuse_call(*_: Any) -> None:
         raise AssertionError("the engine was asked to undo what was never done")
 
-    done = await injector.inject_or_fail("pause", "tikv1")
+    injection = await injector.inject_or_fail("pause", "tikv1")
     journal: Journal = injector.actor.journal
     await injector.actor.db.execute("UPDATE injections SET state = 'intent'")
-    intent = replace(done, state=InjectionState.INTENT)
+    intent = replace(injection, state=InjectionState.INTENT)
+
     with monkeypatch.context() as patch:
         patch.setattr(revert_procedure, "_try_undo", refuse_call)
         result = await revert_procedure.revert_one(lab, journal, intent)
-    assert (result.outcome, result.detail) == (Outcome.COMPLETE, revert_procedure.NOT_BEGUN_REASON)
-    assert map_states(injector.database) == {done.id: "reverted"}
+
+    assert result.outcome == Outcome.COMPLETE
+    assert result.detail == revert_procedure.NOT_BEGUN_REASON
+    assert map_states(injector.database) == {injection.id: "reverted"}
     await bed.run_docker("unpause", bed.name("tikv1"))
 
 
 @pytest.mark.thorough
 async def test_intent_applied_concurrently_is_reverted(bed: Bed, lab: DockerLab, injector: Injector) -> None:
     """The injection starts between being read as an intent and being closed."""
-    done = await injector.inject_or_fail("pause", "tikv1")
-    stale = replace(done, state=InjectionState.INTENT)
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    stale = replace(injection, state=InjectionState.INTENT)
     result = await revert_procedure.revert_one(lab, injector.actor.journal, stale, pace=bed.pace)
     assert result.detail == "reverted and verified"
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
@@ -100,7 +108,9 @@ async def test_intent_closed_first_is_not_applied(
 
     monkeypatch.setattr(Journal, "begin", begin_and_revert)
     since = await bed.read_time()
+
     refused = await injector.inject("pause", "tikv1")
+
     assert isinstance(refused, Refusal)
     assert "changed by another process in the meantime" in refused.reason
     assert await bed.list_changes(since) == []
@@ -108,14 +118,16 @@ async def test_intent_closed_first_is_not_applied(
 
 @pytest.mark.thorough
 async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: DockerLab, injector: Injector) -> None:
-    done = await injector.inject_or_fail("pause", "tikv1")
+    injection = await injector.inject_or_fail("pause", "tikv1")
     await injector.actor.db.execute("UPDATE injections SET undo = '{\"cont'")
     (damaged,) = await injector.actor.journal.list_live()
+
     result = await revert_procedure.revert_one(lab, injector.actor.journal, damaged)
+
     assert result.outcome is Outcome.FAILED
     assert "revert it manually" in result.detail
-    assert [i.id for i in await injector.actor.journal.list_live()] == [done.id]
-    await injector.actor.revert_injections([done.id])
+    assert [each.id for each in await injector.actor.journal.list_live()] == [injection.id]
+    await injector.actor.revert_injections([injection.id])
 
 
 @pytest.mark.thorough

@@ -1,4 +1,7 @@
-"""Test a full or read-only data directory: reverts work, injections are refused, and the problem is reported."""
+"""Test a full or read-only data directory: reverts work, injections are refused, and the problem is reported.
+
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+"""
 
 from __future__ import annotations
 
@@ -35,19 +38,24 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     db = await Database.open_in(home)
     injector = Injector(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), home)
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
-    done = await injector.inject_or_fail("pause", "tikv1")
+    injection = await injector.inject_or_fail("pause", "tikv1")
     await db.close()
     getattr(small_disk, disk_failure)()
-    assert [i.id for i in await list_injections(everything=False)] == [done.id]
+
+    # `revert` works without a console, and reports the write error.
+    assert [each.id for each in await list_injections(everything=False)] == [injection.id]
     reverted = await revert_labs(None)
-    assert [r.outcome for r in reverted.results] == [Outcome.COMPLETE]
+    assert [result.outcome for result in reverted.results] == [Outcome.COMPLETE]
     assert any("failed to write the journal" in why for why in reverted.write_errors)
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
+
+    # The journal still lists the fault. Recreate it for a new console to revert.
     await bed.run_docker("pause", bed.name("tikv1"))
     session = await sessions(home=home)
-    assert session.view().journal, "on screen, in the header"
-    assert any("failed to write the journal" in e.text for e in session.timeline.events)
+    assert session.view().journal, "the header shows the journal error"
+    assert any("failed to write the journal" in event.text for event in session.timeline.events)
     assert not (await bed.inspect("tikv1"))["State"]["Paused"], "startup reverts the journaled faults"
+
     refused = await session.operations.inject(InjectionRequest("pause", "tikv2"))
     assert isinstance(refused, Refusal)
     assert refused.code == "NO_JOURNAL", refused

@@ -93,8 +93,11 @@ class TestForkedWatchdog:
         pid = fork_watchdog(tmp_path / "console.db", "hand over", "die")
         process = psutil.Process(pid)
         assert find_watchdog(tmp_path / "console.db") == pid
-        assert (process.cmdline()[0].split()[0], process.cwd(), os.getsid(pid)) == (watchdog_process.MODULE, "/", pid)
+        assert process.cmdline()[0].split()[0] == watchdog_process.MODULE
+        assert process.cwd() == "/"
+        assert os.getsid(pid) == pid
         assert os.readlink(f"/proc/{pid}/fd/2") == str(tmp_path / "watchdog.log")
+
         process.terminate()
         wait_until_ended(pid)
         assert (tmp_path / "watchdog.log").read_text() == ""

@@ -1,4 +1,7 @@
-"""Test that clock skew is verified from pod responses and causes no false store failures."""
+"""Test that clock skew is verified from pod responses and causes no false store failures.
+
+`server` is the simulator, and `server.call` runs a function in its thread.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +18,9 @@ pytestmark = pytest.mark.thorough
 
 
 async def inject_skew(session: Session, target: str, offset: float) -> str:
-    done = await session.operations.inject(InjectionRequest("clock-skew", target, {"offset": offset}))
-    assert not isinstance(done, Refusal), done
-    return done[0].id
+    injections = await session.operations.inject(InjectionRequest("clock-skew", target, {"offset": offset}))
+    assert not isinstance(injections, Refusal), injections
+    return injections[0].id
 
 
 def read_offset(server: SimServer, name: str) -> float:
@@ -30,8 +33,10 @@ async def test_clock_skew_is_injected_and_reverted(
 ) -> None:
     injection = await inject_skew(session, target, offset)
     assert read_offset(server, target) == offset
+
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.COMPLETE, result
+
     is_stuck = target == "tikv1" and offset > 0  # the date of a store never goes back
     expected = "moved back again: its Date header stopped advancing" if is_stuck else "is restored"
     assert f"{target}'s clock {expected}" in result.verified
@@ -40,7 +45,7 @@ async def test_clock_skew_is_injected_and_reverted(
 
 async def test_remaining_skew_is_reported_with_its_remedy(session: Session, server: SimServer) -> None:
     """A restarted chaos-daemon reverts nothing, although Chaos Mesh reports recovery."""
-    injection = await inject_skew(session, "tikv1", -600)
+    injection = await inject_skew(session, "tikv1", offset=-600)
 
     def drop_recovery_state(world: object) -> None:
         assert server.kube is not None
@@ -58,10 +63,11 @@ async def test_pd_leader_clock_skew_causes_no_false_store_failure(session: Sessi
     """PD sees every heartbeat as overdue until the next ones arrive, within 10s."""
     assert await session.wait_until(lambda: session.view().cluster.leader is not None, TIMEOUT_S)
     assert await session.wait_until(lambda: session.now() > 25, TIMEOUT_S)  # heartbeats of all stores are known
-    await inject_skew(session, "pd-leader", 600)
+
+    await inject_skew(session, "pd-leader", offset=600)
     began = session.now()
     assert await session.wait_until(lambda: session.now() > began + 5, TIMEOUT_S)
-    found = {f.symptom for i in session.view().incidents for f in i.findings}
+    found = {finding.symptom for incident in session.view().incidents for finding in incident.findings}
     assert found <= {Symptom.SLOW}  # on a busy machine every process may answer late
 
 

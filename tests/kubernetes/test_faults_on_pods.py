@@ -1,4 +1,8 @@
-"""Test injecting, detecting and reverting each fault type on Kubernetes pods."""
+"""Test injecting, detecting and reverting each fault type on Kubernetes pods.
+
+`server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
+server.
+"""
 
 from __future__ import annotations
 
@@ -31,9 +35,9 @@ KINDS = (
 
 
 async def inject(session: Session, kind: str, target: str = "tikv1") -> str:
-    done = await session.operations.inject(InjectionRequest(kind, target))
-    assert not isinstance(done, Refusal), done
-    return done[0].id
+    injections = await session.operations.inject(InjectionRequest(kind, target))
+    assert not isinstance(injections, Refusal), injections
+    return injections[0].id
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -67,6 +71,7 @@ async def test_failed_recovery_is_reported_with_its_reason(
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.PARTIAL
     assert "its daemon is gone" in str(result)
+
     server.call(lambda _: set_recovery_error(""))
     assert (await session.operations.revert(injection)).outcome is Outcome.COMPLETE
 
@@ -92,11 +97,13 @@ async def test_namespace_without_allow_label_is_refused(session: Session, server
 
 async def test_pd_fault_is_shorter_than_the_operator_failover(session: Session) -> None:
     # On a starved machine the other members may seem lost, which is not what this test is about.
-    requests = [InjectionRequest("kill", "pd0", duration_s=each, allow_quorum_loss=True) for each in (None, 300)]
-    short, long = [await session.operations.preview(request) for request in requests]
-    assert (short.refusal, short.expires_s) == (None, 240)
-    assert long.refusal is not None
-    assert "the maximum is 240s" in long.refusal.reason
+    default = await session.operations.preview(InjectionRequest("kill", "pd0", allow_quorum_loss=True))
+    too_long = await session.operations.preview(InjectionRequest("kill", "pd0", duration_s=300, allow_quorum_loss=True))
+
+    assert default.refusal is None
+    assert default.expires_s == 240
+    assert too_long.refusal is not None
+    assert "the maximum is 240s" in too_long.refusal.reason
 
 
 async def test_stop_may_use_full_grace_period(
@@ -105,7 +112,10 @@ async def test_stop_may_use_full_grace_period(
     monkeypatch.setattr(apply, "EFFECT_TIMEOUT_S", 0.0)
     process = server.call(lambda world: world.find_container("tikv1").process)
     monkeypatch.setattr(process, "handle_signal", lambda _: None)  # the store ignores SIGTERM
-    assert not isinstance(await session.operations.inject(InjectionRequest("stop", "tikv1", duration_s=1)), Refusal)
+
+    result = await session.operations.inject(InjectionRequest("stop", "tikv1", duration_s=1))
+
+    assert not isinstance(result, Refusal)
 
 
 async def test_partitioned_pod_is_unreachable(session: Session) -> None:
@@ -116,6 +126,7 @@ async def test_partitioned_pod_is_unreachable(session: Session) -> None:
         return any(f.text == "tikv1 is unreachable" for i in session.view().incidents for f in i.findings)
 
     assert await session.wait_until(is_found, TIMEOUT_S)
+
     view = session.view()
     evidence = gather_evidence(view.incidents[-1], view.cluster, "tikv1", blind=False)
     assert Symptom.SILENT not in evidence.clues
@@ -145,6 +156,7 @@ async def test_killed_pod_is_not_reported_as_crashed(session: Session) -> None:
     assert "Its container was switched to a pause image." in diagnosis.narrative
     assert diagnosis.commands == ("kubectl describe pod tikv1 -n tidb",)
     assert diagnosis.hypotheses[0].supporting[0].startswith("pods +0.0s")
+
     await session.operations.revert(injection)
     assert [j.diagnosis.fault for j in session.diagnosed if j.diagnosis.component == "tikv1"] == ["kill"]
 
@@ -154,7 +166,7 @@ async def test_disk_full_ends_early_when_container_restarts(
 ) -> None:
     note = await wait_until_ended(session, await inject(session, "disk-full"))
     assert "ended early: the container of tikv1 was restarted" in note
-    assert any("disk-full on tikv1 ended early" in e.text for e in session.timeline.events)
+    assert any("disk-full on tikv1 ended early" in event.text for event in session.timeline.events)
     assert count_objects(server, kube) == 0
 
 
@@ -186,15 +198,22 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
     server.call(lambda _: kube.state.put("podnetworkchaos", foreign))
     kube.chaos.apply_error = failure
     kube.chaos.is_daemon_down = is_daemon_down
+
     refused = await session.operations.inject(InjectionRequest(kind, "tikv1"))
+
     assert failure in refused.reason
     assert cause in refused.reason
     assert "all injected faults were reverted" in refused.reason
+
+    # Our chaos objects are removed, and another user's rule is kept.
     assert not any(kube.state.objects.get(resource) for resource in ("networkchaos", "iochaos"))
     assert kube.state.objects["podnetworkchaos"]["tikv1"]["spec"] == foreign["spec"]
-    assert not any("missed" in e.text for e in session.timeline.events)
+
+    # The attempt is recorded as failed, not as an injection, and blocks no later fault.
+    assert not any("missed" in event.text for event in session.timeline.events)
     written = read_record(session.resources.recording.path).observations
-    assert [o.kind for o in written if o.src == "lab" and failure in o.data.get("failed", "")] == ["inject", "reverted"]
+    failures = [each for each in written if each.src == "lab" and failure in each.data.get("failed", "")]
+    assert [each.kind for each in failures] == ["inject", "reverted"]
     assert not list_injections(written)
     assert (await session.operations.preview(InjectionRequest("partition", "tikv2"))).refusal is None
 
@@ -209,15 +228,17 @@ async def test_missing_withdraw_permission_reports_manual_fix(session: Session, 
 
 
 async def test_a_bandwidth_cap_queues_for_less_than_a_second(session: Session, kube: KubeServer) -> None:
-    (done,) = await session.operations.inject(InjectionRequest("bandwidth", "tikv1", {"rate": 100}))
-    bucket = kube.state.objects["networkchaos"][f"cc-{done.id}"]["spec"]["bandwidth"]
+    (injection,) = await session.operations.inject(InjectionRequest("bandwidth", "tikv1", {"rate": 100}))
+    bucket = kube.state.objects["networkchaos"][f"cc-{injection.id}"]["spec"]["bandwidth"]
     assert bucket["rate"] == "12500bps"  # 100 kbit/s, in bytes per second
     assert 0 < bucket["limit"] - bucket["buffer"] < 12500
 
 
 async def test_canary_is_skipped_without_container_exec(session: Session) -> None:
-    written, reason = await SessionContext(
-        RunHarness(session, session.resources.database.path.parent), mock.Mock(raw={})
-    ).write_canary()
+    harness = RunHarness(session, session.resources.database.path.parent)
+    context = SessionContext(harness, mock.Mock(raw={}))
+
+    written, reason = await context.write_canary()
+
     assert written is None
     assert "container exec is not supported" in reason

@@ -1,4 +1,7 @@
-"""Test that kubeconfig files are found and merged as in kubectl, and that errors give the file and field."""
+"""Test that kubeconfig files are found and merged as in kubectl, and that errors give the file and field.
+
+`server` is the simulator, and `server.call` runs a function in its thread.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +26,6 @@ contexts: [{name: lab, context: {cluster: here, user: me, namespace: tidb}}, {na
 clusters: [{name: here, cluster: {server: "http://127.0.0.1:1/"}}]
 users: [{name: me, user: {token: first}}]
 """
-# Each test replaces AUTHORITY with the cluster fields that it needs.
-HTTPS_TEMPLATE = HTTP_CONFIG.replace('"http://127.0.0.1:1/"', '"https://127.0.0.1:1", AUTHORITY')
 
 
 @pytest.fixture
@@ -36,7 +37,9 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_current_context_is_used(config: Path) -> None:
     access = load_access()
-    assert (access.context, access.server, access.namespace) == ("lab", "http://127.0.0.1:1", "tidb")
+    assert access.context == "lab"
+    assert access.server == "http://127.0.0.1:1"
+    assert access.namespace == "tidb"
     assert load_access(namespace="other").namespace == "other"
 
 
@@ -46,8 +49,11 @@ def test_first_entry_wins_across_files(config: Path, monkeypatch: pytest.MonkeyP
     first.write_text("\ufeffclusters: null\r\nusers: [{name: me, user: {tokenFile: t, exec: null}}]\r\n---\r\n")
     monkeypatch.chdir(config.parent)
     monkeypatch.setenv("KUBECONFIG", os.pathsep.join(("more/first", "/nowhere/at/all", "", str(config))))
+
     access = load_access()
-    assert (access.user, access.user_folder) == (UserEntry(token_file="t"), first.parent)
+
+    assert access.user == UserEntry(token_file="t")
+    assert access.user_folder == first.parent
     assert access.cluster_folder == config.parent
     assert build_own_environment()["KUBECONFIG"].startswith(str(first))  # the watchdog has another working directory
 
@@ -88,16 +94,26 @@ async def test_a_pod_uses_its_service_account(config: Path, pki: Path, monkeypat
         config.with_name(name).write_text(content)
     monkeypatch.setattr(kube_config, "SERVICE_ACCOUNT", config.parent)
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+
     login = KubeLogin(load_access())
-    assert (login.access.context, login.access.namespace) == ("in-cluster", "tidb")
+    assert login.access.context == "in-cluster"
+    assert login.access.namespace == "tidb"
+
+    # A rotated token is read once the cache expires.
     config.with_name("token").write_text("rotated")
     later = time.time() + FILE_CACHE_S
     monkeypatch.setattr(time, "time", lambda: later)
     assert (await login.wait_for_credentials()).headers == (("Authorization", "Bearer rotated"),)
 
 
+def with_cluster(fields: str) -> str:
+    """Return a kubeconfig with an HTTPS server and these additional cluster fields."""
+    return HTTP_CONFIG.replace('"http://127.0.0.1:1/"', f'"https://127.0.0.1:1", {fields}')
+
+
 def with_user(user: str) -> str:
-    return HTTPS_TEMPLATE.replace(", AUTHORITY", "").replace("{token: first}", user)
+    """Return a kubeconfig with an HTTPS server and this user entry."""
+    return HTTP_CONFIG.replace("http://127.0.0.1:1/", "https://127.0.0.1:1").replace("{token: first}", user)
 
 
 @pytest.mark.parametrize(
@@ -111,28 +127,12 @@ def with_user(user: str) -> str:
             "current-context is not set; specify one with --kube CONTEXT",
         ),
         ("contexts: [}", "", "config: "),
-        (
-            HTTPS_TEMPLATE.replace("AUTHORITY", 'certificate-authority-data: "%"'),
-            "",
-            "certificate-authority-data is not base64",
-        ),
-        (HTTPS_TEMPLATE.replace("AUTHORITY", "certificate-authority: no.crt"), "", r"no\.crt: No such file"),
-        (
-            HTTPS_TEMPLATE.replace("AUTHORITY", "certificate-authority: config"),
-            "",
-            "certificate-authority cannot be used",
-        ),
-        (
-            HTTPS_TEMPLATE.replace("AUTHORITY", "certificate-authority: a, insecure-skip-tls-verify: true"),
-            "",
-            "mutually exclusive",
-        ),
-        (HTTPS_TEMPLATE.replace("AUTHORITY", "insecure-skip-tls-verify: 'no'"), "", "at `insecure-skip-tls-verify`"),
-        (
-            HTTPS_TEMPLATE.replace("AUTHORITY", "proxy-url: 'ftp://me:hidden@a'"),
-            "",
-            "proxy-url must be .* not 'ftp://a'",
-        ),
+        (with_cluster('certificate-authority-data: "%"'), "", "certificate-authority-data is not base64"),
+        (with_cluster("certificate-authority: no.crt"), "", r"no\.crt: No such file"),
+        (with_cluster("certificate-authority: config"), "", "certificate-authority cannot be used"),
+        (with_cluster("certificate-authority: a, insecure-skip-tls-verify: true"), "", "mutually exclusive"),
+        (with_cluster("insecure-skip-tls-verify: 'no'"), "", "at `insecure-skip-tls-verify`"),
+        (with_cluster("proxy-url: 'ftp://me:hidden@a'"), "", "proxy-url must be .* not 'ftp://a'"),
         (HTTP_CONFIG.replace(":1/", ":port"), "", "server must have the form"),
         (HTTP_CONFIG.replace("//", "//me:hidden@"), "", "credentials in the server URL"),
         (HTTP_CONFIG.replace("tidb", "../x"), "", "is not a valid namespace name"),

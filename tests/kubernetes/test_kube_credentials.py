@@ -1,6 +1,6 @@
 """Test the credentials sent for a kubeconfig. If kubectl is installed, it must send the same ones.
 
-The `front` fixture is a mock API server that records the credentials of each request.
+The `login_server` fixture is a mock API server that records the credentials of each request.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import base64
 import json
 import os
 import shutil
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -27,6 +27,14 @@ LASTING_JWT = "e30.eyJleHAiOjQxMDI0NDQ4MDB9.x"  # until the year 2100
 OIDC = {"name": "oidc", "config": {"idp-issuer-url": "https://lab.test", "client-id": "c", "id-token": LASTING_JWT}}
 
 
+class Credentials(NamedTuple):
+    headers: list[str]
+    has_certificate: bool
+
+
+TOKEN_ONLY = Credentials(headers=[BEARER], has_certificate=False)
+
+
 @pytest.fixture(params=["console", "kubectl"])
 def client(request: pytest.FixtureRequest) -> str:
     if request.param == "kubectl" and not shutil.which("kubectl"):
@@ -36,8 +44,8 @@ def client(request: pytest.FixtureRequest) -> str:
 
 async def send(
     client: str, login_server: LoginServer, user: dict[str, Any], cluster: dict[str, Any] | None = None
-) -> Any:
-    """Send one request, and return (identity headers, whether a client certificate was presented)."""
+) -> Credentials:
+    """Send one request, and return the credentials that the server received."""
     api = login_server.open_api(user, cluster)
     if client == "console":
         await api.request("GET", "/version")
@@ -48,7 +56,8 @@ async def send(
             "KUBECONFIG": str(login_server.config),
         }
         await (await asyncio.create_subprocess_exec("kubectl", "version", env=environment)).wait()
-    return login_server.seen[-1][1:]
+    _path, headers, has_certificate = login_server.seen[-1]
+    return Credentials(headers, has_certificate)
 
 
 @pytest.mark.thorough
@@ -68,12 +77,12 @@ async def test_user_credentials_are_sent(
     client: str, login_server: LoginServer, user: dict[str, Any], headers: list[str], has_certificate: bool
 ) -> None:
     (login_server.folder / "token").write_text("filed\n")
-    assert await send(client, login_server, user) == (headers, has_certificate)
+    assert await send(client, login_server, user) == Credentials(headers, has_certificate)
 
 
 async def test_a_server_without_tls_gets_no_credentials(client: str, login_server: LoginServer) -> None:
     credentials = await send(client, login_server, {**TOKEN, "as": "viewer"}, {"server": login_server.plain_address})
-    assert credentials == (["impersonate-user: viewer"], False)
+    assert credentials == Credentials(headers=["impersonate-user: viewer"], has_certificate=False)
 
 
 async def test_server_with_path_prefix_and_skip_tls_verify(client: str, login_server: LoginServer) -> None:
@@ -89,15 +98,16 @@ async def test_server_with_path_prefix_and_skip_tls_verify(client: str, login_se
 async def test_ca_data_may_contain_comments_and_line_breaks(client: str, login_server: LoginServer) -> None:
     bundle = "# Autorité\r\n".encode() + (login_server.folder / "ca.pem").read_bytes().replace(b"\n", b"\r\n")
     cluster = {"certificate-authority": "", "certificate-authority-data": base64.encodebytes(bundle).decode()}
-    assert await send(client, login_server, TOKEN, cluster) == ([BEARER], False)
+    assert await send(client, login_server, TOKEN, cluster) == TOKEN_ONLY
 
 
 @pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
 async def test_proxy_credentials_are_sent(client: str, login_server: LoginServer, scheme: str) -> None:
-    assert await send(client, login_server, TOKEN, {"proxy-url": await login_server.start_proxy(scheme)}) == (
-        [BEARER],
-        False,
-    )
+    proxy_url = await login_server.start_proxy(scheme)
+
+    credentials = await send(client, login_server, TOKEN, {"proxy-url": proxy_url})
+
+    assert credentials == TOKEN_ONLY
     handshake = b"".join(login_server.proxied)
     # SOCKS5 prefixes the username and the password with their lengths.
     assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in handshake
@@ -106,34 +116,38 @@ async def test_proxy_credentials_are_sent(client: str, login_server: LoginServer
 
 async def test_tls_server_name_overrides_hostname(client: str, login_server: LoginServer) -> None:
     cluster = {"server": f"https://localhost:{login_server.port}", "tls-server-name": "127.0.0.1"}
-    assert await send(client, login_server, TOKEN, cluster) == ([BEARER], False)
+    assert await send(client, login_server, TOKEN, cluster) == TOKEN_ONLY
 
 
 async def test_plugin_receives_its_cluster_info(client: str, login_server: LoginServer) -> None:
-    script = f'echo "[\\"$1\\", \\"$NAME\\", $KUBERNETES_EXEC_INFO]" > told; {format_answer(token="own")}'
+    script = f'echo "[\\"$1\\", \\"$NAME\\", $KUBERNETES_EXEC_INFO]" > inputs.json; {format_answer(token="own")}'
     user = login_server.write_plugin(
         script, args=["a b"], env=[{"name": "NAME", "value": "c"}], provideClusterInfo=True
     )
     extensions = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "lab"}}]
-    assert await send(client, login_server, user, {"extensions": extensions, "disable-compression": True}) == (
-        [BEARER],
-        False,
-    )
-    argument, variable, info = json.loads((login_server.folder / "told").read_text())
+
+    credentials = await send(client, login_server, user, {"extensions": extensions, "disable-compression": True})
+
+    assert credentials == TOKEN_ONLY
+
+    argument, variable, info = json.loads((login_server.folder / "inputs.json").read_text())
     cluster = {
         "server": login_server.url,
         "certificate-authority-data": base64.b64encode((login_server.folder / "ca.pem").read_bytes()).decode(),
         "disable-compression": True,
         "config": {"audience": "lab"},
     }
-    assert (argument, variable, info["spec"]) == ("a b", "c", {"interactive": False, "cluster": cluster})
+    assert argument == "a b"
+    assert variable == "c"
+    assert info["spec"] == {"interactive": False, "cluster": cluster}
 
 
 async def test_plugin_provides_client_certificate(client: str, login_server: LoginServer) -> None:
     certificate, key = ((login_server.folder / name).read_text() for name in CERTIFICATE.values())
     user = login_server.write_plugin(format_answer(clientCertificateData=certificate, clientKeyData=key))
-    assert await send(client, login_server, user) == ([], True)
+    assert await send(client, login_server, user) == Credentials(headers=[], has_certificate=True)
 
 
 async def test_token_takes_precedence_over_plugin(client: str, login_server: LoginServer) -> None:
-    assert await send(client, login_server, {**TOKEN, **login_server.write_plugin("exit 1")}) == ([BEARER], False)
+    user = {**TOKEN, **login_server.write_plugin("exit 1")}
+    assert await send(client, login_server, user) == TOKEN_ONLY

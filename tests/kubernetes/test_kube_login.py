@@ -1,7 +1,7 @@
 """Test credential renewal, and that login errors identify the failing component.
 
-The `front` fixture is a mock API server. If `front.token` is set, it rejects every other token with HTTP 401.
-`front.count_runs()` counts runs of the credential plugin, and `format_answer` builds the script of such a plugin.
+The `login_server` fixture is a mock API server. If its `token` is set, it rejects every other token with HTTP 401.
+Its `count_runs()` counts runs of the credential plugin, and `format_answer` builds the script of such a plugin.
 """
 
 from __future__ import annotations
@@ -49,26 +49,30 @@ async def test_plugin_token_is_cached_until_expiry(login_server: LoginServer, cl
     # Cached at 20s and renewed at 26s. The new token has also expired, but is not renewed again at 27s.
     for advance_s, total_plugin_runs in ((0, 1), (20, 1), (6, 2), (1, 2)):
         clock.now += advance_s
-        assert (await collect_request_errors(api), login_server.count_runs()) == ([], total_plugin_runs)
+        assert await collect_request_errors(api) == []
+        assert login_server.count_runs() == total_plugin_runs
 
 
 @pytest.mark.thorough
 async def test_old_token_is_used_during_early_renewal(login_server: LoginServer, clock: SimpleNamespace) -> None:
     api = login_server.open_api(login_server.write_plugin(build_token_script(clock.now + 60)))
     await collect_request_errors(api)
+
     login_server.write_plugin("echo waiting >&2; exec sleep 600")
     clock.now += 59  # 1s before expiry
     renewal_started = asyncio.Event()
     with show_prompts_by(lambda _: renewal_started.set()):
         assert await collect_request_errors(api) == []
         await renewal_started.wait()
-        assert (await collect_request_errors(api), login_server.count_runs()) == ([], 2)
+        assert await collect_request_errors(api) == []
+        assert login_server.count_runs() == 2
 
 
 @pytest.mark.thorough
 async def test_401_renews_credentials_with_backoff(login_server: LoginServer, clock: SimpleNamespace) -> None:
     api = login_server.open_api(login_server.write_plugin(format_answer(token="a")))
     await collect_request_errors(api)
+
     login_server.token = "b"
     error = "the API server rejected the credentials of the plugin ./plugin (HTTP 401, Unauthorized)"
     # The first 401 reruns the plugin immediately. The backoff is then 1s, 2s and 4s.
@@ -76,6 +80,7 @@ async def test_401_renews_credentials_with_backoff(login_server: LoginServer, cl
         clock.now += advance_s
         assert await collect_request_errors(api) == [error]
         assert login_server.count_runs() == total_plugin_runs
+
     login_server.write_plugin(format_answer(token="b"))
     clock.now += 4
     assert await collect_request_errors(api) == []
@@ -99,12 +104,17 @@ async def test_plugin_failure_is_reported_and_retried_with_backoff(
 async def test_401_reloads_kubeconfig(login_server: LoginServer, clock: SimpleNamespace) -> None:
     api = login_server.open_api({"token": "a\n"})
     login_server.token = "b"
+
     login_server.write_config({"token": "b"}, {"server": f"{login_server.url}/another"})
     assert "points to a different server" in (await collect_request_errors(api))[0]
+
     login_server.write_config({"token": "b", **CERTIFICATE})
     clock.now += 1
     assert await collect_request_errors(api) == []
-    assert login_server.seen[-1] == ("/version", ["authorization: Bearer b"], True)  # path, headers, has certificate
+    path, headers, has_certificate = login_server.seen[-1]
+    assert path == "/version"
+    assert headers == ["authorization: Bearer b"]
+    assert has_certificate is True
 
 
 async def test_login_prompt_is_shown_and_ignores_request_deadline(
@@ -122,7 +132,8 @@ async def test_login_before_ui_start_is_reused(login_server: LoginServer, monkey
     login_server.write_config(user)
     monkeypatch.setenv("KUBECONFIG", str(login_server.config))
     await log_in_ahead("")
-    assert (await collect_request_errors(login_server.open_api(user)), login_server.count_runs()) == ([], 1)
+    assert await collect_request_errors(login_server.open_api(user)) == []
+    assert login_server.count_runs() == 1
 
 
 @pytest.mark.parametrize(
@@ -201,11 +212,11 @@ async def test_proxy_failure_identifies_proxy(
 ) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        proxy = (
-            await login_server.start_proxy(scheme, refusal)
-            if refusal
-            else f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
-        )
+        if refusal:
+            proxy = await login_server.start_proxy(scheme, refusal)
+        else:
+            proxy = f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
+
         with pytest.raises(PlatformError, match=rf"^the proxy {scheme}://127.0.0.1:\d+ {message}"):
             await login_server.open_api({}, {"proxy-url": proxy}).request("GET", "/version")
 

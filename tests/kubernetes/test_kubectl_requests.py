@@ -1,4 +1,8 @@
-"""Test the simulated API server with the requests sent by the documented `kubectl apply` and `kubectl label`."""
+"""Test the simulated API server with the requests sent by the documented `kubectl apply` and `kubectl label`.
+
+`server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
+server.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +34,13 @@ async def send_requests(*requests: tuple[str, str, Any]) -> list[Any]:
 
 def test_a_namespace_is_labelled(server: SimServer) -> None:
     del server  # it sets KUBECONFIG
-    changes = [{"metadata": {"labels": {"chaos-console/allow": value}}} for value in (None, "true")]
-    responses = asyncio.run(send_requests(*(("PATCH", NAMESPACE, change) for change in changes)))
-    assert [a["metadata"]["labels"].get("chaos-console/allow") for a in responses] == [None, "true"]
+    remove_label = ("PATCH", NAMESPACE, {"metadata": {"labels": {"chaos-console/allow": None}}})
+    add_label = ("PATCH", NAMESPACE, {"metadata": {"labels": {"chaos-console/allow": "true"}}})
+
+    unlabeled, labeled = asyncio.run(send_requests(remove_label, add_label))
+
+    assert unlabeled["metadata"]["labels"].get("chaos-console/allow") is None
+    assert labeled["metadata"]["labels"]["chaos-console/allow"] == "true"
 
 
 def test_a_role_is_applied(server: SimServer) -> None:
@@ -47,6 +55,7 @@ def test_a_role_is_applied(server: SimServer) -> None:
         )
     )
     (patch,) = (p["patch"] for path, p in schema["paths"].items() if "/roles/" in path)
+
     assert patch["parameters"][0]["name"] == "fieldValidation"
     assert created == read
 
@@ -56,7 +65,7 @@ async def test_permission_is_queried_in_protobuf(kube: KubeServer) -> None:
     # Protobuf access reviews for "get pods" and "get jobs".
     bodies = [b"k8s\0\x0a\0\x12\x0f\x12\x0d\x0a\x0b\x12\x03get\x2a\x04" + resource for resource in (b"pods", b"jobs")]
     responses = await send_requests(*(("POST", REVIEWS_PATH, body) for body in bodies))
-    assert [a["status"]["allowed"] for a in responses] == [False, True]
+    assert [response["status"]["allowed"] for response in responses] == [False, True]
 
 
 async def test_an_object_selects_pods_by_their_labels(kube: KubeServer) -> None:
@@ -67,4 +76,5 @@ async def test_an_object_selects_pods_by_their_labels(kube: KubeServer) -> None:
     await chaos_objects.wait_until_injected(pods, "NetworkChaos", "cc-slow")
     await pods.close()
     records = kube.state.objects["networkchaos"]["cc-slow"]["status"]["experiment"]["containerRecords"]
-    assert [r["id"] for r in records] == ["tidb/tikv0"]
+
+    assert [record["id"] for record in records] == ["tidb/tikv0"]

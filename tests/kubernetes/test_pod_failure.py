@@ -47,6 +47,7 @@ async def test_a_store_that_still_runs_gets_sigkill(lab: KubeLab, monkeypatch: p
     monkeypatch.setattr(chaos_objects, "create", create)
     await PodFailure().apply(lab, undo)
     specs: list[Any] = [call.args[1]["spec"] for call in create.call_args_list]
+
     assert [spec["action"] for spec in specs] == ["pod-failure", "container-kill"]
     assert specs[1]["selector"] == {"pods": {"tidb": ["tikv1"]}}
     assert await list_actions(lab) == ["pod-failure"]
@@ -58,5 +59,6 @@ async def test_revert_removes_an_interrupted_sigkill(lab: KubeLab, monkeypatch: 
     with pytest.raises(PlatformError, match="no answer"):
         await PodFailure().apply(lab, undo)
     assert await list_actions(lab) == ["container-kill", "pod-failure"]
+
     await PodFailure().revert(lab, undo)
     assert await list_actions(lab) == []

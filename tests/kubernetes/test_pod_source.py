@@ -1,4 +1,8 @@
-"""Test the pod watch: reconnection, expired resource versions and recreated pods."""
+"""Test the pod watch: reconnection, expired resource versions and recreated pods.
+
+`server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
+server.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ async def test_pods_have_the_names_and_nodes_that_pd_and_kubernetes_use(session:
     assert await session.wait_until(lambda: len(session.view().cluster.stores) == 3, TIMEOUT_S)
     cluster = session.view().cluster
     assert sorted(cluster.stores) == ["tikv0", "tikv1", "tikv2"]
-    assert {c.host for c in cluster.instances.values()} == {"node1", "node2", "node3"}
+    assert {instance.host for instance in cluster.instances.values()} == {"node1", "node2", "node3"}
 
 
 @pytest.mark.thorough
@@ -42,26 +46,31 @@ async def test_expired_watch_is_restarted(session: Session, server: SimServer, k
 @pytest.mark.thorough
 async def test_recreated_pod_is_another_instance(session: Session) -> None:
     before = session.view().cluster.instances["tikv0"].id
-    done = await session.operations.inject(InjectionRequest("stop", "tikv0", params={"grace": 1}))
-    assert not isinstance(done, Refusal), done
-    assert await session.wait_until(
-        lambda: (c := session.view().cluster.instances["tikv0"]).id != before and c.state == "running", TIMEOUT_S
-    )
+    injections = await session.operations.inject(InjectionRequest("stop", "tikv0", params={"grace": 1}))
+    assert not isinstance(injections, Refusal), injections
+
+    def is_new_pod_running() -> bool:
+        pod = session.view().cluster.instances["tikv0"]
+        return pod.id != before and pod.state == "running"
+
+    assert await session.wait_until(is_new_pod_running, TIMEOUT_S)
 
 
 @pytest.mark.thorough
 async def test_a_pod_has_the_zone_of_its_node(session: Session) -> None:
-    zones = {name: c.zone for name, c in session.view().cluster.instances.items()}
-    assert (zones["pd0"], zones["tikv1"], zones["tikv2"]) == ("zone-a", "zone-b", "zone-c")
+    zones = {name: instance.zone for name, instance in session.view().cluster.instances.items()}
+    assert zones["pd0"] == "zone-a"
+    assert zones["tikv1"] == "zone-b"
+    assert zones["tikv2"] == "zone-c"
     preview = await session.operations.preview(InjectionRequest("partition", "zone:zone-b"))
-    assert [t.service for t in preview.targets] == ["pd1", "tikv1"]
+    assert [target.service for target in preview.targets] == ["pd1", "tikv1"]
 
 
 async def test_pods_are_listed_without_node_permission(server: SimServer, kube: KubeServer) -> None:
     server.call(lambda _: kube.denied.add("list nodes"))
     pods = KubePods.find(ADDRESS)
     try:
-        assert {p.zone for p in await pods.list_instances()} == {""}
+        assert {instance.zone for instance in await pods.list_instances()} == {""}
     finally:
         await pods.close()
 
@@ -98,5 +107,5 @@ async def test_silent_watch_times_out(session: Session, server: SimServer, kube:
             await asyncio.sleep(0.05)
         server.call(lambda _: kube.state.drop("pods", "tikv2"))
         assert await session.wait_until(
-            lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S
+            lambda: any("tikv2 exited" in event.text for event in session.timeline.events), TIMEOUT_S
         )

@@ -1,4 +1,8 @@
-"""Test access to a TLS cluster through persistent port-forwards, which must not block other clients."""
+"""Test access to a TLS cluster through persistent port-forwards, which must not block other clients.
+
+`server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
+server.
+"""
 
 from __future__ import annotations
 
@@ -107,6 +111,7 @@ async def hold_handshake(server: SimServer) -> AsyncIterator[None]:
 async def test_one_tunnel_serves_all_probes_and_closes_on_disconnect(lab: KubeLab, forwards: Counter[str]) -> None:
     url = await find_store_url(lab)
     assert await wait_for_known_reach(url) is Reach.OK
+
     for deadline_s in (0.001, 0.002, 0.004) * 5:  # these time out before or during the response
         await read_reach(url, deadline_s=deadline_s)
         assert await read_reach(url) is Reach.OK
@@ -124,6 +129,7 @@ async def test_probe_result_is_unknown_during_slow_handshake(
         await read_reach(url)
         await wait_for_count(forwards, "opened", 1)
         assert [await read_reach(url) for _ in range(3)] == [Reach.UNKNOWN] * 3
+
     assert await wait_for_known_reach(url) is Reach.OK
     assert forwards == {"opened": 1}
 
@@ -137,6 +143,7 @@ async def test_hung_handshake_is_closed_and_fails_probe(
         while await read_reach(url, deadline_s=0.3) is Reach.UNKNOWN or not forwards["ended"]:
             continue
         assert await read_reach(url, deadline_s=0.3) is not Reach.OK
+
     assert await wait_for_known_reach(url) is Reach.OK
 
 
@@ -144,6 +151,7 @@ async def test_hung_handshake_is_closed_and_fails_probe(
 async def test_dead_store_is_reset_and_dead_api_server_is_unknown(lab: KubeLab, server: SimServer) -> None:
     url = await find_store_url(lab)
     assert await wait_for_known_reach(url) is Reach.OK
+
     server.call(lambda world: world.calls.kill(world.find_container("tikv1")))
     for expected in (Reach.RESET, Reach.OK):  # the kubelet starts it again
         async with asyncio.timeout(TIMEOUT_S):
@@ -157,9 +165,8 @@ async def test_dead_store_is_reset_and_dead_api_server_is_unknown(lab: KubeLab, 
     ("flaw", "message"), [("ca", "certificate verification failed"), ("permission", "portforward")]
 )
 async def test_refused_tunnel_is_not_a_pod_failure(kube: KubeServer, pki: Path, flaw: str, message: str) -> None:
-    kube.denied.update(
-        f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS if flaw == "permission"
-    )
+    if flaw == "permission":
+        kube.denied.update(f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS)
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))  # the wrong CA
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -177,12 +184,17 @@ async def test_monitoring_and_pd_faults_work_through_tunnel(server: SimServer, p
     try:
         await session.start()
 
-        def count_healthy() -> list[int]:
-            return [sum(h.well for h in evaluate_components(session.view().cluster, r)) for r in (Role.PD, Role.STORE)]
+        def count_healthy(role: Role) -> int:
+            return sum(health.well for health in evaluate_components(session.view().cluster, role))
 
-        assert await session.wait_until(lambda: count_healthy() == [3, 3], TIMEOUT_S), session.view().cluster
-        done = await session.operations.inject(InjectionRequest("eviction", "tikv1"))
-        assert not isinstance(done, Refusal), done
+        is_healthy = await session.wait_until(
+            lambda: count_healthy(Role.PD) == count_healthy(Role.STORE) == 3, TIMEOUT_S
+        )
+        assert is_healthy, session.view().cluster
+
+        injections = await session.operations.inject(InjectionRequest("eviction", "tikv1"))
+        assert not isinstance(injections, Refusal), injections
+
         (result,) = await session.operations.revert_all("enough", disarm=False)
         assert result.outcome is Outcome.COMPLETE, result
     finally:
@@ -205,6 +217,8 @@ async def test_probe_without_tls_settings_reports_that_port_requires_tls(server:
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
     try:
         url = await find_store_url(lab)
+
+        # The test fails with a timeout if no probe reports TLS.
         async with asyncio.timeout(TIMEOUT_S):
             while (await probe.get(url, "/status", TIMEOUT_S))["error"] != SPEAKS_TLS:
                 continue
@@ -214,7 +228,7 @@ async def test_probe_without_tls_settings_reports_that_port_requires_tls(server:
 
 async def test_clock_skew_is_verified_without_proxy_permission(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("get pods/proxy")
-    member = next(p for p in await lab.list_instances() if p.name == "pd0")
+    member = next(instance for instance in await lab.list_instances() if instance.name == "pd0")
     undo = await PodClockSkew().plan(lab, member, InjectionSpec("test", {"offset": 600}, duration_s=60))
     await PodClockSkew().apply(lab, undo)
     assert "ahead" in await PodClockSkew().check_effect(lab, undo)

@@ -1,4 +1,8 @@
-"""Test that API server failures are not reported as pod failures."""
+"""Test that API server failures are not reported as pod failures.
+
+`server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
+server.
+"""
 
 from __future__ import annotations
 
@@ -71,6 +75,7 @@ async def test_throttled_api_server_makes_cluster_unobservable(
     server.call(lambda _: kube.lists.end_watches())
     assert await session.wait_until(lambda: "429" in session.view().cluster.sources[KUBE].error, TIMEOUT_S)
     assert await session.wait_until(lambda: session.view().level is Level.BLIND, TIMEOUT_S)
+
     kube.denied.add("list pods")
     server.call(lambda world: world.calls.kill(world.find_container("tikv2")))
     kube.is_busy = False
@@ -89,15 +94,18 @@ async def test_bridge_rejects_other_users_and_browser_requests(url: str, monkeyp
 async def test_a_connection_that_arrives_as_the_bridge_closes_is_closed_too(
     login_server: LoginServer, loop_iterations: int
 ) -> None:
-    bridge = PortBridge(login_server.open_api({}))  # `front` is a mock API server
+    """A leaked socket emits a ResourceWarning. Each case closes the bridge at a different stage of the accept."""
+    bridge = PortBridge(login_server.open_api({}))
     port = await bridge.open("/api/v1/namespaces/tidb/pods/pd0", 2379)
     with warnings.catch_warnings(record=True) as caught, socket.create_connection(("127.0.0.1", port)):
         gc.collect()
         caught.clear()
         warnings.simplefilter("always", ResourceWarning)
+
         for _ in range(loop_iterations):
             await asyncio.sleep(0)
         await bridge.close()
         await asyncio.sleep(0.01)
         gc.collect()
+
     assert [str(each.message) for each in caught] == []

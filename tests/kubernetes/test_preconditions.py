@@ -1,4 +1,8 @@
-"""Test that `doctor --kube` reports missing permissions with their RBAC rules, and unsupported fault types."""
+"""Test that `doctor --kube` reports missing permissions with their RBAC rules, and unsupported fault types.
+
+`server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
+server.
+"""
 
 from __future__ import annotations
 
@@ -41,9 +45,9 @@ async def lab(server: SimServer) -> AsyncIterator[KubeLab]:
 
 
 async def test_complete_setup_passes_all_preconditions(lab: KubeLab) -> None:
-    found = await check_all(lab)
-    assert not [p for p in found if p.ok is False]
-    (accepted,) = [p.message for p in found if p.name == "faults"]
+    checks = await check_all(lab)
+    assert not [check for check in checks if check.ok is False]
+    (accepted,) = [check.message for check in checks if check.name == "faults"]
     assert accepted.count(",") == len(CHAOS_MESH_FAULTS) - 1
 
 
@@ -54,21 +58,21 @@ async def test_missing_permission_is_reported_with_rbac_rule(
     lab: KubeLab, server: SimServer, kube: KubeServer, permission: Permission
 ) -> None:
     server.call(lambda _: kube.denied.add(f"{permission.verb} {permission.resource}"))
-    (missing,) = [p for p in await check_all(lab) if p.ok is False]
+    (missing,) = [check for check in await check_all(lab) if check.ok is False]
     assert permission.purpose in missing.message
     assert f"resources: [{permission.resource}], verbs: [{permission.verb}]" in missing.remedy
 
 
 async def test_withdraw_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("patch podiochaos")
-    (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
+    (missing,) = [check for check in await check_all(lab) if check.name == "rights"]
     assert missing.ok is None  # a warning; False is a failure
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
 
 
 async def test_port_forward_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.update({"get pods/portforward", "create pods/portforward"})
-    (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
+    (missing,) = [check for check in await check_all(lab) if check.name == "rights"]
     assert missing.ok is None
     assert "no built-in workload, consistency check" in missing.message
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
@@ -79,7 +83,7 @@ async def test_built_in_clients_report_missing_permission(lab: KubeLab, kube: Ku
     path = tmp_path / "console.db"
     db = await Database.open(path)
     try:
-        key_space = KeySpace(build_config(lab, path, Settings(), "run", 3), lab, db)
+        key_space = KeySpace(build_config(lab, path, Settings(), "run", range_count=3), lab, db)
         with pytest.raises(
             PlatformError, match=r"missing permission for pods/portforward; `doctor --kube` prints the rule$"
         ):
@@ -91,13 +95,13 @@ async def test_built_in_clients_report_missing_permission(lab: KubeLab, kube: Ku
 @pytest.mark.thorough
 async def test_disk_faults_are_refused_on_arm64(lab: KubeLab, kube: KubeServer) -> None:
     kube.processor = "arm64"
-    (refused,) = [p.message for p in await check_all(lab) if p.name == "faults" and not p.ok]
+    (refused,) = [check.message for check in await check_all(lab) if check.name == "faults" and not check.ok]
     assert refused == ("disk-slow, disk-hang, disk-full: Chaos Mesh disk faults require amd64, and node1 is arm64")
 
 
 @pytest.mark.parametrize("kind", ["kill", "eviction"])
 async def test_fault_that_operator_2_undoes_is_refused(lab: KubeLab, kind: str) -> None:
-    store = next(p for p in await lab.list_instances() if p.name == "tikv1")
+    store = next(instance for instance in await lab.list_instances() if instance.name == "tikv1")
     managed = replace(store, labels={"pingcap.com/managed-by": "tidb-operator"})
     with pytest.raises(PlatformError, match="TiDB Operator v2"):
         await KubePlatform().kinds[kind].plan(lab, managed, InjectionSpec("test", params={}, duration_s=60))
@@ -108,7 +112,7 @@ async def test_missing_chaos_mesh_is_reported(lab: KubeLab, server: SimServer, k
         kube.has_chaos_mesh = False
 
     server.call(lambda _: uninstall_chaos_mesh())
-    assert [p.message for p in await check_all(lab) if "not installed" in p.message]
+    assert [check.message for check in await check_all(lab) if "not installed" in check.message]
 
 
 @pytest.mark.parametrize(
@@ -120,16 +124,17 @@ async def test_namespace_without_a_cluster_is_named(server: SimServer, address: 
     del server  # it sets KUBECONFIG
     empty = KubeLab.create(KubePods.find(address), Settings())
     try:
-        missing = next(p for p in await check_all(empty) if p.ok is False)
+        missing = next(check for check in await check_all(empty) if check.ok is False)
     finally:
         await empty.disconnect()
+
     assert message in missing.message
     assert "--namespace" in missing.remedy
 
 
 async def test_unavailable_webhook_is_reported_with_fix(lab: KubeLab, kube: KubeServer) -> None:
     kube.chaos.is_webhook_down = True
-    (missing,) = [p for p in await check_all(lab) if p.ok is False]
+    (missing,) = [check for check in await check_all(lab) if check.ok is False]
     assert "rollout restart" in missing.remedy
 
 
@@ -143,7 +148,7 @@ async def test_namespace_filter_is_reported_with_fix(lab: KubeLab, monkeypatch: 
         return await real_request(method, path, *body, **more)
 
     monkeypatch.setattr(lab.pods.api, "request", add_controller)
-    (missing,) = [p for p in await check_all(lab) if p.ok is False]
+    (missing,) = [check for check in await check_all(lab) if check.ok is False]
     assert missing.remedy == "kubectl annotate namespace tidb chaos-mesh.org/inject=enabled"
 
 

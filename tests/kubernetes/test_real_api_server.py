@@ -63,7 +63,7 @@ async def session(api_server: RealApiServer, tmp_path: Path, monkeypatch: pytest
 
     def all_stores_respond() -> bool:
         cluster = opened.view().cluster
-        return sum(bool(s.pd and cluster.get_port_probe(n).last_ok) for n, s in cluster.stores.items()) == 3
+        return sum(bool(store.pd and cluster.get_port_probe(n).last_ok) for n, store in cluster.stores.items()) == 3
 
     assert await opened.wait_until(all_stores_respond, TIMEOUT_S)
     yield opened
@@ -76,7 +76,7 @@ async def wait_for_remedies(*rules: str) -> None:
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
 
     async def remedies_match() -> bool:
-        remedies = [p.remedy for p in await check_all(lab) if p.ok is False]
+        remedies = [check.remedy for check in await check_all(lab) if check.ok is False]
         return len(remedies) == len(rules) and all(rule in "".join(remedies) for rule in rules)
 
     try:
@@ -100,9 +100,9 @@ async def test_each_missing_permission_is_reported(api_server: RealApiServer) ->
 
 @pytest.mark.parametrize("kind", ["eviction", "partition"])
 async def test_a_fault_is_injected_and_reverted(api_server: RealApiServer, session: Session, kind: str) -> None:
-    done = await session.operations.inject(InjectionRequest(kind, "tikv1", allow_quorum_loss=True))
-    assert not isinstance(done, Refusal), done
-    result = await session.operations.revert(done[0].id)
+    injections = await session.operations.inject(InjectionRequest(kind, "tikv1", allow_quorum_loss=True))
+    assert not isinstance(injections, Refusal), injections
+    result = await session.operations.revert(injections[0].id)
     assert result.outcome is Outcome.COMPLETE, result
     assert (await api_server.admin.request("GET", CUTS))["items"] == []  # no NetworkChaos objects remain
 
@@ -127,8 +127,10 @@ async def test_resource_version_expires_on_server_restart(api_server: RealApiSer
 async def test_the_watch_outlives_the_server(api_server: RealApiServer, session: Session) -> None:
     api_server.kill_program("kube-apiserver")
     assert await session.wait_until(lambda: not session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
+
     await api_server.start_server()
     assert await session.wait_until(lambda: session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
-    assert not [e.text for e in session.timeline.events if "connection closed" in e.text]
+    assert not [event.text for event in session.timeline.events if "connection closed" in event.text]
+
     await api_server.admin.request("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)

@@ -1,4 +1,8 @@
-"""Test that Kubernetes faults can be reverted from a journal written by a released version."""
+"""Test that Kubernetes faults can be reverted from a journal written by a released version.
+
+`server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
+server.
+"""
 
 from __future__ import annotations
 

@@ -57,9 +57,11 @@ async def test_every_engine_can_be_used(name: str) -> None:
         assert "tikv1" in store.addresses
         assert store.id[:12] in store.addresses
         assert list(await engine.read_stats([store.id, "0" * 64])) == [store.id]  # the unknown ID is skipped
-        assert await engine.read_log_tail(store.id, 5) is not None
+        assert await engine.read_log_tail(store.id, lines=5) is not None
+
         await engine.kill(store.id)
         assert parse_container(await engine.inspect(store.id), engine.where).state == "exited"
+
         await engine.start(store.id)
         await engine.pause(store.id)
         assert parse_container(await engine.inspect(store.id), engine.where).paused

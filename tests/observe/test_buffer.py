@@ -17,6 +17,7 @@ async def test_repeated_failure_is_buffered_until_it_changes():
     for obs in sent:
         buffer.add(obs)
     assert emitted == sent[:URGENT_FAILURES]
+
     buffer.add(SILENT)
     assert emitted == [*sent, SILENT]
 
@@ -28,6 +29,7 @@ async def test_long_queue_is_flushed_in_ordered_batches():
     for obs in sent:
         buffer.add(obs)
     assert len(emitted) == MAX_GROUP
+
     await asyncio.sleep(0)
     assert emitted == sent
 
@@ -45,6 +47,7 @@ async def test_keypress_defers_urgent_observation_for_limited_time(monkeypatch):
         buffer.add(Observation(now, "docker", "event", {}))
         counts.append(len(emitted))
         now += 0.03
+
     # The eighth key press, at 0.21s, is the first after the maximum delay of 0.2s.
     assert counts[:7] == [0] * 7
     assert counts[7] == 8

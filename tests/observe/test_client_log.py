@@ -53,6 +53,7 @@ async def test_log_failure_is_reported_once_and_the_next_container_is_read(monke
         await reported.wait()
     reason = "its log driver is none (configured logging driver does not support reading)"
     assert health_reports == [(False, f"failed to read the workload log: {reason}")]
+
     client = replace(client, id="second")
     async with asyncio.timeout(10):
         await line_seen.wait()
@@ -73,14 +74,21 @@ async def test_a_log_flood_lets_other_tasks_run(line: str) -> None:
     await asyncio.sleep(0)
     source.cancel()
     await asyncio.wait({source})
-    assert 0 < len(list(lines)) < 500_000
+
+    unread_count = len(list(lines))
+    assert 0 < unread_count < 500_000
 
 
 def test_a_flood_of_summaries_is_dropped_and_counted() -> None:
     line = "READ   - Takes(s): 1.0, Count: 9, OPS: 9.0, Avg(us): 1, Min(us): 1, Max(us): 1, 99th(us): 1"
     thinner = ycsb.LogThinner()
-    assert sum(len(thinner.filter_line(0.5, line)) for _ in range(600)) == ycsb.MAX_SUMMARY_LINES_PER_S
-    assert [observation.data for observation in thinner.filter_line(1.5, line)] == [100, line]  # 100 were dropped
+
+    first_second = [thinner.filter_line(now=0.5, line=line) for _ in range(600)]
+    assert sum(map(len, first_second)) == ycsb.MAX_SUMMARY_LINES_PER_S
+
+    dropped_count, next_line = thinner.filter_line(now=1.5, line=line)
+    assert dropped_count.data == 100  # 600 lines, with a limit of 500
+    assert next_line.data == line
 
 
 async def test_a_flood_leaves_a_bounded_backlog_and_loses_nothing() -> None:
@@ -90,5 +98,6 @@ async def test_a_flood_leaves_a_bounded_backlog_and_loses_nothing() -> None:
     for observation in flood:
         buffer.add(observation)
     assert len(flood) - len(emitted) <= MAX_WAITING
+
     buffer.flush()
     assert emitted == flood

@@ -66,6 +66,6 @@ def test_unix_times_keep_their_order_on_a_busy_host(seed: int) -> None:
 
 
 def test_the_conversion_follows_a_change_of_the_system_clock() -> None:
-    clock = SlowClock(1)
+    clock = SlowClock(seed=1)
     clock.step_s = 3600.0
     assert clock.to_session_time(clock.started_wall + 3610) == pytest.approx(10, abs=1)

@@ -1,4 +1,7 @@
-"""Test TLS connections to PD and stores with valid, missing and incomplete certificates."""
+"""Test TLS connections to PD and stores with valid, missing and incomplete certificates.
+
+`pki` is a directory with a test CA and certificates.
+"""
 
 from __future__ import annotations
 
@@ -105,12 +108,17 @@ async def test_plain_port_is_not_taken_for_tls() -> None:
     assert not await is_tls_port("http://127.0.0.1:9")
 
 
-def test_invalid_certificate_files_are_refused(tmp_path: Path, pki: Path) -> None:
+def test_no_certificates_means_no_tls() -> None:
     assert load_tls(ca=None, cert=None, key=None, server_name=None) is NO_TLS
+
+
+def test_invalid_certificate_files_are_refused(tmp_path: Path, pki: Path) -> None:
     (tmp_path / "no.pem").write_text("x")
     for ca in (tmp_path / "missing.pem", tmp_path / "no.pem"):
         with pytest.raises(TlsError, match=ca.name):
             load_tls(str(ca), cert=None, key=None, server_name=None)
+
+    # The key does not match the certificate.
     with pytest.raises(TlsError, match="cert"):
         load_tls(str(pki / "ca.pem"), cert=str(pki / "cert.pem"), key=str(pki / "ca.key"), server_name=None)
 
@@ -127,6 +135,7 @@ async def test_certificate_for_the_container_name_is_accepted(tmp_path: Path, su
         refused = await probe.get(url, "/x", TIMEOUT_S, tls)
         assert "mismatch" in refused["msg"]
         assert "server_name" in refused["msg"]
+
         tls.add_names(url, ("tikv1", "172.30.0.12:20160", "tikv1.lab:20160"))
         for _ in range(2):  # the second request already knows the name
             assert (await probe.get(url, "/x", TIMEOUT_S, tls))["status"] == 200
@@ -158,5 +167,6 @@ async def test_recreated_container_is_known_by_its_new_names(tmp_path: Path) -> 
         url = f"https://127.0.0.1:{port}"
         tls.add_names(url, ("tikv1", "172.30.0.12:20160"))
         assert (await probe.get(url, "/x", TIMEOUT_S, tls))["error"] == probe.BAD_TLS
+
         tls.add_names(url, ("tikv1", "172.30.0.13:20160"))
         assert (await probe.get(url, "/x", TIMEOUT_S, tls))["status"] == 200

@@ -37,28 +37,34 @@ async def serve_answer(slow: asyncio.Event | None = None) -> AsyncIterator[tuple
 
 async def test_address_that_was_never_reached_is_not_reported() -> None:
     """A remote engine's container addresses are not routable from here, so a failure proves nothing."""
-    seen: list[Observation] = []
+    observations: list[Observation] = []
     async with serve_answer() as (url, _):
-        direct_url: list[str | None] = [None]
-        probe = DirectProbe("pd0", "/pd/api/v1/ping", lambda: url, lambda: direct_url[0], Clock(), seen.append)
+        direct_url: str | None = None
+        probe = DirectProbe("pd0", "/pd/api/v1/ping", lambda: url, lambda: direct_url, Clock(), observations.append)
         await probe.request_directly()
-        direct_url[0] = CLOSED_PORT_URL
+        direct_url = CLOSED_PORT_URL
         await probe.request_directly()
-        assert seen == []
-        direct_url[0] = url
+        assert observations == []
+
+        # After the first success, failures are reported.
+        direct_url = url
         await probe.request_directly()
-        direct_url[0] = CLOSED_PORT_URL
+        direct_url = CLOSED_PORT_URL
         await probe.request_directly()
-    assert [(o.kind, "status" in o.data) for o in seen] == [("direct", True), ("direct", False)]
+
+    success, failure = observations
+    assert success.kind == failure.kind == "direct"
+    assert "status" in success.data
+    assert "status" not in failure.data
 
 
 @pytest.mark.parametrize("name", ["pd0", "tikv0"])
 async def test_closed_idle_connection_is_reported_immediately(name: str) -> None:
-    seen: list[Observation] = []
+    observations: list[Observation] = []
     reported = asyncio.Event()
 
     def emit(obs: Observation) -> None:
-        seen.append(obs)
+        observations.append(obs)
         reported.set()
 
     held: list[asyncio.StreamWriter] = []
@@ -73,30 +79,37 @@ async def test_closed_idle_connection_is_reported_immediately(name: str) -> None
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     probe = DirectProbe(name, "/x", lambda: url, lambda: None, Clock(), emit)
     task = asyncio.create_task(probe.watch_idle_connection())
-    await asyncio.wait_for(connected.wait(), 5)
+    await asyncio.wait_for(connected.wait(), timeout=5)
+
     server.close()
     for writer in held:
         writer.transport.abort()
-    await asyncio.wait_for(reported.wait(), 5)
+    await asyncio.wait_for(reported.wait(), timeout=5)
     task.cancel()
-    assert (seen[0].src, seen[0].kind, seen[0].data["error"]) == (name, "tcp", "RemoteProtocolError")
+
+    assert observations[0].src == name
+    assert observations[0].kind == "tcp"
+    assert observations[0].data["error"] == "RemoteProtocolError"
 
 
-def test_hung_pd_member_is_distinguished_from_an_isolated_one() -> None:
+@pytest.mark.parametrize(("direct_error", "symptom"), [("ReadTimeout", "hangs"), ("ConnectTimeout", "out-of-reach")])
+def test_hung_pd_member_is_distinguished_from_an_isolated_one(direct_error: str, symptom: str) -> None:
     """The member's own address accepts connections and stays silent, or cannot be reached at all."""
-    for error, symptom in (("ReadTimeout", "hangs"), ("ConnectTimeout", "out-of-reach")):
-        detection = Detection(blind=True)
-        # 20s of healthy responses, then 8 failed polls.
-        stream = [Observation(t / 4, "pd1", kind, {"status": 200, "rtt_ms": 1.0})
-                  for t in range(80) for kind in ("ping", "direct")]  # fmt: skip
-        silent = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}
-        stream += [Observation(20 + t / 2, "pd1", kind, silent if kind == "ping" else {**silent, "error": error})
-                   for t in range(8) for kind in ("ping", "direct")]  # fmt: skip
-        for obs in stream:
-            detection.feed(obs)
-        found = {f.symptom for i in detection.incidents for f in i.findings if f.component == "pd1"}
-        assert symptom in found, found
-        assert fold_all(stream).get_probe("pd1", "direct").misses == 8
+    healthy = {"status": 200, "rtt_ms": 1.0}
+    timeout = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}
+    # 20s of healthy responses, then 8 failed polls.
+    stream = [Observation(poll / 4, "pd1", kind, healthy) for poll in range(80) for kind in ("ping", "direct")]
+    for poll in range(8):
+        stream.append(Observation(20 + poll / 2, "pd1", "ping", timeout))
+        stream.append(Observation(20 + poll / 2, "pd1", "direct", {**timeout, "error": direct_error}))
+
+    detection = Detection(blind=True)
+    for observation in stream:
+        detection.feed(observation)
+
+    findings = [finding for incident in detection.incidents for finding in incident.findings]
+    assert symptom in {finding.symptom for finding in findings if finding.component == "pd1"}
+    assert fold_all(stream).get_probe("pd1", "direct").misses == 8
 
 
 async def serve_keep_alive(
@@ -118,11 +131,12 @@ async def test_probe_reuses_connection_and_reads_kernel_rtt() -> None:
     server = await asyncio.start_server(lambda r, w: serve_keep_alive(r, w, connection_numbers), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     connection = HeldConnection("/status")
-    answers = [await connection.send_request(url, 1.0) for _ in range(3)]
-    assert [a["status"] for a in answers] == [200, 200, 200]
+    answers = [await connection.send_request(url, deadline_s=1.0) for _ in range(3)]
+    assert [response["status"] for response in answers] == [200, 200, 200]
     assert connection_numbers == [1, 1, 1]
+
     if direct_probe.read_tcp_info(socket.socket()) is not None:  # Linux
-        assert all(a["resent"] == 0 and a["path_ms"] < 50 for a in answers)
+        assert all(response["resent"] == 0 and response["path_ms"] < 50 for response in answers)
     server.close()
 
 
@@ -131,14 +145,18 @@ async def test_fresh_connection_finds_the_failing_step_after_a_timeout() -> None
     server = await asyncio.start_server(lambda r, w: serve_keep_alive(r, w, connection_numbers), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     connection = HeldConnection("/status")
-    assert (await connection.send_request(url, 1.0))["status"] == 200
+    assert (await connection.send_request(url, deadline_s=1.0))["status"] == 200
+
+    # Shut down the server and its open connections.
     server.close()
-    server.close_clients() if hasattr(server, "close_clients") else None
+    if hasattr(server, "close_clients"):  # Python 3.13 and later
+        server.close_clients()
     for task in asyncio.all_tasks():
         if "serve_keep_alive" in repr(task.get_coro()):
             task.cancel()
     await asyncio.sleep(0.05)
-    assert (await connection.send_request(url, 1.0))["error"] == "ConnectError"
+
+    assert (await connection.send_request(url, deadline_s=1.0))["error"] == "ConnectError"
 
 
 async def test_reconnect_clears_earlier_reset() -> None:
@@ -158,11 +176,15 @@ async def test_reconnect_clears_earlier_reset() -> None:
         "tikv0", "/status", lambda: f"http://127.0.0.1:{port}", lambda: None, Clock(), reported.put_nowait
     )
     task = asyncio.create_task(probe.watch_idle_connection())
-    first = await asyncio.wait_for(held.get(), 10)
+    first = await asyncio.wait_for(held.get(), timeout=10)
+
     server.close()
     first.transport.abort()
-    assert "error" in (await asyncio.wait_for(reported.get(), 10)).data
+    after_reset = await asyncio.wait_for(reported.get(), timeout=10)
+    assert "error" in after_reset.data
+
     server = await asyncio.start_server(hold, "127.0.0.1", port)
-    assert (await asyncio.wait_for(reported.get(), 10)).data["status"] == 200
+    after_reconnect = await asyncio.wait_for(reported.get(), timeout=10)
+    assert after_reconnect.data["status"] == 200
     task.cancel()
     server.close()

@@ -1,4 +1,7 @@
-"""Test that the Docker source always lists containers, but inspects them only on changes or periodically."""
+"""Test that the Docker source always lists containers, but inspects them only on changes or periodically.
+
+`bed` is a simulated Docker cluster.
+"""
 
 from __future__ import annotations
 
@@ -92,6 +95,7 @@ async def test_idle_source_needs_only_the_list(
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(6)
         assert engine.inspected == len(SERVICES)
+
         await bed.run_docker("pause", bed.name("tikv1"))
         await watching.wait_until(lambda: watching.lists[-1]["tikv1"] == "paused")
         assert engine.inspected > len(SERVICES)
@@ -120,10 +124,12 @@ async def test_all_containers_are_inspected_periodically(
 class CollectingEngine(Engine):
     """An engine that keeps the largest number of containers that one call has asked for."""
 
-    largest_call = calls = 0
+    largest_call = 0
+    calls = 0
 
     async def read_stats(self, containers: Sequence[str]) -> dict[str, dict[str, Any]]:
-        self.largest_call, self.calls = max(self.largest_call, len(containers)), self.calls + 1
+        self.largest_call = max(self.largest_call, len(containers))
+        self.calls += 1
         return await super().read_stats(containers)
 
 

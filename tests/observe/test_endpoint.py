@@ -26,8 +26,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for file in (ca, cert, key):
         file.write_text("x")
     certificates = TLSConfig(client_cert=(str(cert), str(key)), ca_cert=str(ca))
-    made = context.ContextAPI.create_context("lab", host="tcp://lab.example:2376", tls_cfg=certificates)
-    assert made is not None
+    created = context.ContextAPI.create_context("lab", host="tcp://lab.example:2376", tls_cfg=certificates)
+    assert created is not None
     return tmp_path
 
 
@@ -43,19 +43,25 @@ def test_default_endpoint_is_the_docker_socket(home: Path) -> None:
 
 def test_current_context_gives_endpoint_and_certificates(home: Path) -> None:
     choose_context(home, "lab")
-    found = find_endpoint()
-    assert (found.url, found.source, found.remote) == ("https://lab.example:2376", "context lab", True)
-    assert found.tls is not None
-    again = find_endpoint(found.url)
-    assert again.tls is not None, "the watchdog must be able to connect with only the address"
-    assert again.tls.cert == found.tls.cert
+    endpoint = find_endpoint()
+    assert endpoint.url == "https://lab.example:2376"
+    assert endpoint.source == "context lab"
+    assert endpoint.remote is True
+    assert endpoint.tls is not None
+    by_address = find_endpoint(endpoint.url)
+    assert by_address.tls is not None, "the watchdog must be able to connect with only the address"
+    assert by_address.tls.cert == endpoint.tls.cert
 
 
 def test_environment_beats_context(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     choose_context(home, "lab")
     monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:2375")
-    found = find_endpoint()
-    assert (found.url, found.source, found.remote, found.tls) == ("tcp://127.0.0.1:2375", "DOCKER_HOST", False, None)
+    endpoint = find_endpoint()
+
+    assert endpoint.url == "tcp://127.0.0.1:2375"
+    assert endpoint.source == "DOCKER_HOST"
+    assert endpoint.remote is False
+    assert endpoint.tls is None
 
 
 def test_missing_context_is_refused(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -89,14 +95,20 @@ def test_invalid_timeout_is_refused(home: Path, monkeypatch: pytest.MonkeyPatch,
 
 def test_several_engines_are_named_by_their_hosts(home: Path) -> None:
     """Each context uses its own certificates, and the serialized address resolves to the same engines."""
-    found = find_endpoints("a=lab b=tcp://127.0.0.1:2375")
-    assert [(e.host, e.url, e.remote) for e in found] == [
+    endpoints = find_endpoints("a=lab b=tcp://127.0.0.1:2375")
+    assert [(each.host, each.url, each.remote) for each in endpoints] == [
         ("a", "https://lab.example:2376", True),
         ("b", "tcp://127.0.0.1:2375", False),
     ]
-    again = find_endpoints(format_addresses(found))
-    assert [(e.host, e.url, e.tls is None) for e in again] == [(e.host, e.url, e.tls is None) for e in found]
-    assert [e.host for e in find_endpoints("unix:///x.sock")] == [""]
+
+    reparsed = find_endpoints(format_addresses(endpoints))
+    assert [(each.host, each.url, each.tls is None) for each in reparsed] == [
+        (each.host, each.url, each.tls is None) for each in endpoints
+    ]
+
+
+def test_single_engine_has_no_host_name(home: Path) -> None:
+    assert [each.host for each in find_endpoints("unix:///x.sock")] == [""]
 
 
 @pytest.mark.parametrize(

@@ -56,7 +56,8 @@ async def test_bad_response_raises_engine_error(status, body, message):
 )
 def test_frame_decoding_is_independent_of_chunk_size(stream, size):
     decoder = FrameDecoder(caps.ENGINE_PIECE)
-    assert b"".join(decoder.decode(stream[start : start + size]) for start in range(0, len(stream), size)) == b"a\nb"
+    chunks = [stream[start : start + size] for start in range(0, len(stream), size)]
+    assert b"".join(map(decoder.decode, chunks)) == b"a\nb"
 
 
 def test_a_frame_above_the_limit_is_refused():

@@ -83,11 +83,13 @@ def url(port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
 async def test_an_engine_behind_ssh_is_used_like_any_other(url: str) -> None:
     endpoint = find_endpoint(url)
     assert endpoint.remote
+
     engine = Engine(endpoint, deadline_s=20)
     try:
         assert (await engine.read_version())["Version"] == "27.5.1"
         containers = await engine.list_containers({"com.docker.compose.project": "tikvlab"})
         assert len(containers) == 7  # 3 PD members, 3 stores and the load generator
+
         store = next(c for c in containers if c["Names"] == ["/tikvlab-tikv1-1"])
         await engine.pause(str(store["Id"]))
         assert (await engine.inspect(str(store["Id"])))["State"]["Paused"]

@@ -1,4 +1,7 @@
-"""Test an engine over TLS with its own CA and client certificates, chosen by a docker context."""
+"""Test an engine over TLS with its own CA and client certificates, chosen by a docker context.
+
+`pki` is a directory with a test CA and certificates.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +39,8 @@ async def run_tls_proxy(pki: Path, upstream: str) -> AsyncIterator[int]:
         writer.close()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        upstream_streams = await asyncio.open_unix_connection(upstream)
-        await asyncio.gather(copy_stream(reader, upstream_streams[1]), copy_stream(upstream_streams[0], writer))
+        upstream_reader, upstream_writer = await asyncio.open_unix_connection(upstream)
+        await asyncio.gather(copy_stream(reader, upstream_writer), copy_stream(upstream_reader, writer))
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context)
     try:
@@ -75,6 +78,7 @@ async def test_context_ca_overrides_the_environment(
         choose_context(pki, tmp_path, port, monkeypatch)
         endpoint = find_endpoint()
         assert endpoint.source == "context lab"
+
         engine = Engine(endpoint)
         try:
             assert (await engine.read_version())["ApiVersion"] == "1.52"

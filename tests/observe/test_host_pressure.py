@@ -22,14 +22,14 @@ async def read_pressure(
         monkeypatch.setattr(host, name, path)
     if pressure is not None:
         files["PRESSURE_FILE"].write_text(pressure)
-    seen: list[Observation] = []
-    source = host.HostSource(Clock(), seen.append)
+    observations: list[Observation] = []
+    source = host.HostSource(Clock(), observations.append)
     for line in stats or ("",):
         if line:
             files["STAT_FILE"].write_text(line)
         await source._emit_figures()
     await asyncio.sleep(0)
-    return seen
+    return observations
 
 
 async def test_pressure_and_stolen_time_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -38,10 +38,10 @@ async def test_pressure_and_stolen_time_are_read(tmp_path: Path, monkeypatch: py
     )
     # The eighth number is steal time: 20 of the 100 ticks between the two readings.
     first, second = "cpu  100 0 0 900 0 0 0 0 0 0\n", "cpu  150 0 0 930 0 0 0 20 0 0\n"
-    seen = await read_pressure(tmp_path, monkeypatch, pressure_text, first, second)
-    assert seen[-1].data["pressure"] == 37.2
-    assert seen[-1].data["stolen"] == 20.0
-    assert fold_all(seen).observer.pressure == 37.2
+    observations = await read_pressure(tmp_path, monkeypatch, pressure_text, first, second)
+    assert observations[-1].data["pressure"] == 37.2
+    assert observations[-1].data["stolen"] == 20.0
+    assert fold_all(observations).observer.pressure == 37.2
 
 
 @pytest.mark.parametrize("pressure", [None, "", "some avg10=much\n"])

@@ -39,23 +39,25 @@ async def scrape_page(megabytes: int) -> tuple[float, float]:
         finally:
             writer.close()
 
-    seen: list[Observation] = []
+    observations: list[Observation] = []
     connections = HttpConnections(NO_TLS)
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         source = StoreMetricsSource(
-            "tidb0", lambda: url, Clock(), seen.append, pace=Pace(count_processes=lambda: 1), role=Role.TIDB
+            "tidb0", lambda: url, Clock(), observations.append, pace=Pace(count_processes=lambda: 1), role=Role.TIDB
         )
         try:
             await source._observe_once(connections)
         finally:
             await connections.close()
-    return seen[0].data["sql_n"], source.health.period_s
+    return observations[0].data["sql_n"], source.health.period_s
 
 
 @pytest.mark.parametrize(("megabytes", "period_s"), [(1, 1), (12, 2)])
 async def test_large_page_is_counted_and_scraped_less_often(megabytes: int, period_s: float) -> None:
-    assert await scrape_page(megabytes) == (100 * megabytes, period_s)
+    statement_count, next_scrape_s = await scrape_page(megabytes)
+    assert statement_count == 100 * megabytes
+    assert next_scrape_s == period_s
 
 
 async def read_blocks(*parts: bytes) -> list[str]:
@@ -64,7 +66,7 @@ async def read_blocks(*parts: bytes) -> list[str]:
             yield part
 
     blocks: list[str] = []
-    await stream_lines(SimpleNamespace(headers={}, aiter_raw=send_parts), Cap(2_000_000), blocks.append)
+    await stream_lines(SimpleNamespace(headers={}, aiter_raw=send_parts), Cap(most_bytes=2_000_000), blocks.append)
     return blocks
 
 
@@ -88,7 +90,7 @@ async def test_region_statistics_are_polled_less_often_as_they_grow(regions: int
     async def respond(*_: object, **__: object) -> PdResponse:
         return PdResponse("pd0", 200, {"count": regions})
 
-    seen = []
+    observations = []
     client = SimpleNamespace(tls=NO_TLS, request_member=respond)
     probe = PdMemberProbe(
         "pd0",
@@ -96,14 +98,14 @@ async def test_region_statistics_are_polled_less_often_as_they_grow(regions: int
         get_published_url=lambda: "mock",
         get_direct_url=lambda: None,
         clock=Clock(),
-        emit=seen.append,
+        emit=observations.append,
         poll_s=1,
         get_leader=lambda: "pd0",
         pace=Pace(count_processes=lambda: 1),
     )
     for _ in range(24):
         await probe._request_leader_only()
-    assert sum(each.kind == "regions" for each in seen) == polls
+    assert sum(each.kind == "regions" for each in observations) == polls
 
 
 def test_sql_evidence_lasts_between_slow_scrapes() -> None:
@@ -111,9 +113,10 @@ def test_sql_evidence_lasts_between_slow_scrapes() -> None:
     evidence = SqlEvidence()
     for before, after in pairwise(scrapes):
         evidence = add_sample(evidence, "tidb0", before, after)
+
     assert evidence.is_sustained("sql_errors")
-    assert evidence.measure_rates(40).rates == {"sql_errors": 1}
-    assert evidence.measure_rates(45) is None
+    assert evidence.measure_rates(now=40).rates == {"sql_errors": 1}
+    assert evidence.measure_rates(now=45) is None
 
 
 async def test_other_tasks_get_several_turns_per_block() -> None:

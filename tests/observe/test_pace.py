@@ -37,33 +37,54 @@ def test_poll_rate_is_bounded(process_count: int, share: float) -> None:
     assert 0 <= pace.choose_first_delay(PORT) <= 0.25 * (share - 1)
 
 
-HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadTimeout", "rtt_ms": 500.0}
+HEALTHY_ANSWER = {"status": 200, "rtt_ms": 1.2}
+SILENT_ANSWER = {"error": "ReadTimeout", "rtt_ms": 500.0}
+
+
+def learn_healthy_baseline(pace: Pace) -> None:
+    """Report enough healthy responses from three stores for polling to slow down."""
+    for n in range(3 * LEARNING_ANSWERS):
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
 
 
 def test_silent_store_is_polled_at_full_rate_unless_many_are_silent() -> None:
     pace = Pace(count_processes=lambda: 1000)
     pace.note_response("tikv1", SILENT_ANSWER)
-    assert (pace.get_share("tikv1"), pace.get_share("tikv2") > 40) == (1, True)
+    assert pace.get_share("tikv1") == 1
+    assert pace.get_share("tikv2") > 40
+
     for n in range(4 * FULL_PACE_PROCESSES):
         pace.note_response(f"tikv{n}", SILENT_ANSWER)
     assert pace.get_share("tikv1") == 4
+
     pace.note_response("tikv1", HEALTHY_ANSWER)
     assert pace.get_share("tikv1") > 40
+
+
+def test_polling_starts_at_full_rate() -> None:
+    assert Pace(count_processes=lambda: 3).poll_rate is PollRate.FULL
+
+
+def test_healthy_cluster_is_polled_less_often() -> None:
+    pace = Pace(count_processes=lambda: 3)
+
+    learn_healthy_baseline(pace)
+
+    assert pace.get_period(PORT) == PERIODS[PORT].calm == 1.0
+    assert pace.get_period(Poll.PD_STORES, unit_s=2.0) == 4.0
+    assert pace.get_period(PORT, share=40) == 10.0  # 40 * 0.25s already exceeds the calm period
 
 
 @pytest.mark.parametrize(
     "bad_response", [SILENT_ANSWER, {"status": 503, "rtt_ms": 1.0}, {"status": 200, "rtt_ms": SLOW_ANSWER_MS}]
 )
-def test_two_probes_alternate_until_a_response_is_missing_or_slow(bad_response: dict[str, object]) -> None:
+def test_bad_response_restores_full_rate_until_recovery(bad_response: dict[str, object]) -> None:
     pace = Pace(count_processes=lambda: 3)
-    assert pace.poll_rate is PollRate.FULL  # nothing is known yet
-    for n in range(3 * LEARNING_ANSWERS):
-        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
-    assert pace.get_period(PORT) == PERIODS[PORT].calm == 1.0
-    assert pace.get_period(Poll.PD_STORES, unit_s=2.0) == 4.0
-    assert pace.get_period(PORT, share=40) == 10.0, "many share the limit, so it is longer than that anyway"
+    learn_healthy_baseline(pace)
+
     pace.note_response("tikv1", bad_response)
     assert pace.get_period(PORT) == PERIODS[PORT].full == 0.25
+
     for n in range(CALM_AFTER_ANSWERS + 2):  # tikv1's recovery also counts as a change
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.CALM
@@ -75,6 +96,7 @@ def test_known_failure_halves_the_polls() -> None:
         pace.note_response(f"tikv{n % 3}", SILENT_ANSWER if n % 3 == 1 else HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.STEADY
     assert pace.get_period(PORT) == PERIODS[PORT].steady == 0.5
+
     pace.note_response("tikv2", SILENT_ANSWER)
     assert pace.poll_rate is PollRate.FULL
 
@@ -91,13 +113,15 @@ def test_consistently_slow_responses_become_baseline() -> None:
 def test_healthy_cluster_is_polled_less_while_operator_is_idle() -> None:
     pace = Pace(count_processes=lambda: 3)
     pace.set_operator_idle(idle=True)
-    assert pace.poll_rate is PollRate.FULL, "it is not calm yet"
-    for n in range(3 * LEARNING_ANSWERS):
-        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
+    assert pace.poll_rate is PollRate.FULL, "there is no baseline yet"
+
+    learn_healthy_baseline(pace)
     assert pace.poll_rate is PollRate.IDLE
     assert pace.get_period(PORT) == PERIODS[PORT].idle == 2.0
+
     pace.set_operator_idle(idle=False)
     assert pace.poll_rate is PollRate.CALM
+
     pace.set_operator_idle(idle=True)
     pace.note_response("tikv1", SILENT_ANSWER)
     assert pace.poll_rate is PollRate.FULL
@@ -109,6 +133,7 @@ def test_slow_first_response_does_not_inflate_baseline() -> None:
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 150.0 if n < 3 else 2.0})
     assert pace.poll_rate is PollRate.CALM
+
     pace.note_response("tikv1", {"status": 200, "rtt_ms": SLOW_ANSWER_MS})
     assert pace.poll_rate is PollRate.FULL
 
@@ -117,8 +142,7 @@ async def test_operator_input_wakes_idle_pollers() -> None:
     pace = Pace(count_processes=lambda: 3)
     clock = Clock()
     requested = asyncio.Event()
-    for n in range(3 * LEARNING_ANSWERS):
-        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
+    learn_healthy_baseline(pace)
     pace.set_operator_idle(idle=True)
 
     async def note_poll() -> None:
@@ -130,6 +154,8 @@ async def test_operator_input_wakes_idle_pollers() -> None:
     await requested.wait()
     requested.clear()
     await asyncio.sleep(0)
+
+    # The poller is now asleep for an hour.
     pace.set_operator_idle(idle=False)
     async with asyncio.timeout(30):
         await requested.wait()
@@ -137,23 +163,23 @@ async def test_operator_input_wakes_idle_pollers() -> None:
 
 
 def test_fixed_pace_has_full_share_and_no_delay() -> None:
-    assert (FIXED_PACE.get_share(), FIXED_PACE.choose_first_delay(PORT)) == (1.0, 0.0)
+    assert FIXED_PACE.get_share() == 1.0
+    assert FIXED_PACE.choose_first_delay(PORT) == 0.0
 
 
 @pytest.mark.parametrize(
     ("name", "answer", "poll_rate"),
     [
-        ("tikv1", {"status": 200, "rtt_ms": 300.0}, PollRate.CALM),
-        ("tikv2", {"status": 200, "rtt_ms": 300.0}, PollRate.FULL),
-        ("tikv1", SILENT_ANSWER, PollRate.FULL),
+        pytest.param("tikv1", {"status": 200, "rtt_ms": 300.0}, PollRate.CALM, id="scraped store is slow"),
+        pytest.param("tikv2", {"status": 200, "rtt_ms": 300.0}, PollRate.FULL, id="other store is slow"),
+        pytest.param("tikv1", SILENT_ANSWER, PollRate.FULL, id="scraped store times out"),
     ],
 )
 def test_response_delayed_by_a_scrape_does_not_raise_the_rate(
     name: str, answer: dict[str, object], poll_rate: PollRate
 ) -> None:
     pace = Pace(count_processes=lambda: 3)
-    for n in range(3 * LEARNING_ANSWERS):
-        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
+    learn_healthy_baseline(pace)
     with pace.expect_delay("tikv1"):
         pace.note_response(name, answer)
     assert pace.poll_rate is poll_rate
@@ -161,8 +187,11 @@ def test_response_delayed_by_a_scrape_does_not_raise_the_rate(
 
 def test_large_cluster_raises_the_rate_only_for_a_missing_response() -> None:
     pace = Pace(count_processes=lambda: 3, is_crowded=lambda: True)
-    for answer in [*[HEALTHY_ANSWER] * 3 * LEARNING_ANSWERS, {"status": 200, "rtt_ms": 300.0}]:
-        pace.note_response("pd0", answer)
+    for _ in range(3 * LEARNING_ANSWERS):
+        pace.note_response("pd0", HEALTHY_ANSWER)
+
+    pace.note_response("pd0", {"status": 200, "rtt_ms": 300.0})
     assert pace.poll_rate is PollRate.CALM
+
     pace.note_response("pd0", SILENT_ANSWER)
     assert pace.poll_rate is PollRate.FULL

@@ -32,11 +32,22 @@ async def test_long_list_is_polled_seldom(region_count: int, expected_polls: int
 
     async with serve_handler(answer_request) as url:
         client = PdClient(use_fixed_members({"pd0": url}), deadline_s=10)
-        url_getters = (lambda: url, lambda: None)
-        member = PdMemberProbe("pd0", client, *url_getters, Clock(), lambda o: None, POLL_S, lambda: "pd0", FIXED_PACE)
+        member = PdMemberProbe(
+            "pd0",
+            client,
+            get_published_url=lambda: url,
+            get_direct_url=lambda: None,
+            clock=Clock(),
+            emit=lambda _: None,
+            poll_s=POLL_S,
+            get_leader=lambda: "pd0",
+            pace=FIXED_PACE,
+        )
+
         polls = asyncio.create_task(member.run())
-        await asyncio.wait_for(rounds_finished.wait(), 30)
+        await asyncio.wait_for(rounds_finished.wait(), timeout=30)
         polls.cancel()
         await asyncio.wait((polls,))
         await client.close()
+
     assert requested["/pd/api/v1/regions/check/pending-peer"] == expected_polls

@@ -52,7 +52,7 @@ async def answer_nonsense(_: asyncio.StreamReader, writer: asyncio.StreamWriter)
 )
 async def test_request_outcome_maps_to_its_reach(handler: Handler, reach: Reach) -> None:
     async with run_server(handler) as url:
-        data = await probe.get(url, "/status", 0.3)
+        data = await probe.get(url, "/status", deadline_s=0.3)
     assert HttpResponse.parse(data).reach is reach
     assert data["rtt_ms"] >= 0
 
@@ -70,44 +70,48 @@ async def test_only_health_checks_stay_on_a_pd_follower(endpoint: str, status: i
     path = f"/pd/api/v1/{endpoint}"
     client = PdClient(use_fixed_members({}))
     async with run_server(answer_as_old_pd_follower) as url:
-        probed = await probe.get(url, path, 5.0)
+        probed = await probe.get(url, path, deadline_s=5.0)
         requested = await client.request_member("pd0", url, "GET", path)
         await client.close()
-    assert (probed["status"], requested.status) == (status, status)
+
+    assert probed["status"] == status
+    assert requested.status == status
 
 
 async def test_closed_port_is_refused() -> None:
     with reserve_port() as port:
-        data = await probe.get(f"http://127.0.0.1:{port}", "/status", 1.0)
+        data = await probe.get(f"http://127.0.0.1:{port}", "/status", deadline_s=1.0)
     assert HttpResponse.parse(data).reach is Reach.REFUSED
 
 
 async def test_unresolvable_name_is_refused() -> None:
-    data = await probe.get("http://no-such-host.invalid:80", "/status", 5.0)
+    data = await probe.get("http://no-such-host.invalid:80", "/status", deadline_s=5.0)
     assert HttpResponse.parse(data).reach is Reach.REFUSED
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:99999", "http://127.0.0.1:x", "http://[::1"])
 async def test_invalid_address_has_unknown_reach(url: str) -> None:
-    assert HttpResponse.parse(await probe.get(url, "/status", 1.0)).reach is Reach.UNKNOWN
+    assert HttpResponse.parse(await probe.get(url, "/status", deadline_s=1.0)).reach is Reach.UNKNOWN
 
 
 async def test_a_lost_syn_is_unreachable() -> None:
     """A listener with a full backlog drops further SYNs, as a black hole does."""
-    full = socket.socket()
-    full.bind(("127.0.0.1", 0))
-    full.listen(0)
+    listener = socket.socket()
+    listener.bind(("127.0.0.1", 0))
+    listener.listen(0)
     fillers = []
     for _ in range(4):
-        s = socket.socket()
-        s.setblocking(False)  # noqa: FBT003 - positional-only
+        sock = socket.socket()
+        sock.setblocking(False)  # noqa: FBT003 - positional-only
         with contextlib.suppress(BlockingIOError):
-            s.connect(full.getsockname())
-        fillers.append(s)
+            sock.connect(listener.getsockname())
+        fillers.append(sock)
     await asyncio.sleep(0.05)
-    data = await probe.get(f"http://127.0.0.1:{full.getsockname()[1]}", "/status", 0.3)
-    for s in (*fillers, full):
-        s.close()
+
+    data = await probe.get(f"http://127.0.0.1:{listener.getsockname()[1]}", "/status", deadline_s=0.3)
+    for sock in (*fillers, listener):
+        sock.close()
+
     assert HttpResponse.parse(data).reach is Reach.UNREACHABLE
 
 
@@ -119,13 +123,14 @@ async def test_idle_connection_reports_its_close() -> None:
         writer.close()
 
     async with run_server(hold) as url:
-        watching = asyncio.create_task(probe.wait_until_closed(await probe.open_idle(url, "/status", 1.0)))
+        watching = asyncio.create_task(probe.wait_until_closed(await probe.open_idle(url, "/status", deadline_s=1.0)))
         await asyncio.sleep(0.05)
         assert not watching.done()
+
         ends.set()
-        await asyncio.wait_for(watching, 2)
+        await asyncio.wait_for(watching, timeout=2)
 
 
 async def test_an_idle_connection_that_cannot_be_opened_raises() -> None:
     with reserve_port() as port, pytest.raises(ConnectionRefusedError):
-        await probe.open_idle(f"http://127.0.0.1:{port}", "/status", 1.0)
+        await probe.open_idle(f"http://127.0.0.1:{port}", "/status", deadline_s=1.0)

@@ -33,7 +33,7 @@ def build_container(
 
 
 def list_names(*containers: InstanceFacts, mapping: ComponentMap = NO_MAP) -> list[tuple[str, Role]]:
-    return [(b.service, b.role) for b in name_components(containers, mapping)]
+    return [(component.service, component.role) for component in name_components(containers, mapping)]
 
 
 def test_single_container_is_named_after_its_service() -> None:
@@ -125,22 +125,21 @@ def test_invalid_address_is_ignored(address: object) -> None:
 def test_names_are_kept_when_nothing_changes() -> None:
     containers = [build_container(f"lab-tikv-{n}", "tikv", number=str(n)) for n in (1, 2)]
     once = name_components(containers)
-    assert [replace(b) for b in name_components(containers)] == once
+    assert [replace(component) for component in name_components(containers)] == once
 
 
 def test_while_compose_recreates_a_container_there_is_one_component() -> None:
     """For a moment both are listed, the old one under a name with a prefix."""
-    old, new = (
-        build_container("0123456789ab_lab_ycsb_1", "ycsb", number="1"),
-        build_container("lab_ycsb_1", "ycsb", number="1"),
-    )
+    old = build_container("0123456789ab_lab_ycsb_1", "ycsb", number="1")
+    new = build_container("lab_ycsb_1", "ycsb", number="1")
     stopped = replace(old, running=False, state="exited", started_at="2026-11-20T12:00:00Z")
-    fresh = replace(new, running=False, state="created", started_at="0001-01-01T00:00:00Z")
+    not_started = replace(new, running=False, state="created", started_at="0001-01-01T00:00:00Z")
+
     for pair in ((stopped, new), (new, stopped)):
-        assert [(b.service, b.name) for b in name_components(pair)] == [("ycsb", "lab_ycsb_1")]
-    assert [b.name for b in name_components((stopped, fresh))] == [stopped.name], (
-        "until the new one runs, the old one stands"
-    )
+        assert [(each.service, each.name) for each in name_components(pair)] == [("ycsb", "lab_ycsb_1")]
+
+    (component,) = name_components((stopped, not_started))
+    assert component.name == stopped.name, "the old container is kept until the new one runs"
 
 
 def test_a_service_on_several_hosts_is_named_by_its_host() -> None:

@@ -53,10 +53,13 @@ def test_unresponsive_store_stalls_its_regions_until_election() -> None:
     stores.silent = {1}
     results = [stores.run_round() for _ in range(4)]
     # `stalled` has a store ID per stalled region: first one region of store 1, then all three.
-    assert [(r.stalled, r.waited_s) for r in results] == [((1,), 1), *(((1, 1, 1), n) for n in (2, 3, 4))]
-    assert [r.is_stall for r in results] == [False, True, True, True]
+    assert [result.stalled for result in results] == [(1,), (1, 1, 1), (1, 1, 1), (1, 1, 1)]
+    assert [result.waited_s for result in results] == [1, 2, 3, 4]
+    assert [each.is_stall for each in results] == [False, True, True, True]
+
     stores.elect(old=1, new=2)
     assert [stores.run_round().stalled for _ in range(5)] == [()] * 5
+
     stores.sent.clear()
     stores.run_round()
     assert len({request.key for request in stores.sent}) == 2, "only the two leaders are read"
@@ -80,6 +83,9 @@ def test_the_sample_is_bounded_and_has_every_store() -> None:
 
 def test_large_cluster_is_read_round_robin() -> None:
     stores = MockStores(count=2 * MAX_READS_PER_ROUND, regions=2 * MAX_READS_PER_ROUND)
-    first, second = ({read.store for read in stores.run_round().served} for _ in range(2))
+
+    first = {read.store for read in stores.run_round().served}
+    second = {read.store for read in stores.run_round().served}
+
     assert len(first) == MAX_READS_PER_ROUND
     assert first | second == set(stores.ids)

@@ -44,6 +44,7 @@ def test_record_survives_the_round_trip(tmp_path_factory: pytest.TempPathFactory
         writer.write(o)
     writer.close()
     record = read_record(path)
+
     assert record.observations == [observe(o.t, clean_structure(o.data)) for o in written]
     assert record.header["started_at"] == "2026-01-01T00:00:00Z"
 
@@ -60,6 +61,7 @@ def test_a_record_is_bounded_and_keeps_its_newest_parts(tmp_path: Path) -> None:
         writer.write(observe(n / 10, {"n": n}))
     writer.close()
     files = sorted(tmp_path.glob("*.jsonl"))
+
     assert len(files) == 3, "the first part, which has the beginning, and the newest two"
     assert all(f.stat().st_size < 2500 for f in files)
     last = max(read_record(f).observations[-1].data["n"] for f in files)
@@ -87,6 +89,7 @@ def test_bad_file_is_a_one_line_error(tmp_path: Path, content: bytes, message: s
     path.write_bytes(content)
     with pytest.raises(RecordError) as error:
         read_record(path)
+
     assert message in str(error.value)
     assert str(path) in str(error.value)
     assert "\n" not in str(error.value)
@@ -109,6 +112,7 @@ def test_bad_lines_are_counted_and_the_rest_is_read(tmp_path: Path) -> None:
     good = json.dumps({"t": 1.0, "src": "a", "kind": "b", "data": 1})
     path.write_text(f'{good}\nnot json\n{{"t": 2}}\n[1]\n{{"t":null,"src":"a","kind":"b"}}\n{good}\n')
     record = read_record(path)
+
     assert len(record.observations) == 2
     assert record.bad_lines == 4
     assert record.skipped[0].startswith("line 2")
@@ -129,6 +133,7 @@ def test_damaged_compressed_record_is_read_up_to_the_damage(tmp_path: Path) -> N
     path = tmp_path / "damaged.jsonl.gz"
     path.write_bytes(whole)
     record = read_record(path)
+
     assert len(record.observations) > 50
     assert record.skipped[-1].endswith("file truncated")
 
@@ -155,7 +160,7 @@ def test_oversized_record_is_read_up_to_the_limit(
 def test_lines_out_of_order_are_put_in_order(tmp_path: Path) -> None:
     path = tmp_path / "x.jsonl"
     path.write_text("".join(json.dumps({"t": t, "src": "a", "kind": "b"}) + "\n" for t in (3, 1, 2)))
-    assert [o.t for o in read_record(path).observations] == [1, 2, 3]
+    assert [observation.t for observation in read_record(path).observations] == [1, 2, 3]
 
 
 def test_gzip_and_plain_read_alike(tmp_path: Path) -> None:
@@ -171,7 +176,7 @@ def test_a_record_may_have_been_saved_on_windows(encoding: str, tmp_path: Path) 
     text = "\r\n".join(json.dumps(row, ensure_ascii=False) for row in rows)
     for name, raw in (("a.jsonl", text.encode(encoding)), ("a.jsonl.gz", gzip.compress(text.encode(encoding)))):
         (tmp_path / name).write_bytes(raw)
-        assert [o.data for o in read_record(tmp_path / name).observations] == ["Störung"] * 3
+        assert [observation.data for observation in read_record(tmp_path / name).observations] == ["Störung"] * 3
 
 
 def test_iterate_source_filters_observations(tmp_path: Path) -> None:
@@ -182,12 +187,13 @@ def test_iterate_source_filters_observations(tmp_path: Path) -> None:
 
 def test_every_written_part_fits_reader_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The reader accepts all that the writer may write: many small lines, and parts of the largest allowed size."""
-    monkeypatch.setattr(caps, "RECORD_PART", caps.Cap(caps.RECORD_PART.most_bytes, 10))
+    monkeypatch.setattr(caps, "RECORD_PART", caps.Cap(caps.RECORD_PART.most_bytes, most_items=10))
     writer = RecordWriter(tmp_path / "a.jsonl", {}, max_parts=9)
     for n in range(25):
         writer.write(Observation(float(n), "pd0", "ping", {"n": n}))
     writer.close()
     records = [read_record(part) for part in sorted(tmp_path.iterdir())]
-    assert sum(len(r.observations) for r in records) == 25
-    assert not any(r.skipped for r in records)
+
+    assert sum(len(record.observations) for record in records) == 25
+    assert not any(record.skipped for record in records)
     assert MAX_RECORD_MB * 1_000_000 + caps.RECORD_LINE.most_bytes <= caps.RECORD_PART.most_bytes

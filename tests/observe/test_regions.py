@@ -30,9 +30,11 @@ def build_list(t: float, **row: Any) -> Observation:
 def test_real_responses_are_parsed() -> None:
     listed, hot, operators = read_region_answers()
     (row,) = reduce_region_rows(listed)
-    assert (row["id"], row["leader"], row["voters"]) == (1000, 1, [1, 2, 3])
+    assert row["id"] == 1000
+    assert row["leader"] == 1
+    assert row["voters"] == [1, 2, 3]
     assert format_key(row["end"]) == "usertable:user17"
-    assert list_hot_regions(hot, 12) == []
+    assert list_hot_regions(hot, total=12) == []
     assert map_operators(operators)[1011].startswith("labeler-split-region {split: region 1011")
 
 
@@ -49,15 +51,15 @@ def test_only_outlier_flow_is_hot(flows: tuple[int, ...], hot: list[int]) -> Non
 @pytest.mark.parametrize(
     ("second", "change"),
     [
-        (build_list(2, leader=2), RegionChange(2, of_leader=True, left=1, reached=2)),
-        (build_list(2, learners=[4]), RegionChange(2, of_leader=False, left=None, reached=4)),
-        (build_list(2), None),
-        (build_list(60, leader=2), None),
+        (build_list(t=2, leader=2), RegionChange(t=2, of_leader=True, left=1, reached=2)),
+        (build_list(t=2, learners=[4]), RegionChange(t=2, of_leader=False, left=None, reached=4)),
+        (build_list(t=2), None),
+        (build_list(t=60, leader=2), None),
     ],
     ids=["election", "new replica", "nothing", "at an unknown time"],
 )
 def test_change_between_two_lists_is_recorded(second: Observation, change: RegionChange | None) -> None:
-    assert fold_all([build_list(1), second]).region_list.regions[0].change == change
+    assert fold_all([build_list(t=1), second]).region_list.regions[0].change == change
 
 
 @pytest.mark.parametrize("data", [None, [], {"body": {"regions": [1, {"id": "x"}, {"id": 1, "voters": [[], -1]}]}}])
@@ -69,10 +71,11 @@ async def test_a_failure_keeps_the_last_list() -> None:
     async def refuse(path: str, count_only: bool) -> PdResponse:
         return PdResponse("pd0", error="ConnectError")
 
-    seen = [build_list(0)]
-    await RegionSource(refuse, Clock(), seen.append).emit_list()
-    listed = fold_all(seen).region_list
-    assert (len(listed.regions), listed.error) == (1, "pd0: ConnectError")
+    observations = [build_list(t=0)]
+    await RegionSource(refuse, Clock(), observations.append).emit_list()
+    listed = fold_all(observations).region_list
+    assert len(listed.regions) == 1
+    assert listed.error == "pd0: ConnectError"
 
 
 async def test_unhealthy_regions_are_listed_among_thousands() -> None:
@@ -92,9 +95,9 @@ async def test_unhealthy_regions_are_listed_among_thousands() -> None:
             return PdResponse("pd0", 404, text="region 7000 not found")
         return PdResponse("pd0", 200, bodies.get(path, {"count": 0}))
 
-    seen: list[Observation] = []
-    await RegionSource(answer, Clock(), seen.append).emit_list()
-    evaluated = evaluate_regions(fold_all(seen))
+    observations: list[Observation] = []
+    await RegionSource(answer, Clock(), observations.append).emit_list()
+    evaluated = evaluate_regions(fold_all(observations))
     assert [health.state for health in evaluated] == [RegionState.LAGGING] * caps.MAX_LISTED_REGIONS
 
 
@@ -104,7 +107,9 @@ def test_regions_are_polled_during_elections_and_on_demand() -> None:
         async with open_virtual_session(seed=1) as session:
             await asyncio.sleep(15)
             idle_poll_at = session.view().cluster.region_list.at
-            assert idle_poll_at < 10, "a calm cluster is asked once"
+            assert idle_poll_at < 10, "a healthy cluster is polled only at startup"
+
+            # Polling follows the elections after a kill.
             await session.operations.inject(InjectionRequest("kill", "tikv1"))
             await asyncio.sleep(3)
             leaderless = {
@@ -113,14 +118,18 @@ def test_regions_are_polled_during_elections_and_on_demand() -> None:
             assert len(leaderless) == 4  # tikv1 led a third of the 12 regions
             await asyncio.sleep(25)
             evaluated = evaluate_regions(session.view().cluster)
-            assert all(h.leader and h.region.change for h in evaluated if h.region.id in leaderless)
+            assert all(health.leader and health.region.change for health in evaluated if health.region.id in leaderless)
+
+            # It stops after the recovery.
             await session.operations.revert_all("enough", disarm=False)
             await asyncio.sleep(90)
-            last = session.view().cluster.region_list.at
+            last_poll_at = session.view().cluster.region_list.at
             await asyncio.sleep(5)
-            assert session.view().cluster.region_list.at == last
+            assert session.view().cluster.region_list.at == last_poll_at
+
+            # It resumes while the user watches the regions.
             session.watch_regions(is_watching=True)
             await asyncio.sleep(2)
-            assert session.view().cluster.region_list.at > last
+            assert session.view().cluster.region_list.at > last_poll_at
 
     run_in_virtual_time(watch_kill())

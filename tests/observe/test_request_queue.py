@@ -22,8 +22,9 @@ async def test_next_poll_waits_for_the_previous_response() -> None:
 
     async def send_request() -> None:
         nonlocal in_flight, max_in_flight
-        turn = await queue.wait_for_turn(0.0)
+        turn = await queue.wait_for_turn(due=0.0)
         assert turn is not None
+
         in_flight += 1
         max_in_flight = max(max_in_flight, in_flight)
         await asyncio.sleep(0)
@@ -31,7 +32,8 @@ async def test_next_poll_waits_for_the_previous_response() -> None:
         queue.end_turn(turn)
 
     await asyncio.gather(*(send_request() for _ in range(9)))
-    assert (in_flight, max_in_flight) == (0, 1)
+    assert in_flight == 0
+    assert max_in_flight == 1
 
 
 def test_polls_run_in_due_order_and_never_early() -> None:
@@ -41,6 +43,7 @@ def test_polls_run_in_due_order_and_never_early() -> None:
     async def send_request(start: float, due_ms: int) -> None:
         turn = await queue.wait_for_turn(start + due_ms / 1000)
         assert turn is not None
+
         asked_at_ms.append(round(1000 * (asyncio.get_running_loop().time() - start)))
         queue.end_turn(turn)
 
@@ -54,9 +57,10 @@ def test_polls_run_in_due_order_and_never_early() -> None:
 
 async def test_silent_or_cancelled_poll_blocks_no_other() -> None:
     queue = RequestQueue()
-    assert await queue.wait_for_turn(0.0) is not None  # this turn never ends
-    canceled = asyncio.create_task(queue.wait_for_turn(0.0))
-    last = asyncio.create_task(queue.wait_for_turn(0.0))
+    assert await queue.wait_for_turn(due=0.0) is not None  # this turn never ends
+
+    canceled = asyncio.create_task(queue.wait_for_turn(due=0.0))
+    last = asyncio.create_task(queue.wait_for_turn(due=0.0))
     await asyncio.sleep(0)
     canceled.cancel()
     async with asyncio.timeout(30):

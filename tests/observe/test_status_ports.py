@@ -20,7 +20,10 @@ async def answer_status(reader: asyncio.StreamReader, writer: asyncio.StreamWrit
 async def test_only_a_port_that_answers_is_probed() -> None:
     server = await asyncio.start_server(answer_status, "127.0.0.1", 0)
     closed = await asyncio.start_server(answer_status, "127.0.0.1", 0)
-    listed = {n: "127.0.0.1:{1}".format(*s.sockets[0].getsockname()) for n, s in (("tikv0", server), ("tikv1", closed))}
+    listed = {
+        "tikv0": f"127.0.0.1:{server.sockets[0].getsockname()[1]}",
+        "tikv1": f"127.0.0.1:{closed.sockets[0].getsockname()[1]}",
+    }
     closed.close()
     await closed.wait_closed()
     probed = asyncio.Event()
@@ -33,6 +36,7 @@ async def test_only_a_port_that_answers_is_probed() -> None:
     sources.start()
     async with asyncio.timeout(20):
         await probed.wait()
+
     assert set(sources.directory.status_urls) == {"tikv0"}
     await sources.close()
     server.close()

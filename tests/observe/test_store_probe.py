@@ -22,6 +22,8 @@ async def test_relaxed_probe_reports_its_period() -> None:
         probe._direct_probe.is_responding = True
         for _ in range(3 * LEARNING_ANSWERS):
             pace.note_response("tikv0", {"status": 200, "rtt_ms": 1.0})
+
         await probe.request_status()
-    health_report = next(o for o in reported if o.kind == "source/probes")
+
+    health_report = next(observation for observation in reported if observation.kind == "source/probes")
     assert health_report.data == {"ok": True, "period_s": PERIODS[Poll.PUBLISHED_PORT].calm}

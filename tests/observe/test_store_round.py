@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from dataclasses import dataclass
 from typing import cast
 
@@ -38,21 +39,29 @@ async def test_suspects_are_polled_every_tick_and_others_once_per_round() -> Non
     stores = RoundRobinProbe(
         urls, lambda n: cast(ServerProbe, RecordingProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(speed=50), pace
     )
+
     requested: list[str] = []
     async with run_meanwhile("round", stores.run()):
         while not urls.keys() <= set(requested):
             requested.append(await queue.get())
-    assert {name: requested.count(name) for name in requested if requested.count(name) > 1} == {
-        "tikv7": ticks,
-        "tikv8": ticks,
-    }
+
+    repeated = {name: count for name, count in Counter(requested).items() if count > 1}
+    assert repeated == {"tikv7": ticks, "tikv8": ticks}
     assert set(requested) - urls.keys() == {"tikv7 metrics", "tikv8 metrics"}
 
 
 def test_large_store_list_is_read_from_one_responsive_member() -> None:
     turn = StoreListTurn(count_stores=lambda: 1000)  # listed every 4s, or every 20s while idle
-    assert not turn.take_turn(0.0, has_answered=False)
-    assert [turn.take_turn(t, has_answered=True) for t in (0.0, 0.0, 2.0, 4.0)] == [True, False, False, True]
-    assert [turn.take_turn(t, has_answered=True, is_idle=True) for t in (8.0, 24.0)] == [False, True]
-    assert turn.take_turn(28.0, has_answered=True), "the first failure restores the normal period"
-    assert StoreListTurn(count_stores=lambda: 3).take_turn(0.0, has_answered=False)
+    assert not turn.take_turn(now=0.0, has_answered=False)
+    assert turn.take_turn(now=0.0, has_answered=True)
+    assert not turn.take_turn(now=0.0, has_answered=True), "another member already has this turn"
+    assert not turn.take_turn(now=2.0, has_answered=True)
+    assert turn.take_turn(now=4.0, has_answered=True)
+
+    assert not turn.take_turn(now=8.0, has_answered=True, is_idle=True)
+    assert turn.take_turn(now=24.0, has_answered=True, is_idle=True)
+    assert turn.take_turn(now=28.0, has_answered=True), "the first failure restores the normal period"
+
+
+def test_small_store_list_is_read_from_any_member() -> None:
+    assert StoreListTurn(count_stores=lambda: 3).take_turn(now=0.0, has_answered=False)

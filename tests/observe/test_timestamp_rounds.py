@@ -52,6 +52,7 @@ def test_paused_leader_does_not_delay_other_members() -> None:
     members = MockMembers()
     members.run_rounds(1)
     members.frozen = {"pd0"}
+
     assert members.run_rounds(3) == [1.0, 2.0, 3.0]
     assert members.sent == ["pd0", *["pd1", "pd2"] * 3]
     members.leader = "pd2"
@@ -89,6 +90,7 @@ def test_never_reachable_leader_is_not_a_stall() -> None:
     members.unreachable = {"pd2"}
     members.run_rounds(1)
     members.leader = "pd2"
+
     assert set(members.run_rounds(2 * UNMEASURED_PERIOD_ROUNDS)) == {None}
     members.leader = "pd1"
     assert members.run_rounds(1) == [0.0]

@@ -1,4 +1,8 @@
-"""Test that a bare process crash is reported from its log and distinguished from a kill."""
+"""Test that a bare process crash is reported from its log and distinguished from a kill.
+
+`servers` runs mock processes for pd0 and tikv0 to tikv2. `hosts` is a mock `tiup cluster` deployment behind a local
+sshd.
+"""
 
 from __future__ import annotations
 
@@ -32,14 +36,16 @@ def crash(servers: MockServers, name: str, file: str, output_text: str) -> None:
 async def wait_for_log_offsets(session: Session) -> None:
     """Wait until the console knows where the output of each running process begins."""
     files = session.resources.actor.lab.log_files
-    running = lambda: [c for c in session.sources.directory.instances.values() if c.pid]  # noqa: E731
-    assert await session.wait_until(
-        lambda: all(getattr(files._find_mark(c), "is_confirmed", 0) for c in running()), DEADLINE_S
-    )
+
+    def are_offsets_confirmed() -> bool:
+        running = [instance for instance in session.sources.directory.instances.values() if instance.pid]
+        return all(getattr(files._find_mark(instance), "is_confirmed", False) for instance in running)
+
+    assert await session.wait_until(are_offsets_confirmed, DEADLINE_S)
 
 
 async def list_summaries(session: Session) -> list[str]:
-    return [crash.summary for crash in await session.list_crashes(0.0, allows_kills=True)]
+    return [crash.summary for crash in await session.list_crashes(since=0.0, allows_kills=True)]
 
 
 @pytest.mark.thorough
@@ -50,6 +56,8 @@ async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: MockServers)
         crash(servers, "tikv0", "tikv.log", SNAPSHOT_PANIC)
         await wait_for_name(session, "crash", "tikv0")
         assert session.diagnosed[0].diagnosis.narrative.startswith(f"tikv0 crashed: {SNAPSHOT_WORDS}.")
+
+        # Restart the store and kill it. The old panic is still in its log.
         await session.resources.actor.lab.start(f"store@{servers.address['tikv0']}")
         servers.wait()
         assert await session.wait_until(lambda: session.view().cluster.instances["tikv0"].started, DEADLINE_S)
@@ -99,6 +107,7 @@ def test_oom_counter_detects_new_kill(tmp_path: Path) -> None:
     counter = OomCounter()
     counter.record_baseline(str(tmp_path))
     assert not counter.has_risen()
+
     events.write_text("oom 4\noom_kill 2\n")
     assert counter.has_risen()
 
@@ -111,9 +120,11 @@ async def test_process_watch_detects_pause_and_exit() -> None:
         watch = ProcessWatch()
         watch.watch([identify_process(process)])
         assert watch.poll() == (False, set())  # (has_exit, paused_pids)
+
         process.suspend()
         os.waitpid(sleeper.pid, os.WUNTRACED)
         assert watch.poll() == (False, {sleeper.pid})
+
         process.kill()
         await asyncio.wait_for(watch.wait_for_exit(10 * DEADLINE_S), DEADLINE_S)
         assert watch.poll().has_exit
@@ -126,6 +137,7 @@ def test_exit_signal_is_read_without_reaping_process(is_reaped: bool) -> None:
     with subprocess.Popen(["sleep", "600"]) as sleeper:
         status = ExitStatus(identify_process(psutil.Process(sleeper.pid)), os.geteuid())
         assert status.read_code() is None
+
         sleeper.terminate()
         os.waitid(os.P_PID, sleeper.pid, os.WEXITED | (0 if is_reaped else os.WNOWAIT))
         kernel = tuple(int(number) for number in re.findall(r"\d+", os.uname().release)[:2])
@@ -149,6 +161,7 @@ async def test_sigabrt_is_reported_as_crash(servers: MockServers) -> None:
 async def test_long_remote_log_is_read_in_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_files, "PAGE_BYTES", 4)
     (tmp_path / "log").write_text("0123456789\nabc")
-    assert (
-        await log_files.read_remote_tail(Shell(), str(tmp_path / "log"), offset=1, max_bytes=99)
-    ).text == "123456789\nabc"
+
+    tail = await log_files.read_remote_tail(Shell(), str(tmp_path / "log"), offset=1, max_bytes=99)
+
+    assert tail.text == "123456789\nabc"

@@ -1,4 +1,7 @@
-"""Test the disk-hang fault on a bare process, using the host's strace."""
+"""Test the disk-hang fault on a bare process, using the host's strace.
+
+`servers` runs mock processes for pd0 and tikv0 to tikv2.
+"""
 
 from __future__ import annotations
 
@@ -34,10 +37,12 @@ async def test_disk_hang_blocks_syncs_and_revert_restarts_dead_store(servers: Mo
         await inject(session, "disk-hang", "tikv1")
         sync = asyncio.create_task(client.get(f"{url}/sync", timeout=60))
         assert (await client.get(f"{url}/status", timeout=30)).status_code == 200
-        assert not (await asyncio.wait({sync}, timeout=0.5))[0]  # the sync is still blocked
+        _, pending = await asyncio.wait({sync}, timeout=0.5)
+        assert sync in pending
         await revert(session)
         assert (await sync).status_code == 200
 
+        # The store dies during a second hang.
         await inject(session, "disk-hang", "tikv1")
         servers.find("tikv1").kill()
         await asyncio.to_thread(wait_until, lambda: servers.find("tikv1") is None)
@@ -50,10 +55,14 @@ async def test_disk_hang_ends_without_the_console(servers: MockServers, monkeypa
     monkeypatch.setattr(host_fault, "TIMER_MARGIN_S", 0)
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)
-    listed = await lab.list_instances()
+    instances = await lab.list_instances()
     kind = load_platform("processes").kinds["disk-hang"]
-    # A 3s fault on pd0, with a unique ID.
-    await kind.apply(lab, await kind.plan(lab, listed[0], InjectionSpec(f"{time.time_ns():x}"[-8:], {}, 3, listed)))
+    pd0 = instances[0]
+    unique_id = f"{time.time_ns():x}"[-8:]
+    undo = await kind.plan(lab, pd0, InjectionSpec(unique_id, params={}, duration_s=3, others=instances))
+
+    await kind.apply(lab, undo)
     await lab.disconnect()
+
     wait_until(lambda: is_traced(servers, "pd0"))
     wait_until(lambda: not is_traced(servers, "pd0"))

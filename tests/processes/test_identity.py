@@ -86,7 +86,8 @@ async def test_listen_and_advertised_addresses_may_differ(servers: MockServers) 
     async with open_console(f"local://{servers.id}") as session:
 
         def list_healthy() -> list[str]:
-            evaluated = (h for role in (Role.PD, Role.STORE) for h in evaluate_components(session.view().cluster, role))
+            cluster = session.view().cluster
+            evaluated = [*evaluate_components(cluster, Role.PD), *evaluate_components(cluster, Role.STORE)]
             return [health.name if health.well else "" for health in evaluated]
 
         assert await session.wait_until(lambda: list_healthy() == ["pd0", *STORES], DEADLINE_S), list_healthy()
@@ -103,6 +104,7 @@ async def test_shared_status_port_does_not_affect_other_store(servers: MockServe
             lambda: session.view().cluster.get_port_probe("tikv0").down_since is not None, DEADLINE_S
         )
         cluster = session.view().cluster
+
     assert evaluate_store(cluster, "tikv1").well
     assert list_notes(cluster)[0].endswith("no dedicated status port, so monitored by process and PD state only: tikv1")
 
@@ -115,8 +117,10 @@ async def test_tombstone_store_is_removed_from_view(servers: MockServers, monkey
         servers.states["tikv2"] = "Tombstone"
         servers.update_pd()
         servers.find("tikv2").kill()
+
         assert await session.wait_until(lambda: "tikv2" not in session.view().cluster.instances, DEADLINE_S)
-        assert not [f for i in session.view().incidents for f in i.findings if f.active and f.component == "tikv2"]
+        findings = [finding for incident in session.view().incidents for finding in incident.findings]
+        assert "tikv2" not in {finding.component for finding in findings if finding.active}
     assert list(await discover_servers(servers)) == ["pd0", "tikv0", "tikv1"]
 
 
@@ -145,6 +149,7 @@ async def test_store_with_deleted_config_is_identified_by_port(servers: MockServ
             listed = await discover_servers(servers)
         finally:
             store.kill()
+
     assert [facts.id for facts in listed.values() if facts.pid == store.pid] == [f"store@{servers.address['tikv1']}"]
 
 
@@ -153,8 +158,9 @@ async def test_member_is_probed_at_its_bound_address(servers: MockServers) -> No
     servers.address["pd0"] = servers.status["pd0"] = f"127.0.0.7:{port}"
     servers.update_pd()
     servers.start("pd0")
-    (found,) = (s for s in discovery.find_servers() if s.process.pid == servers.find("pd0").pid)
+    (found,) = (server for server in discovery.find_servers() if server.process.pid == servers.find("pd0").pid)
     with_default_address = replace(found, instance=replace(found.instance, status=f"127.0.0.1:{port}"))
+
     assert locate_instance(with_default_address).status == f"127.0.0.7:{port}"
 
 
@@ -175,6 +181,7 @@ async def test_quorum_guard_counts_stores_on_other_hosts(
     servers.start("pd0", *local_stores)
     async with open_console(f"local://{servers.id}", store_count=4) as session:
         refusal = await session.operations.inject(InjectionRequest("pause", "tikv0"))
+
     assert refusal.code == "QUORUM"
     assert reason in refusal.reason
 
@@ -184,9 +191,11 @@ async def test_discovery_waits_for_starting_pd(servers: MockServers, monkeypatch
     servers.id = ""  # the mock PD acts as if it were still starting
     servers.update_pd()
     servers.start("pd0")
+
     monkeypatch.setattr(membership, "ID_TIMEOUT_S", 0)
     with pytest.raises(OpenError, match="returned no cluster ID; it may be starting"):
         await find_local_lab(cluster_id, NO_TLS)
+
     monkeypatch.setattr(membership, "ID_TIMEOUT_S", DEADLINE_S)
     servers.id = cluster_id
     asyncio.get_running_loop().call_later(0.3, servers.update_pd)  # PD becomes ready during discovery

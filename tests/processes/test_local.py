@@ -1,4 +1,7 @@
-"""Test local process clusters: discovery, consent, signals and TiUP playground."""
+"""Test local process clusters: discovery, consent, signals and TiUP playground.
+
+`servers` runs mock processes for pd0 and tikv0 to tikv2.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +35,11 @@ async def test_killed_store_is_diagnosed_and_restarted_without_secrets(servers: 
         assert servers.find("tikv1") is None
         await wait_for_name(session, "kill", "tikv1")
         await revert(session)
+
     started = servers.find("tikv1")
-    assert (started.cwd(), started.environ()["TZ"]) == (str(servers.folder["tikv1"]), "UTC")
+    assert started.cwd() == str(servers.folder["tikv1"])
+    assert started.environ()["TZ"] == "UTC"
+
     stored = json.dumps(dict(injection.undo)) + (get_cluster_folder() / f"{servers.id}.json").read_text()
     assert "hunter2" not in stored + repr(started.environ())  # the fixture puts this secret in the environment
 
@@ -46,10 +52,11 @@ async def test_pause_and_stop_are_distinguished(servers: MockServers) -> None:
         assert servers.find("tikv0").status() == psutil.STATUS_STOPPED
         await wait_for_name(session, "pause", "tikv0")
         await revert(session)
+
         await inject(session, "stop", "tikv2")
         await wait_for_name(session, "stop", "tikv2")
         lab = session.resources.actor.lab
-        assert "stopping server" in await lab.read_log_tail(f"store@{servers.address['tikv2']}", 1)
+        assert "stopping server" in await lab.read_log_tail(f"store@{servers.address['tikv2']}", lines=1)
         await revert(session)
     assert all(map(is_listening, servers.status.values()))
 
@@ -58,6 +65,8 @@ async def test_consent_applies_to_one_cluster_id(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}", is_allowed=False) as session:
         assert "`chaos-console allow --local" in await refuse(session, "pause", "tikv0")
+
+        # Allow faults, then replace the cluster with a new one at the same addresses.
         session.resources.actor.lab.set_allowed(is_allowed=True, actor="a test")
         servers.end()
         servers.renew_id()
@@ -71,9 +80,16 @@ def test_allow_requires_confirmation_and_is_audited(servers: MockServers, capsys
     servers.start()
     consent = get_cluster_folder() / f"{servers.id}.allowed"
     args = ["allow", "--local", servers.id]
-    assert (run(args), consent.exists()) == (ExitCode.USAGE, False)
-    assert (run([*args, "--yes"]), consent.exists()) == (ExitCode.OK, True)
-    assert (run([*args, "--revoke"]), consent.exists()) == (ExitCode.OK, False)
+
+    assert run(args) == ExitCode.USAGE
+    assert not consent.exists()
+
+    assert run([*args, "--yes"]) == ExitCode.OK
+    assert consent.exists()
+
+    assert run([*args, "--revoke"]) == ExitCode.OK
+    assert not consent.exists()
+
     capsys.readouterr()
     assert run(["audit", "list", "--json"]) == ExitCode.OK
     printed = capsys.readouterr().out
@@ -88,13 +104,16 @@ async def test_process_with_a_reused_pid_gets_no_signal(servers: MockServers) ->
     servers.find(store.service).kill()
     bystander = subprocess.Popen(["sleep", "60"])
     try:
+        # Make the saved PID of the dead store point to an unrelated process.
         roster = get_cluster_folder() / f"{servers.id}.json"
         roster.write_text(roster.read_text().replace(f'"pid":{store.pid},', f'"pid":{bystander.pid},'))
         wait_until(lambda: servers.find(store.service) is None)
+
         lab = LocalLab(servers.id, "local", NO_TLS)
-        assert [c.service for c in await lab.list_instances() if not c.running] == [store.service]
+        assert [instance.service for instance in await lab.list_instances() if not instance.running] == [store.service]
         await lab.kill(store.id)
         await lab.disconnect()
+
         assert bystander.poll() is None
     finally:
         bystander.kill()
@@ -107,6 +126,7 @@ async def test_restarted_server_ends_with_the_playground(servers: MockServers) -
         assert session.view().project == "lab"
         await inject(session, "restart", "tikv1")
     assert servers.find("tikv1").ppid() != playground.pid
+
     playground.terminate()
     playground.wait()
     wait_until(lambda: servers.find("tikv1") is None)
@@ -126,14 +146,16 @@ async def test_faults_that_would_end_playground_are_refused(servers: MockServers
 def test_documented_quick_start_is_repeatable(servers: MockServers) -> None:
     page = (Path(__file__).parents[2] / "docs/connect.md").read_text().partition("## TiUP and bare processes")[2]
     lines = [shlex.split(line, comments=True) for line in page.split("```")[1].strip().splitlines()]
-    allow, kill, status, revert_all = (args[1:] for args in lines if args[0] == "chaos-console")
+    allow_args, kill_args, status_args, revert_args = (args[1:] for args in lines if args[0] == "chaos-console")
+
     servers.start_playground("tiup-playground")
-    assert run([*allow, "--yes"]) == ExitCode.OK
+    assert run([*allow_args, "--yes"]) == ExitCode.OK
+
     for _ in range(2):
-        assert run(kill) == ExitCode.OK
+        assert run(kill_args) == ExitCode.OK
         assert servers.find("tikv1") is None
-        assert run(status) == ExitCode.CHECK_FAILED
-        assert run(revert_all) == ExitCode.OK
+        assert run(status_args) == ExitCode.CHECK_FAILED
+        assert run(revert_args) == ExitCode.OK
         assert is_listening(servers.status["tikv1"])
 
 
@@ -141,10 +163,12 @@ def test_documented_quick_start_is_repeatable(servers: MockServers) -> None:
 def test_watchdog_restarts_server_after_console_is_killed(servers: MockServers) -> None:
     servers.start()
     assert run(["allow", "--local", servers.id, "--yes"]) == ExitCode.OK
+
     args = ("inject", "kill", "tikv2", "--local", servers.id, "--watch", "--allow-quorum-loss")
     console = subprocess.Popen([sys.executable, "-m", "console", *args], stdout=subprocess.DEVNULL)
     wait_until(lambda: servers.find("tikv2") is None or console.poll() is not None)
     assert console.poll() is None
+
     children = psutil.Process(console.pid).children()
     console.kill()
     console.wait()
@@ -183,7 +207,7 @@ async def test_multiple_clusters_require_a_choice(servers: MockServers, tmp_path
         with pytest.raises(OpenError, match=f"multiple clusters found.*{other.id}"):
             await find_local_lab("", NO_TLS)
         lab = await find_local_lab(other.id, NO_TLS)
-        assert {c.addresses[0] for c in await lab.list_instances()} == set(other.address.values())
+        assert {instance.addresses[0] for instance in await lab.list_instances()} == set(other.address.values())
         await lab.disconnect()
         assert "`chaos-console --local` opens" in discovery.describe_running()
     finally:
@@ -212,8 +236,11 @@ def test_addresses_come_from_options_files_and_defaults(
     (tmp_path / "own.toml").write_text(config)
     command = [sys.executable, program, *options]
     pipe = subprocess.PIPE
+
     with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as process:
         process.stdout.readline()
-        (found,) = (s for s in discovery.find_servers() if s.process.pid == process.pid)
+        (found,) = (server for server in discovery.find_servers() if server.process.pid == process.pid)
+
     described = msgspec.json.decode(msgspec.json.encode(found.instance))
-    assert (described["dialled"], described["status"]) == (dialled, status)
+    assert described["dialled"] == dialled
+    assert described["status"] == status

@@ -1,4 +1,7 @@
-"""Test the faults that require root, using real nftables and cgroups."""
+"""Test the faults that require root, using real nftables and cgroups.
+
+`servers` runs mock processes for pd0 and tikv0 to tikv2.
+"""
 
 from __future__ import annotations
 
@@ -34,9 +37,12 @@ def read_cgroups(servers: MockServers) -> list[str]:
 
 
 async def list_blocked_links(servers: MockServers, links: tuple[tuple[str, str], ...] = LINKS) -> set[tuple[str, str]]:
-    found = await asyncio.gather(*(asyncio.to_thread(servers.probe_link, a, servers.address[b]) for a, b in links))
-    assert all(answers in (CONNECTED, BLOCKED) for answers in found), found
-    return {link for link, answers in zip(links, found, strict=True) if answers == BLOCKED}
+    probes = [
+        asyncio.to_thread(servers.probe_link, source, servers.address[destination]) for source, destination in links
+    ]
+    results = await asyncio.gather(*probes)
+    assert all(result in (CONNECTED, BLOCKED) for result in results), results
+    return {link for link, result in zip(links, results, strict=True) if result == BLOCKED}
 
 
 @pytest.mark.thorough
@@ -57,12 +63,16 @@ async def test_partition_isolates_only_its_servers(servers: MockServers, kind: s
         assert [bystander.get(url).status_code for url in urls] == [200] * 4
         async with open_console(f"local://{servers.id}") as session:
             assert await list_blocked_links(servers) == set()
+
             await inject(session, kind, target)
             assert await list_blocked_links(servers) == blocked
             assert [bystander.get(url).status_code for url in urls] == [200] * 4
             assert all(map(is_listening, servers.address.values()))
             await revert(session)
-    assert (await list_blocked_links(servers), read_ruleset(), read_cgroups(servers)) == (set(), "", original_cgroups)
+
+    assert await list_blocked_links(servers) == set()
+    assert read_ruleset() == ""
+    assert read_cgroups(servers) == original_cgroups
 
 
 @pytest.mark.thorough
@@ -71,11 +81,15 @@ async def test_partitioned_zone_stays_connected_internally(servers: MockServers)
     assert await list_blocked_links(servers) == set()
     original_cgroups = read_cgroups(servers)
     lab = await find_local_lab(servers.id, NO_TLS)
-    listed = await lab.list_instances()
+    instances = await lab.list_instances()
     kind = load_platform("processes").kinds["partition"]
-    zone = [each for each in listed if each.service in ("tikv0", "tikv1")]
-    specs = [InjectionSpec(f"0a0b0c0{n}", {}, 60, listed, targets=zone, domain="zone:a") for n in range(2)]
+    zone = [each for each in instances if each.service in ("tikv0", "tikv1")]
+    specs = [
+        InjectionSpec(f"0a0b0c0{n}", params={}, duration_s=60, others=instances, targets=zone, domain="zone:a")
+        for n in range(2)
+    ]
     undos = [await kind.plan(lab, target, spec) for target, spec in zip(zone, specs, strict=True)]
+
     try:
         await asyncio.gather(*(kind.apply(lab, undo) for undo in undos))
         assert not is_listening(servers.address["tikv0"])
@@ -90,7 +104,10 @@ async def test_partitioned_zone_stays_connected_internally(servers: MockServers)
         for undo in undos:
             await kind.revert(lab, undo)
         await lab.disconnect()
-    assert (await list_blocked_links(servers), read_ruleset(), read_cgroups(servers)) == (set(), "", original_cgroups)
+
+    assert await list_blocked_links(servers) == set()
+    assert read_ruleset() == ""
+    assert read_cgroups(servers) == original_cgroups
 
 
 @pytest.mark.thorough
@@ -109,10 +126,11 @@ async def test_cpu_limit_is_diagnosed_and_reverted(servers: MockServers) -> None
     servers.start()
     original_cgroups = read_cgroups(servers)
     async with open_console(f"local://{servers.id}") as session:
-        assert await session.wait_until(lambda: bool(session.view().cluster.instances["tikv1"].limits), 60)
+        assert await session.wait_until(lambda: bool(session.view().cluster.instances["tikv1"].limits), seconds=60)
         await inject(session, "cpu", "tikv1", percent=50)
         await wait_for_name(session, "cpu", "tikv1")
         await revert(session)
+
     assert read_cgroups(servers) == original_cgroups
 
 
@@ -126,15 +144,20 @@ async def test_a_partition_ends_without_the_console(
     servers.start()
     original_cgroups = read_cgroups(servers)
     lab = await find_local_lab(servers.id, NO_TLS)
-    listed = await lab.list_instances()
+    instances = await lab.list_instances()
     kind = load_platform("processes").kinds["partition"]
+
     # A 4s partition of tikv0, with a unique ID.
-    undo = await kind.plan(lab, listed[1], InjectionSpec(f"{time.time_ns():x}"[-8:], {}, 4, listed))
+    undo = await kind.plan(
+        lab, instances[1], InjectionSpec(f"{time.time_ns():x}"[-8:], params={}, duration_s=4, others=instances)
+    )
     await kind.apply(lab, undo)
     assert not is_listening(servers.address["tikv0"])
+
     if not has_timer:
         await lab.shells[""].cancel_timer(undo["id"], as_root=True)
     wait_until(lambda: is_listening(servers.address["tikv0"]))
+
     if not has_timer:
         await kind.revert(lab, undo)
     wait_until(lambda: (read_ruleset(), read_cgroups(servers)) == ("", original_cgroups))
@@ -144,9 +167,8 @@ async def test_a_partition_ends_without_the_console(
 @pytest.mark.thorough
 async def test_memory_limit_requires_dedicated_cgroup(servers: MockServers) -> None:
     servers.start()
-    current_cgroup = (
-        Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text().partition(":memory:")[2].partition("\n")[0]
-    )
+    cgroups = Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text()
+    current_cgroup = cgroups.partition(":memory:")[2].partition("\n")[0]
     if not current_cgroup:
         pytest.skip("the test makes a control group of version 1")
     group = Path(f"/sys/fs/cgroup/memory{current_cgroup}/test-{servers.id}")
@@ -156,15 +178,18 @@ async def test_memory_limit_requires_dedicated_cgroup(servers: MockServers) -> N
         before = (group / "memory.limit_in_bytes").read_text()
         async with open_console(f"local://{servers.id}") as session:
             assert "shares its cgroup" in await refuse(session, "memory", "tikv0")
+
             await inject(session, "memory", "tikv1", megabytes=200)
             assert int((group / "memory.limit_in_bytes").read_text()) == 200 << 20
             await revert(session)
             assert (group / "memory.limit_in_bytes").read_text() == before
+
+            # An OOM kill under an external 64 MiB limit is reported as a crash.
             (group / "memory.limit_in_bytes").write_text(str(64 << 20))
             with contextlib.suppress(httpx.HTTPError):
                 await asyncio.to_thread(httpx.get, f"http://{servers.status['tikv1']}/grow", trust_env=False)
-            assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].oom, 60)
-            (crash,) = await session.list_crashes(0.0, allows_kills=True)
+            assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].oom, seconds=60)
+            (crash,) = await session.list_crashes(since=0.0, allows_kills=True)
             assert crash.summary == "tikv1 crashed: it was OOM-killed"
     finally:
         servers.end()

@@ -1,4 +1,7 @@
-"""Test bare-process scratch labs: startup, removal and destructive faults."""
+"""Test bare-process scratch labs: startup, removal and destructive faults.
+
+`servers` runs mock processes for pd0 and tikv0 to tikv2.
+"""
 
 from __future__ import annotations
 
@@ -91,7 +94,9 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 @asynccontextmanager
 async def open_scratch(programs: Path) -> AsyncIterator[tuple[Session, ScratchRecord]]:
     """Yield a console on a new lab, whose consent is withdrawn: it needs none."""
-    record = await scratch_labs.start_lab(ScratchRequest(ScratchSpec(), "processes", str(programs)), print, 60)
+    record = await scratch_labs.start_lab(
+        ScratchRequest(ScratchSpec(), "processes", str(programs)), print, timeout_s=60
+    )
     async with open_console(record.address, is_allowed=False) as session:
         yield session, record
     await scratch_labs.remove_lab(record.name)
@@ -107,23 +112,28 @@ def write_file(record: ScratchRecord, name: str) -> Path:
 @pytest.mark.thorough
 def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     settings = ["--set", "tikv1:raftstore.lease=50s", "--set", "pd:lease=3", "--set", "log-level=info"]
-    assert (
-        run(["up", "--scratch", "--programs", str(programs), "--stores", "4", "--version", "8.5.7", *settings])
-        == ExitCode.OK
-    )
+    exit_code = run(["up", "--scratch", "--programs", str(programs), "--stores", "4", "--version", "8.5.7", *settings])
+    assert exit_code == ExitCode.OK
+
+    # Each store leads two regions, and a per-store setting reaches only that store.
     record = find_running_record()
     regions = httpx.get(f"{record.pd_urls['pd0']}/pd/api/v1/regions", trust_env=False).json()["regions"]
     assert sorted(region["leader"]["store_id"] for region in regions) == [1, 1, 2, 2, 3, 3, 4, 4]
     assert "(renamed or deprecated): tikv0:log-level\n" in capsys.readouterr().out
     assert all(MONITOR_NAME not in process.parent().cmdline() for process in list_lab_processes())
-    assert [("50s" in (record.folder / f"tikv{n}.toml").read_text()) for n in range(2)] == [False, True]
+    assert "50s" not in (record.folder / "tikv0.toml").read_text()
+    assert "50s" in (record.folder / "tikv1.toml").read_text()
+
+    # Other commands find the running lab.
     assert run(["up", "--scratch", "--programs", str(programs)]) == ExitCode.REFUSED
     capsys.readouterr()
     run(["status", "--json"])
     assert json.loads(capsys.readouterr().out)["project"] == record.name
     assert run(["allow", "--local", record.name, "--revoke"]) == ExitCode.USAGE
+
     assert run(["down"]) == ExitCode.OK
-    assert (list_lab_processes(), record.folder.exists()) == ([], False)
+    assert list_lab_processes() == []
+    assert not record.folder.exists()
 
 
 @pytest.mark.parametrize(
@@ -165,7 +175,8 @@ def test_a_lab_that_cannot_start_leaves_nothing(
 ) -> None:
     assert run(["up", "--scratch", "--programs", str(programs), "--stores", "1", *option.split()]) == code
     assert message in capsys.readouterr().err
-    assert (list_lab_processes(), list((get_state_dir() / "scratch").glob("*"))) == ([], [])
+    assert list_lab_processes() == []
+    assert list((get_state_dir() / "scratch").glob("*")) == []
 
 
 def find_backend(record: ScratchRecord) -> str:
@@ -180,6 +191,7 @@ def find_backend(record: ScratchRecord) -> str:
 def test_sql_lab_balances_through_haproxy_and_labels_zones(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     options = ["--tidb", "2", "--zones", "3", "--set", "pd1:labels.zone=a", "--set", "tidb1:token-limit=5"]
     assert run(["up", "--scratch", "--programs", str(programs), *options]) == ExitCode.OK
+
     record = find_running_record()
     assert f"mysql --host 127.0.0.1 --port {record.ports['haproxy'].client} --user root" in capsys.readouterr().out
     assert {find_backend(record) for _ in range(10)} == {"tidb0", "tidb1"}
@@ -193,12 +205,25 @@ def test_sql_lab_balances_through_haproxy_and_labels_zones(programs: Path, capsy
         finally:
             await lab.disconnect()
 
-    # The zones of 3 PD, 3 TiKV and 2 TiDB servers.
-    expected = dict(zip(record.spec.server_names, "aacabcab", strict=True))
+    expected = {
+        "pd0": "a",
+        "pd1": "a",
+        "pd2": "c",
+        "tikv0": "a",
+        "tikv1": "b",
+        "tikv2": "c",
+        "tidb0": "a",
+        "tidb1": "b",
+    }
+    assert list(record.spec.server_names) == list(expected)
     assert asyncio.run(list_zones()) == expected
+
+    # A rebuild keeps the SQL endpoint.
     rebuilt = asyncio.run(lifecycle.build_lab(record))
-    assert (rebuilt.sql_endpoint, find_backend(rebuilt)[:4]) == (record.sql_endpoint, "tidb")
+    assert rebuilt.sql_endpoint == record.sql_endpoint
+    assert find_backend(rebuilt).startswith("tidb")
     assert len(list_lab_processes()) == len(expected) + 1  # plus HAProxy
+
     assert run(["down"]) == ExitCode.OK
     assert list_lab_processes() == []
 
@@ -208,6 +233,7 @@ async def test_only_several_tidb_servers_require_haproxy(programs: Path, monkeyp
     monkeypatch.setattr(scratch_programs, "SYSTEM_PATH", "")
     with pytest.raises(PlatformError, match="apt install haproxy"):
         await ProcessScratchHost().choose_place("", ScratchSpec(tidb=2), str(programs))
+
     request = ScratchRequest(ScratchSpec(tidb=1), "processes", str(programs))
     record = await lifecycle.plan_lab("scratch-000000", request, is_temporary=False)
     assert record.sql_endpoint == f"127.0.0.1:{record.ports['tidb0'].client}"
@@ -218,16 +244,24 @@ def test_record_without_tidb_fields_still_loads() -> None:
     stored |= {"spec": {"stores": 4, "version": "", "settings": []}, "memory": {"store_bytes": 1, "host_bytes": 2}}
     (make_lab_folder("scratch-000000") / "lab.json").write_text(json.dumps(stored))
     record = read_record("scratch-000000")
-    assert (record.spec, record.sql_endpoint) == (ScratchSpec(stores=4), "")
+    assert record.spec == ScratchSpec(stores=4)
+    assert record.sql_endpoint == ""
 
 
 async def test_tiup_binaries_are_newest_or_requested_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TIUP_HOME", str(tmp_path))
-    for kind, version in (("pd", "v8.5.9"), ("pd", "v8.5.10"), *(("tikv", f"v8.5.{n}") for n in (9, 10, 11))):
-        write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
+    installed = {"pd": ["v8.5.9", "v8.5.10"], "tikv": ["v8.5.9", "v8.5.10", "v8.5.11"]}
+    for kind, versions in installed.items():
+        for version in versions:
+            write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
     host = ProcessScratchHost()
-    assert "/pd/v8.5.10/" in (await host.choose_place("", ScratchSpec(), "")).programs["pd"]
-    assert "/tikv/v8.5.9/" in (await host.choose_place("", ScratchSpec(version="8.5.9"), "")).programs["tikv"]
+
+    newest_common = await host.choose_place("", ScratchSpec(), "")
+    assert "/pd/v8.5.10/" in newest_common.programs["pd"]
+
+    requested = await host.choose_place("", ScratchSpec(version="8.5.9"), "")
+    assert "/tikv/v8.5.9/" in requested.programs["tikv"]
+
     with pytest.raises(PlatformError, match=r"tiup install pd:v8\.5\.11 tikv:v8\.5\.11"):
         await host.choose_place("", ScratchSpec(version="v8.5.11"), "")
     with pytest.raises(PlatformError, match=r"PD, TiKV and TiDB .* `tiup install pd tikv tidb`"):
@@ -246,9 +280,11 @@ async def test_releases_are_preferred_and_nightly_dates_may_differ(
     for kind, version in zip(("pd", "tikv"), nightlies, strict=True):
         write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
     assert await find_versions("") == nightlies
+
     for kind, version in itertools.product(("pd", "tikv"), ("v8.5.0", "v8.5.0-pre")):
         write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
-    assert (await find_versions(""), await find_versions("nightly")) == (["v8.5.0"] * 2, nightlies)
+    assert await find_versions("") == ["v8.5.0"] * 2
+    assert await find_versions("nightly") == nightlies
     with pytest.raises(PlatformError, match=f"installed: pd:{nightlies[0]}"):
         await find_versions("7.1.0")
 
@@ -272,11 +308,15 @@ def test_down_stops_servers_started_through_symlink(
     servers = [p for p in psutil.process_iter(["cmdline"]) if f"{link}/scratch" in " ".join(p.info["cmdline"] or ())]
     if not is_link_kept:
         link.unlink()
+
+    # An unrelated process that mentions the data directory must survive `down`.
     tool = [sys.executable, "-c", "input()", f"--data-dir={get_data_folder(record, 'tikv0')}"]
     with subprocess.Popen(tool, stdin=subprocess.PIPE) as bystander:
-        assert (len(servers), run(["down"]), bystander.poll()) == (4, ExitCode.OK, None)
+        assert len(servers) == 4  # 3 PD members and 1 store
+        assert run(["down"]) == ExitCode.OK
+        assert bystander.poll() is None
         bystander.communicate(b"\n")
-    assert all(not p.is_running() or p.status() == psutil.STATUS_ZOMBIE for p in servers)
+    assert all(not process.is_running() or process.status() == psutil.STATUS_ZOMBIE for process in servers)
 
 
 @pytest.mark.thorough
@@ -288,13 +328,20 @@ def test_down_as_root_kills_only_lab_owner_processes(programs: Path) -> None:
     root_file = programs / "pd-server"
     (get_state_dir() / "soft").symlink_to(root_file)
     (get_state_dir() / "hard").hardlink_to(root_file)
+
+    # Two users run the same server command line.
     command = ["/bin/sh", "-c", "read line", *build_command(record, "tikv0")]
     with (
         subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=OWNER_UID) as server,
         subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=OTHER_UID) as imitator,
     ):
-        assert (run(["down"]), server.poll(), imitator.poll()) == (ExitCode.OK, -signal.SIGKILL, None)
-    assert ((get_state_dir() / "audit.head").stat().st_uid, root_file.stat().st_uid) == (OWNER_UID, 0)
+        assert run(["down"]) == ExitCode.OK
+        assert server.poll() == -signal.SIGKILL
+        assert imitator.poll() is None
+
+    # New files belong to the lab owner, and the linked file still belongs to root.
+    assert (get_state_dir() / "audit.head").stat().st_uid == OWNER_UID
+    assert root_file.stat().st_uid == 0
 
 
 def test_down_fails_on_corrupt_lab_record(capsys: pytest.CaptureFixture[str]) -> None:
@@ -303,12 +350,15 @@ def test_down_fails_on_corrupt_lab_record(capsys: pytest.CaptureFixture[str]) ->
     assert "lab.json is corrupt" in capsys.readouterr().err
 
 
-async def test_root_is_warned(monkeypatch: pytest.MonkeyPatch) -> None:
-    for uid, warnings in ((0, 1), (1000, 0)):
-        monkeypatch.setattr(os, "geteuid", lambda uid=uid: uid)
-        lines = []
-        await ProcessScratchHost().prepare(ScratchRecord("", "", ScratchSpec(), {}, {}, ""), lines.append, 60)
-        assert sum("run as root" in line for line in lines) == warnings
+@pytest.mark.parametrize(("uid", "warning_count"), [(0, 1), (1000, 0)], ids=["root", "regular user"])
+async def test_root_is_warned(monkeypatch: pytest.MonkeyPatch, uid: int, warning_count: int) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    record = ScratchRecord(name="", platform="", spec=ScratchSpec(), ports={}, programs={}, address="")
+    lines = []
+
+    await ProcessScratchHost().prepare(record, lines.append, stall_s=60)
+
+    assert sum("run as root" in line for line in lines) == warning_count
 
 
 @pytest.mark.thorough
@@ -316,18 +366,24 @@ async def test_symlink_targets_are_not_changed(programs: Path, tmp_path: Path) -
     outside = tmp_path / "outside"
     outside.mkdir()
     async with open_scratch(programs) as (session, record):
+        # Move files out of the lab, and leave links to them.
         linked = [get_data_folder(record, "tikv0") / "raft-engine", get_data_folder(record, "tikv1")]
         for path in (*linked, record.folder / "tikv0.toml"):
             path.symlink_to(path.rename(outside / path.name))
         (outside / "tikv0.toml").write_text("# changed by its owner")
         (outside / "backup").hardlink_to(next(get_data_folder(record, "tikv2").glob("raft-engine/*")))
         before = {path: path.read_bytes() for path in outside.rglob("*") if path.is_file()}
+
+        # Faults refuse symlinks. The hard link on tikv2 is allowed.
         assert f"is a symlink to {outside}/raft-engine" in await refuse(session, "damaged-file", "tikv0")
         assert f"is a symlink to {outside}/tikv1" in await refuse(session, "lying-disk", "tikv1")
         await inject(session, "damaged-file", "tikv2")
         await revert(session)
+
+        # Removing the lab keeps a symlinked data directory.
         (record.folder / "data").symlink_to((record.folder / "data").rename(tmp_path / "disk"))
         assert await scratch_labs.remove_lab(record.name) == [f"kept {tmp_path}/disk: the lab only had a symlink to it"]
+
     assert {path: path.read_bytes() for path in before} == before
     assert (tmp_path / "disk" / "tikv0").is_dir()
 
@@ -348,22 +404,26 @@ async def test_destructive_faults_take_effect_and_revert_rebuilds_lab(programs: 
     async with open_scratch(programs) as (session, record):
         preview = await session.operations.preview(InjectionRequest("lying-disk", "tikv0"))
         assert "ALL DATA IS LOST" in preview.undo
+
+        # lying-disk loses the writes made after it copies the data directory.
         kept = write_file(record, "kept")
         injecting = asyncio.create_task(inject(session, "lying-disk", "tikv0", seconds=2))
         await asyncio.to_thread(wait_until, kept.parent.with_name("tikv0.earlier").joinpath("kept").exists)
         lost = await asyncio.to_thread(write_file, record, "lost")
         await injecting
-        assert (kept.exists(), lost.exists()) == (True, False)
+        assert kept.exists()
+        assert not lost.exists()
         await revert(session)
         assert not kept.exists()
 
+        # damaged-file crashes the store. The rebuild saves the old lab's logs.
         sst_request = InjectionRequest("damaged-file", "tikv1", {"table": 1}, allow_quorum_loss=True)
         assert "has no SST file yet" in (await session.operations.preview(sst_request)).refusal.reason
         await inject(session, "damaged-file", "tikv1")
-        assert await session.wait_until(lambda: bool(session.view().cluster.crashes), 60)
+        assert await session.wait_until(lambda: bool(session.view().cluster.crashes), seconds=60)
         await revert(session)
         assert "the log is damaged" in read_destroyed_logs(read_record(record.name))["tikv1"]
-        saved = (get_evidence_folder(record.name, 2) / "lab.txt").read_text()
+        saved = (get_evidence_folder(record.name, generation=2) / "lab.txt").read_text()
         assert saved.startswith(f"chaos-console up --scratch --programs {programs} --stores 3")
 
 
@@ -376,12 +436,15 @@ async def test_snapshots_full_revert_stops_checks_before_rebuild(programs: Path)
         snapshot = get_data_folder(record, "tikv0") / "snap" / "gen_1.sst"
         with pytest.raises(OSError, match="No space left"):
             snapshot.write_text("x")
+
+        # While a check uses the lab, the revert asks it to stop and keeps the data.
         data = write_file(record, "data")
         stopped = asyncio.Event()
         async with use_lab(record.name, stopped.set):
             reverting = asyncio.create_task(revert(session))
-            await asyncio.wait_for(stopped.wait(), 60)
+            await asyncio.wait_for(stopped.wait(), timeout=60)
             assert data.exists()
+
         await reverting
         assert snapshot.write_text("x")
         assert len(list_lab_processes()) == len(record.spec.server_names)
@@ -397,6 +460,7 @@ async def test_disk_error_revert_restarts_store_with_its_data(programs: Path) ->
         store = next(each for each in await lab.list_instances() if each.service == "tikv0")
         tracer = re.search(r"TracerPid:\t(\d+)", Path(f"/proc/{store.pid}/status").read_text())[1]
         assert "fdatasync:error=EIO" in Path(f"/proc/{tracer}/cmdline").read_text()
+
         os.kill(store.pid, signal.SIGKILL)  # the mock server does not exit on its own
         await revert(session)
         assert kept.exists()

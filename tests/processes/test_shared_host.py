@@ -116,6 +116,7 @@ def test_open_as_enforces_user_permissions(host: SharedHost) -> None:
     own = host.folder["tikv1"] / "tikv.log"
     own.chmod(0o600)
     os.close(open_as(host.owner, str(own)))
+
     for user, path in ((host.stranger, own), (host.owner, host.private / "secret"), (host.owner, "/proc/self/environ")):
         with pytest.raises(PermissionError):
             open_as(user, str(path))
@@ -126,11 +127,12 @@ async def test_symlinked_log_does_not_expose_root_file(host: SharedHost) -> None
     store = host.start_as(host.owner, "tikv0")
     log = host.folder["tikv0"] / "tikv.log"
     async with host.open_lab() as lab:
-        facts = next(c for c in await lab.list_instances() if c.pid == store.pid)
-        assert "Welcome" in await lab.read_log_tail(facts.id, 5)
+        facts = next(instance for instance in await lab.list_instances() if instance.pid == store.pid)
+        assert "Welcome" in await lab.read_log_tail(facts.id, lines=5)
+
         log.unlink()
         log.symlink_to(host.private / "secret")
-        for reading in (lab.read_log_tail(facts.id, 5), lab.read_crash_log(facts)):
+        for reading in (lab.read_log_tail(facts.id, lines=5), lab.read_crash_log(facts)):
             with pytest.raises(PlatformError, match=f"cannot be read as {host.owner.name}"):
                 await reading
 
@@ -142,7 +144,7 @@ async def test_root_only_config_is_not_read_for_user_process(host: SharedHost) -
         try:
             host.wait("tikv0")
             async with host.open_lab() as lab:
-                facts = next(c for c in await lab.list_instances() if c.pid == store.pid)
+                facts = next(instance for instance in await lab.list_instances() if instance.pid == store.pid)
         finally:
             store.kill()
     assert "only-root-knows" not in repr(facts)
@@ -154,8 +156,10 @@ async def test_restart_does_not_enter_root_only_directory(host: SharedHost) -> N
     (host.private / "open").mkdir(0o777)
     async with host.open_lab() as lab:
         undo = await kill_store(lab)
+
     shutil.rmtree(host.folder["tikv0"])
     host.folder["tikv0"].symlink_to(host.private / "open")
+
     with pytest.raises(PlatformError, match=r"its working directory .* no longer exists"):
         await revert_kill(host, undo)
     assert host.find("tikv0") is None
@@ -171,9 +175,13 @@ async def test_restart_preserves_process_settings(host: SharedHost) -> None:
     files = [host.folder["tikv0"] / name for name in ("out", "err")]
     with files[0].open("a") as output, files[1].open("a") as errors:
         before = host.start_as(owner, "tikv0", *wrapper, umask=0o077, stdout=output, stderr=errors)
+
+    # Root owns the output files, so the store could not be restarted.
     async with host.open_lab() as lab:
         with pytest.raises(PlatformError, match=f"its user cannot open the output file {files[0]}"):
             await kill_store(lab)
+
+        # Once the owner can open them, kill and restart the store.
         for file in files:
             os.chown(file, owner.uid, owner.gid)
         Path(f"/proc/{before.pid}/oom_score_adj").write_text("300")  # after the console has first seen it
@@ -181,13 +189,17 @@ async def test_restart_preserves_process_settings(host: SharedHost) -> None:
         undo = await kill_store(lab)
     await revert_kill(host, undo)
     host.wait("tikv0")
+
     after = host.find("tikv0")
     assert after.pid != before.pid
     assert process_settings.read_settings(after) == settings
-    assert (settings.umask, settings.cores, settings.has_no_new_privileges) == (0o077, (0,), True)
-    assert process_settings.ResourceLimit("open files", 500, 900) in settings.limits
+    assert settings.umask == 0o077
+    assert settings.cores == (0,)
+    assert settings.has_no_new_privileges is True
+    assert process_settings.ResourceLimit("open files", soft=500, hard=900) in settings.limits
     assert process_settings.read_user(after) == User(owner.uid, owner.gid, (host.stranger.gid,))
-    assert [os.readlink(f"/proc/{after.pid}/fd/{number}") for number in (1, 2)] == list(map(str, files))
+    assert os.readlink(f"/proc/{after.pid}/fd/1") == str(files[0])
+    assert os.readlink(f"/proc/{after.pid}/fd/2") == str(files[1])
 
 
 @pytest.mark.thorough
@@ -208,18 +220,22 @@ async def test_fault_that_cannot_be_reverted_is_refused(host: SharedHost, wrappe
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("consent", ["of today", "of an earlier version"])
+@pytest.mark.parametrize("consent", ["current format", "older format"])
 async def test_foreign_process_does_not_replace_a_killed_server(host: SharedHost, consent: str) -> None:
     host.start_as(host.owner, "tikv0")
     async with host.open_lab() as lab:
-        if consent == "of an earlier version":
+        if consent == "older format":
             (get_cluster_folder() / f"{host.id}.allowed").write_text('{"who": "a test", "at": 1}')
         undo = await kill_store(lab)
+
+        # Another user starts a server with the same command line.
         (host.folder["tikv0"] / "tikv.log").chmod(0o666)
         impostor = host.start_as(host.stranger, "tikv0")
-        assert [c.service for c in await lab.list_instances() if not c.running] == ["tikv0"]
+        assert [instance.service for instance in await lab.list_instances() if not instance.running] == ["tikv0"]
         assert f"servers owned by {host.stranger.name} reference this cluster but are excluded" in lab.describe_start()
         assert lab.read_allowed_users() == {host.owner.uid}
+
+    # The revert restarts the owner's server.
     impostor.kill()
     wait_until(lambda: host.find("tikv0") is None)
     await revert_kill(host, undo)
@@ -232,6 +248,7 @@ def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.C
     args = ["allow", "--local", host.id, "--yes", "--json"]
     assert run(args) == 0
     assert host.stranger.name not in capsys.readouterr().out
+
     host.folder["tikv0"].chmod(0o777)
     host.start_as(host.stranger, "tikv0")
     assert run(args) == 0

@@ -160,10 +160,13 @@ async def test_hung_scripts_are_bounded_and_do_not_block_a_revert(host: Host, is
     script = f"setsid sh -c 'echo >>{started}; while [ -e {started} ]; do sleep 0.5; done' & wait"
     calls = [asyncio.create_task(shell.run(script, deadline_s=120)) for _ in range(limit)]
     try:
+        # Fill every slot with a script that keeps running after its caller gives up.
         await asyncio.to_thread(wait_until, lambda: len(started.read_text()) == limit)
         for call in calls:
             call.cancel()
         await asyncio.wait(calls)
+
+        # An ordinary script gets no slot. A revert does, and ends the hung scripts.
         with pytest.raises(PlatformError, match="did not respond"):
             await shell.run(":", deadline_s=1)
         with prioritize_revert():

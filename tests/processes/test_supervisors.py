@@ -1,4 +1,7 @@
-"""Test that a supervised local server is restarted by its supervisor, or the fault is refused."""
+"""Test that a supervised local server is restarted by its supervisor, or the fault is refused.
+
+`servers` runs mock processes for pd0 and tikv0 to tikv2.
+"""
 
 from __future__ import annotations
 
@@ -163,6 +166,7 @@ async def test_command_line_secret_is_stored_only_until_revert(servers: MockServ
         injection = await inject(session, "kill", "tikv1")
         assert "hunter2" in json.dumps((await journal.get(injection.id)).undo)
         assert not is_secret_in_cluster_files()
+
         await revert(session)
         assert servers.find("tikv1")
         assert "hunter2" not in json.dumps((await journal.get(injection.id)).undo)
@@ -207,8 +211,11 @@ async def test_cpu_limit_without_cgroup_v2_delegation(
     monkeypatch.setattr(limits, "_read_group", read_group)
     kind = load_platform("processes").kinds["cpu"]
     target = InstanceFacts("store@db1:20160", "tikv0", "tikv0", Role.STORE, "lab", pid=7)
+
     try:
-        await kind.apply_on(Recorder(), await kind.plan(None, target, InjectionSpec("0a", {"percent": 50}, 30)))
+        undo = await kind.plan(None, target, InjectionSpec("0a", {"percent": 50}, duration_s=30))
+        await kind.apply_on(Recorder(), undo)
     except PlatformError as error:
         scripts_or_errors.append(str(error))
+
     assert expected in scripts_or_errors[0]

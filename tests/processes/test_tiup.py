@@ -1,4 +1,7 @@
-"""Test a `tiup cluster` deployment: its `meta.yaml`, and three loopback hosts behind a real sshd."""
+"""Test a `tiup cluster` deployment: its `meta.yaml`, and three loopback hosts behind a real sshd.
+
+`hosts` is a mock `tiup cluster` deployment behind a local sshd.
+"""
 
 from __future__ import annotations
 
@@ -60,9 +63,10 @@ async def test_kill_and_revert_use_one_ssh_connection_per_host(hosts: MockServer
     async with open_console("tiup://lab") as session:
         await inject(session, "kill", "tikv1")
         assert hosts.find("tikv1") is None
+
         await wait_for_name(session, "kill", "tikv1")
         await revert(session)
-        assert "Welcome" in await session.resources.actor.lab.read_log_tail(f"store@{hosts.address['tikv1']}", 5)
+        assert "Welcome" in await session.resources.actor.lab.read_log_tail(f"store@{hosts.address['tikv1']}", lines=5)
         assert (tmp_path / "sshd.log").read_text().count("Accepted publickey") == len(HOST_ADDRESSES)
 
 
@@ -73,6 +77,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: MockSer
         async def wait_for(condition: Callable[[Cluster], object]) -> None:
             assert await session.wait_until(lambda: bool(condition(session.view().cluster)), DEADLINE_S)
 
+        # Scale out: tikv3 appears in the topology, starts and joins, while tikv1 begins to drain.
         hosts.add_store("tikv3", HOST_ADDRESSES[0], "New")
         with edit_topology() as topology:
             topology["tikv_servers"].append(install_unit(hosts, "tikv3"))
@@ -86,6 +91,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: MockSer
         symptoms = {finding.symptom for incident in session.view().incidents for finding in incident.findings}
         assert not symptoms & {Symptom.EXITED, Symptom.DISCONNECTED}
 
+        # Scale in: tikv1 becomes a tombstone, stops and leaves the topology.
         hosts.states["tikv1"] = "Tombstone"
         hosts.update_pd()
         with edit_topology() as topology:
@@ -97,6 +103,8 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: MockSer
             del topology["tikv_servers"][1]
         await wait_for(lambda cluster: not cluster.platform_notes)
         assert list_components(session.view().cluster, Role.STORE) == ["tikv0", "tikv2", "tikv3"]
+
+        # The remaining stores keep their names.
         await inject(session, "pause", "tikv2")
         assert hosts.find("tikv2").status() == psutil.STATUS_STOPPED
         await revert(session)
@@ -113,7 +121,7 @@ async def test_tombstone_store_is_left_out_until_its_address_is_reused(
     for state, expected in (("Down", ["tikv0"]), ("Tombstone", []), ("Down", ["tikv0"])):
         hosts.states["tikv0"] = state
         hosts.update_pd()
-        assert [c.service for c in await lab.list_instances() if not c.running] == expected
+        assert [instance.service for instance in await lab.list_instances() if not instance.running] == expected
     await lab.disconnect()
 
 
@@ -125,6 +133,7 @@ async def test_server_is_probed_at_the_address_that_this_machine_reaches(hosts: 
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     store = (await lab.list_instances())[1]
     await lab.disconnect()
+
     assert store.build_url(Role.STORE.health_port, "http") == f"http://{hosts.status['tikv0']}"
     assert "db1.example:7" in store.addresses
 
@@ -143,9 +152,10 @@ def test_member_names_never_conflict_with_those_of_pd(
 ) -> None:
     rows = [{"host": f"db{number}", "name": name} for number, name in enumerate(pd_names)]
     deployment = read_topology(write_meta(tmp_path, monkeypatch, {"pd_servers": rows}))
-    assert [(s.instance.id, s.instance.name) for s in deployment.servers.values()] == [
-        (f"pd@db{number}:2379", name) for number, name in enumerate(names)
-    ]
+
+    instances = [server.instance for server in deployment.servers.values()]
+    assert [instance.name for instance in instances] == names
+    assert [instance.id for instance in instances] == [f"pd@db{number}:2379" for number in range(len(names))]
 
 
 async def test_unreachable_unit_ports_are_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,6 +173,7 @@ async def test_corrupt_topology_and_unknown_roles_are_reported(tmp_path: Path, m
     (inventory.folder / "meta.yaml").write_text("topology: [")
     await inventory.reload_if_changed()
     unwatched, outdated = inventory.list_notes()
+
     assert unwatched.endswith("meta.yaml: tso on db2")
     assert "may be out of date" in outdated
     assert [server.name for server in inventory.list_present()] == ["pd0"]
@@ -174,11 +185,15 @@ async def test_remote_timer_reverts_fault(hosts: MockServers, monkeypatch: pytes
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds[fault_type]
-    listed = await lab.list_instances()
-    undo = await kind.plan(lab, listed[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=4, others=listed))
+    instances = await lab.list_instances()
+    undo = await kind.plan(
+        lab, instances[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=4, others=instances)
+    )
     await kind.apply(lab, undo)
     await kind.check_effect(lab, undo)
     await lab.disconnect()
+
+    # Without a console, only the timer on the host can restore tikv2.
     wait_until(lambda: (process := hosts.find("tikv2")) and process.status() != psutil.STATUS_STOPPED)
 
 
@@ -187,18 +202,23 @@ async def test_unfinished_stop_keeps_timer_until_revert(hosts: MockServers, monk
     monkeypatch.setattr(platform, "LAST_GRACE_S", 0)
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds["stop"]
-    listed = await lab.list_instances()
-    undo = await kind.plan(lab, listed[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=60, others=listed))
-    slow = hosts.find("tikv2")
-    slow.suspend()
+    instances = await lab.list_instances()
+    undo = await kind.plan(
+        lab, instances[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=60, others=instances)
+    )
+
+    # A suspended store cannot finish its shutdown.
+    hung_store = hosts.find("tikv2")
+    hung_store.suspend()
     await lab.begin_signal(undo)
     await lab._run(undo["container"], '$systemctl stop --no-block "$unit"')
     await lab.end_signal(undo)
     timer = Path(lab.shells[undo["host"]]._name_timer(undo["id"]))
     assert os.listdir(timer)
+
     await kind.revert(lab, undo)
     await lab.disconnect()
-    wait_until(lambda: (process := hosts.find("tikv2")) and process.pid != slow.pid)
+    wait_until(lambda: (process := hosts.find("tikv2")) and process.pid != hung_store.pid)
     assert timer.name not in os.listdir(timer.parent)
 
 
@@ -227,9 +247,12 @@ def test_ssh_directory_is_removed_when_console_is_killed() -> None:
 async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: MockServers) -> None:
     async with open_console("tiup://lab") as session:
         await inject(session, "cut-between", "tikv1~tikv2")
-        links = [hosts.probe_link("tikv2", hosts.address[name]) for name in ("tikv1", "tikv0")]
-        assert links == [[False, False], [True, True]]  # per link: [existing connection works, new connection works]
+        # Each probe returns [existing connection works, new connection works].
+        assert hosts.probe_link("tikv2", hosts.address["tikv1"]) == [False, False]
+        assert hosts.probe_link("tikv2", hosts.address["tikv0"]) == [True, True]
         await revert(session)
+
+        # Drop all traffic to tikv2's host, including SSH.
         drop_rule = (
             f"table ip away {{ chain in {{ type filter hook input priority 0; ip daddr {HOST_ADDRESSES[2]} drop; }}; }}"
         )
@@ -237,7 +260,7 @@ async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: MockS
         assert await session.wait_until(
             lambda: session.view().cluster.instances["tikv2"].state == "unobservable", DEADLINE_S
         )
-        assert "kill" not in [d.fault for d in session.view().verdicts.values()]
+        assert "kill" not in [diagnosis.fault for diagnosis in session.view().verdicts.values()]
         assert HOST_ADDRESSES[2] in await refuse(session, "pause", "tikv1")
         subprocess.run(["nft", "delete table ip away"], check=True)
 
@@ -246,7 +269,7 @@ async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: MockS
 async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: MockServers, tmp_path: Path) -> None:
     (tmp_path / "known").write_text("")
     checks = await load_platform("processes").check_setup("tiup://lab", Settings())
-    assert {c.ok for c in checks} == {False}
+    assert {check.ok for check in checks} == {False}
     key = find_cluster_folder("lab") / "ssh/id_rsa"
     assert f"ssh -p {hosts.ssh_port} -i {key} {getpass.getuser()}@{HOST_ADDRESSES[2]}" in checks[-1].message
 
@@ -279,7 +302,8 @@ async def test_directory_name_is_shell_quoted(tmp_path: Path, monkeypatch: pytes
         "pd_servers": [{"host": "127.0.0.1", "deploy_dir": logs.name, "log_dir": "."}],
     }
     lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, topology), Settings())
-    assert await lab.read_log_tail("pd@127.0.0.1:2379", 1) == "two\n"
+
+    assert await lab.read_log_tail("pd@127.0.0.1:2379", lines=1) == "two\n"
     assert not (tmp_path / "made").exists()
 
 
@@ -288,10 +312,12 @@ def test_each_client_gets_separate_tls_context(tmp_path: Path, monkeypatch: pyte
     folder = write_meta(tmp_path, monkeypatch, {"global": {"enable_tls": True}, "pd_servers": [{"host": "db1"}]})
     with pytest.raises(TlsError, match=r"tls/ca\.crt"):
         tiup.TiupLab(folder, Settings())
+
     (folder / "tls").mkdir()
     openssl_command = "openssl req -x509 -newkey ed25519 -nodes -keyout client.pem -out client.crt -subj /CN=client"
     subprocess.run(openssl_command.split(), cwd=folder / "tls", check=True, capture_output=True)
     shutil.copy(folder / "tls/client.crt", folder / "tls/ca.crt")
+
     lab = tiup.TiupLab(folder, Settings())
     assert lab.pd.tls.scheme == "https"
     assert lab.load_tls(Settings()).context not in (None, lab.pd.tls.context)

@@ -135,7 +135,7 @@ def _frequent_anchors(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def list_files(home: Path) -> list[Path]:
-    return [p for p in home.rglob("*") if p.is_file()]
+    return [path for path in home.rglob("*") if path.is_file()]
 
 
 async def write_rows(home: Path, rows: int) -> None:
@@ -154,12 +154,14 @@ async def find_tampering(home: Path) -> str | None:
 async def test_any_tampering_is_found_despite_later_rows(tmp_path: Path, tampering: str) -> None:
     await write_rows(tmp_path, ROW_COUNT)
     assert await find_tampering(tmp_path) is None
+
     tamper, expected_message = TAMPERINGS[tampering]
     tamper(tmp_path)
-    found = await find_tampering(tmp_path)
-    assert found is not None
-    assert found.startswith(expected_message)
-    assert "\n" not in found
+    error = await find_tampering(tmp_path)
+    assert error is not None
+    assert error.startswith(expected_message)
+    assert "\n" not in error
+
     with suppress(StorageError):  # raised by a log that cannot be written
         await write_rows(tmp_path, 2)
     assert await find_tampering(tmp_path) is not None
@@ -171,6 +173,7 @@ async def test_crash_between_row_and_head_is_not_tampering(tmp_path: Path) -> No
     await write_rows(tmp_path, 1)
     (tmp_path / HEAD_FILE).write_text(before)
     assert await find_tampering(tmp_path) is None
+
     await write_rows(tmp_path, 1)
     assert await find_tampering(tmp_path) is None
 
@@ -181,6 +184,7 @@ async def test_log_written_before_key_existed_still_verifies(tmp_path: Path) -> 
     with open_with_sqlite(tmp_path) as connection:
         connection.execute("INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?)", build_plain_row(1, "{}", GENESIS_HASH))
     assert await find_tampering(tmp_path) is None
+
     await write_rows(tmp_path, 2)
     async with open_database(tmp_path) as db:
         assert await audit.verify(db) == audit.AuditCheck(rows=3, fault=None, unsealed=1)
@@ -206,15 +210,20 @@ async def test_two_processes_write_one_chain(tmp_path: Path) -> None:
 @pytest.mark.parametrize("tampering", ["truncated", "removed", "dropped", "deleted", "key gone"])
 async def test_accepted_loss_is_recorded_and_the_log_continues(tmp_path: Path, tampering: str) -> None:
     await write_rows(tmp_path, ROW_COUNT)
-    TAMPERINGS[tampering][0](tmp_path)
+    tamper, _ = TAMPERINGS[tampering]
+    tamper(tmp_path)
+
     async with open_database(tmp_path) as db:
-        lost = (await audit.accept_loss(db, "ann", "the disk died")).fault
-        assert lost is not None
-        (last,) = await audit.read_rows(db, limit=1)
-    assert json.loads(last.data)["fault"] == lost
+        accepted_error = (await audit.accept_loss(db, "ann", "the disk died")).fault
+        assert accepted_error is not None
+        (last_row,) = await audit.read_rows(db, limit=1)
+    assert json.loads(last_row.data)["fault"] == accepted_error
+
     await write_rows(tmp_path, 2)
     assert await find_tampering(tmp_path) is None
-    assert [p for p in list_files(tmp_path) if "accepted-" in p.name], "the previous file is preserved"
+    assert [path for path in list_files(tmp_path) if "accepted-" in path.name], "the previous file is preserved"
+
+    # Later tampering is still detected.
     build_sql_tampering("UPDATE audit SET data = '{}' WHERE seq = (SELECT max(seq) FROM audit)")(tmp_path)
     assert await find_tampering(tmp_path) is not None
 
@@ -226,7 +235,7 @@ async def test_rows_of_one_intent_share_a_correlation_id(tmp_path: Path) -> None
             with use_correlation_id():
                 await audit.append(db, "ann", "revert", {})
         await audit.append(db, "ann", "load", {})
-        stored_ids = [json.loads(r.data).get("correlation") for r in await audit.read_rows(db)]
+        stored_ids = [json.loads(row.data).get("correlation") for row in await audit.read_rows(db)]
     assert stored_ids == [correlation_id, correlation_id, None]
 
 
@@ -234,4 +243,4 @@ async def test_key_is_owner_only_and_stored_nowhere_else(tmp_path: Path) -> None
     await write_rows(tmp_path, 1)
     assert (tmp_path / KEY_FILE).stat().st_mode & 0o777 == 0o600
     secret = json.loads((tmp_path / KEY_FILE).read_text())["key"]
-    assert secret.encode() not in b"".join(p.read_bytes() for p in list_files(tmp_path) if p.name != KEY_FILE)
+    assert secret.encode() not in b"".join(path.read_bytes() for path in list_files(tmp_path) if path.name != KEY_FILE)

@@ -27,20 +27,26 @@ async def test_backup_is_complete_private_and_never_overwrites(tmp_path: Path) -
     """The copy is one file, although another connection has the database open and writes to it (WAL)."""
     db = await Database.open(tmp_path / "console.db")
     await Journal(db, "lab/1").begin(build_injection())
+
     with pytest.raises(StorageError, match="no such directory"):
         await back_up(db, tmp_path / "nowhere" / "copy.db")
+
     target = tmp_path / "new" / "copy.db"
     target.parent.mkdir()
     assert await back_up(db, target) > 0
     assert stat.S_IMODE(os.stat(target).st_mode) == 0o600
-    assert [p.name for p in target.parent.iterdir()] == ["copy.db"]
+    assert [path.name for path in target.parent.iterdir()] == ["copy.db"]
+
+    # The copy has the earlier injection, but not a later write.
     await audit.append(db, "ann", "later", {})
     with sqlite3.connect(target) as copy:
         assert copy.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
         assert copy.execute("SELECT id, state FROM injections").fetchall() == [("a1", "intent")]
         assert copy.execute("SELECT COUNT(*) FROM audit").fetchall() == [(0,)]
+
     with pytest.raises(StorageError, match="refusing to overwrite"):
         await back_up(db, target)
+
     restored = await Database.open(target)
     assert len(await Journal(restored, "lab/1").list_live()) == 1
     await restored.close()
@@ -57,7 +63,8 @@ async def test_export_has_all_tables_and_no_secret(tmp_path: Path) -> None:
     text = json.dumps(data)
     assert "hunter2" not in text
     assert "abcdef123456" not in text
-    tables = {r["name"] for r in await db.fetch_rows("SELECT name FROM sqlite_master WHERE type = 'table'")}
+
+    tables = {row["name"] for row in await db.fetch_rows("SELECT name FROM sqlite_master WHERE type = 'table'")}
     tables = {t for t in tables if not t.startswith("search_")}  # rebuilt from the other tables
     assert tables - set(EXPORTED_TABLES) == {"leases"}, "a new table is either exported or left out on purpose"
     await db.close()
@@ -65,16 +72,24 @@ async def test_export_has_all_tables_and_no_secret(tmp_path: Path) -> None:
 
 def test_backup_command_writes_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     copy = tmp_path / "copy.db"
-    export_file = tmp_path / "all.json"
     assert command(["backup", str(copy)]) == ExitCode.OK
     assert command(["backup", str(copy)]) == ExitCode.USAGE
     assert "refusing to overwrite" in capsys.readouterr().err
+
+
+def test_backup_command_has_a_default_path(capsys: pytest.CaptureFixture[str]) -> None:
     assert command(["backup"]) == ExitCode.OK
     assert "backups/console-" in capsys.readouterr().out
+
+
+def test_export_command_writes_a_private_file_once(tmp_path: Path) -> None:
+    export_file = tmp_path / "all.json"
     assert command(["export", "--out", str(export_file)]) == ExitCode.OK
     assert stat.S_IMODE(os.stat(export_file).st_mode) == 0o600
     assert set(EXPORTED_TABLES) < set(json.loads(export_file.read_text()))
     assert command(["export", "--out", str(export_file)]) == ExitCode.USAGE
-    capsys.readouterr()
+
+
+def test_export_command_prints_json_by_default(capsys: pytest.CaptureFixture[str]) -> None:
     assert command(["export"]) == ExitCode.OK
     assert json.loads(capsys.readouterr().out)["runs"] == []

@@ -61,11 +61,11 @@ def clear_beginning(image: bytearray) -> None:
 
 
 CORRUPTIONS = {
-    "header": build_overwrite(0, HEADER_SIZE),
-    "schema": build_overwrite(0, PAGE_SIZE),
+    "header": build_overwrite(start=0, length=HEADER_SIZE),
+    "schema": build_overwrite(start=0, length=PAGE_SIZE),
     "beginning": clear_beginning,
     "a page in the middle": build_overwrite(9 * PAGE_SIZE, PAGE_SIZE),
-    "half a page": build_overwrite(12 * PAGE_SIZE + 2000, 2048),
+    "half a page": build_overwrite(12 * PAGE_SIZE + 2000, length=2048),
     "end": cut_end,
 }
 
@@ -80,10 +80,12 @@ async def test_page_reader_gives_the_same_rows_as_sqlite(tmp_path: Path) -> None
     db = await Database.open_in(tmp_path)
     by_sqlite = normalize_rows(await export_tables(db))
     await db.close()
+
     rebuilt = tmp_path / "anew.db"
     (await Database.open(rebuilt)).path.stat()
     with sqlite3.connect(rebuilt) as connection:
         insert_rows(connection, salvage_rows(image))
+
     db = await Database.open(rebuilt)
     assert normalize_rows(await export_tables(db)) == by_sqlite
     await db.close()
@@ -94,7 +96,7 @@ def test_tables_have_distinct_column_signatures() -> None:
     table_by_signature: dict[tuple[str, ...], str] = {}
     for name, columns in read_schema().items():
         for length in range(1, len(columns) + 1):
-            if any(c.default is None for c in columns[length:]):
+            if any(column.default is None for column in columns[length:]):
                 continue
             signature = tuple(
                 "REAL" if c.type == "INTEGER" and not c.is_row_number else c.type for c in columns[:length]
@@ -108,21 +110,28 @@ async def test_readable_rows_survive_the_damage(tmp_path: Path, corrupt: Corrupt
     image = await create_journal(tmp_path)
     corrupt(image)
     (tmp_path / DATABASE_FILE).write_bytes(image)
+
+    # Without repair, the readable rows are available and the file is untouched.
     unrepaired = await Database.open_in(tmp_path, repair=False)
-    salvaged_ids = {i.id for i in await Journal(unrepaired, "lab/1").list_live()}
+    salvaged_ids = {id_.id for id_ in await Journal(unrepaired, "lab/1").list_live()}
     (damage,) = await list_unacknowledged_damages(unrepaired)
     assert "it is damaged" in unrepaired.unwritable
     await unrepaired.close()
     assert (tmp_path / DATABASE_FILE).read_bytes() == bytes(image), "reading does not modify the file"
     assert len(salvaged_ids) >= INJECTION_COUNT // 4
+
+    # A repair recovers the same rows and keeps a copy of the damaged file.
     db = await Database.open_in(tmp_path)
-    assert {i.id for i in await Journal(db, "lab/1").list_live()} == salvaged_ids
+    assert {id_.id for id_ in await Journal(db, "lab/1").list_live()} == salvaged_ids
     (damage,) = await list_unacknowledged_damages(db)
     assert (tmp_path / damage.file).read_bytes() == bytes(image)
-    live = {f"i{n:02}" for n in range(0, INJECTION_COUNT, 2)} | {"large"}
-    lost = {i for i in live - salvaged_ids if i in str(damage)}
-    assert salvaged_ids <= live
-    assert lost or len(salvaged_ids) == len(live) or corrupt is cut_end, "a lost row is reported if its ID is readable"
+
+    live_ids = {f"i{n:02}" for n in range(0, INJECTION_COUNT, 2)} | {"large"}
+    reported_lost_ids = {id_ for id_ in live_ids - salvaged_ids if id_ in str(damage)}
+    assert salvaged_ids <= live_ids
+    assert reported_lost_ids or len(salvaged_ids) == len(live_ids) or corrupt is cut_end, (
+        "a lost row is reported if its ID is readable"
+    )
     await db.close()
 
 
@@ -141,9 +150,11 @@ async def test_damage_is_reported_until_acknowledged(tmp_path: Path) -> None:
         db = await Database.open_in(tmp_path)
         (damage,) = await list_unacknowledged_damages(db)
         await db.close()
+
     db = await Database.open_in(tmp_path)
     assert await acknowledge_damages(db, "ann", "looked") == [damage]
-    assert (await list_unacknowledged_damages(db), await acknowledge_damages(db, "ann", "again")) == ([], [])
+    assert await list_unacknowledged_damages(db) == []
+    assert await acknowledge_damages(db, "ann", "again") == []
     await db.close()
 
 
@@ -164,14 +175,13 @@ async def test_interrupted_rebuild_loses_nothing(tmp_path: Path, monkeypatch: py
 
     with monkeypatch.context() as patch:
         patch.setattr(Path, "replace", die_at_step)
-        try:
+        with pytest.raises(KeyboardInterrupt):
             await Database.open_in(tmp_path)
-            pytest.fail("it has fewer steps")
-        except KeyboardInterrupt:
-            pass
+
     unrepaired = await Database.open_in(tmp_path, repair=False)
     assert len(await Journal(unrepaired, "lab/1").list_live()) == LIVE_COUNT
     await unrepaired.close()
+
     db = await Database.open_in(tmp_path)
     assert len(await Journal(db, "lab/1").list_live()) == LIVE_COUNT
     assert len(await list_unacknowledged_damages(db)) == 1
@@ -192,21 +202,31 @@ async def test_file_is_not_replaced_while_another_console_has_it_open(
     damaged[:HEADER_SIZE] = bytes(HEADER_SIZE)
     with (tmp_path / DATABASE_FILE).open("r+b") as file:
         file.write(damaged)
+
     db = await Database.open_in(tmp_path)
     assert "it is damaged" in db.unwritable
     assert len(await Journal(db, "lab/1").list_live()) == LIVE_COUNT
+
     await other_console.close()
     assert await db.attach()
     assert db.unwritable == ""
     await db.close()
 
 
-def test_live_copy_of_a_row_wins(tmp_path: Path) -> None:
+def build_injection_row(state: str) -> tuple[Value, ...]:
+    return ("a", "lab", "kill", "[]", "{}", state, 1.0, 2.0, "o", "b", 3.0, "{}", "", "[]", 0.0)
+
+
+@pytest.mark.parametrize(
+    "states", [("reverted", "verified"), ("verified", "reverted")], ids=["live last", "live first"]
+)
+def test_live_copy_of_a_row_wins(tmp_path: Path, states: tuple[str, str]) -> None:
     """An unused page may hold an older copy of a row. The live one wins, because a second revert does no harm."""
-    row: list[Value] = ["a", "lab", "kill", "[]", "{}", "reverted", 1.0, 2.0, "o", "b", 3.0, "{}", "", "[]", 0.0]
-    for order in (1, -1):
-        rows: list[tuple[Value, ...]] = [tuple(row), (*row[:5], "verified", *row[6:])][::order]
-        with open_copy(tmp_path / "none.db") as connection:
-            insert_rows(connection, Salvaged({"injections": rows}))
-            assert [r[0] for r in connection.execute("SELECT state FROM injections")] == ["verified"]
-        connection.close()
+    rows = [build_injection_row(state) for state in states]
+
+    with open_copy(tmp_path / "none.db") as connection:
+        insert_rows(connection, Salvaged({"injections": rows}))
+        stored_states = [state for (state,) in connection.execute("SELECT state FROM injections")]
+    connection.close()
+
+    assert stored_states == ["verified"]

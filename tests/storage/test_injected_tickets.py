@@ -33,17 +33,19 @@ async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last
             await leases.acquire_lease(db, "lab", f"{leases.TICKET_LEASE_PREFIX}1", holder="ann", seconds=0.0)
         for _ in range(2):
             await fault_times.end_reverted_tickets(db)
-        assert [e.what for e in await tickets.list_entries(db, "T1")] == history
-        assert [e.what for e in await tickets.list_entries(db, "T2")] == ["opened"]
+
+        assert [entry.what for entry in await tickets.list_entries(db, "T1")] == history
+        assert [entry.what for entry in await tickets.list_entries(db, "T2")] == ["opened"]
 
 
 def test_injected_load_explains_the_ticket_of_any_store():
-    load, pause = (
-        FaultTime("i1", kind, "lab", frozenset({"ycsb"}), began_wall=100, ended_wall=200)
-        for kind in ("hot-keys", "client-paused")
-    )
+    load = FaultTime("i1", "hot-keys", "lab", frozenset({"ycsb"}), began_wall=100, ended_wall=200)
     assert load.explains("lab", "tikv1", began_wall=110)
     assert not load.explains("lab", "tikv1", began_wall=300)
+
+
+def test_paused_client_explains_no_store_ticket():
+    pause = FaultTime("i1", "client-paused", "lab", frozenset({"ycsb"}), began_wall=100, ended_wall=200)
     assert not pause.explains("lab", "tikv1", began_wall=110)
 
 
@@ -53,5 +55,5 @@ async def test_drill_resolves_only_its_own_tickets(tmp_path):
             snapshot = build_exit_incident(store, mode="SIMULATED", began_wall=1, now_wall=2, record=record)
             await tickets.record_incident(db, "ann", snapshot)
         await fault_times.end_drill_tickets(db, "drill.jsonl", "cut-off")
-        found = {t.id: (t.state, t.injection) for t in await tickets.list_tickets(db)}
+        found = {ticket.id: (ticket.state, ticket.injection) for ticket in await tickets.list_tickets(db)}
     assert found == {"T1": ("resolved", "the drill cut-off"), "T2": ("open", "")}

@@ -80,8 +80,13 @@ async def test_damaged_row_needs_an_operator_and_hides_no_other(
         Injection("y", FIRST_LAB.id, "kill", (target,), undo={"container": "d"}, began_wall=1.0)
     )
     await db.execute(f"UPDATE injections SET {column} = ? WHERE id = 'x-one'", (text,))
+
     damaged, intact = await Journal(db, FIRST_LAB.id).list_live()
-    assert (damaged.id, bool(damaged.undo), intact.id, intact.note) == ("x-one", revertible, "y", "")
+
+    assert damaged.id == "x-one"
+    assert bool(damaged.undo) == revertible
+    assert intact.id == "y"
+    assert intact.note == ""
     assert damaged.note.startswith(f"its row in the journal is damaged ({column}: ")
     assert damaged.state.stuck or column in ("targets", "params")
 
@@ -91,6 +96,7 @@ async def test_failed_audit_write_is_reported(db: Database) -> None:
     trail = AuditTrail(db, "tester")
     errors = list[str]()
     trail.failed = errors.append
+
     assert await trail.append("inject", {"kind": "kill"})
     await db.close()
     assert not await trail.append("revert", {"kind": "kill"})
@@ -109,7 +115,8 @@ async def test_audit_rows_form_one_chain_without_secrets(db: Database) -> None:
     for number in range(3):
         await trail.append("arm", {"n": number, "reason": "token=verysecretindeed"})
     rows = await read_rows(db)
+
     assert (await verify(db)).fault is None
-    assert [r.actor for r in rows] == ["tester"] * 3
-    assert not [r for r in rows if "verysecretindeed" in r.data]
-    assert [r.seq for r in await read_rows(db, limit=2)] == [2, 3]
+    assert [row.actor for row in rows] == ["tester"] * 3
+    assert not [row for row in rows if "verysecretindeed" in row.data]
+    assert [row.seq for row in await read_rows(db, limit=2)] == [2, 3]

@@ -73,6 +73,7 @@ async def test_network_drive_uses_no_wal(tmp_path: Path, on_nfs: None) -> None:
 async def test_wal_database_is_converted_once_it_is_unused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     older = await Database.open_in(tmp_path)
     assert await read_mode(older) == "wal"
+
     monkeypatch.setattr(connection, "find_network_type", lambda _: "nfs4")
     monkeypatch.setattr(connection, "BUSY_TIMEOUT_S", 0.05)
     db = await Database.open_in(tmp_path)

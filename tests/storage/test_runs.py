@@ -22,7 +22,8 @@ def load_experiment(path: Path) -> Experiment:
 
 
 async def test_run_with_a_former_title_is_matched(tmp_path: Path) -> None:
-    single, double = (load_experiment(library.find_experiment(name)) for name in ("domain-n-1", "domain-n-2"))
+    single = load_experiment(library.find_experiment("domain-n-1"))
+    double = load_experiment(library.find_experiment("domain-n-2"))
     # Only the title, the target count (1), the verdict and the rollback result matter.
     row = ("r1", FORMER_TITLE, "", "", "", 1, "HYPOTHESIS_CONFIRMED", "COMPLETE", "", "", "", 0.0, 1.0, None, None)
     db = await Database.open(tmp_path / "console.db")

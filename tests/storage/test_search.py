@@ -39,7 +39,7 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 async def find_names(db: Database, question: str) -> list[tuple[str, str]]:
     """Return the source and ID of each search result."""
-    return [(f.where.value, f.name) for f in await search_texts(db, question)]
+    return [(result.where.value, result.name) for result in await search_texts(db, question)]
 
 
 async def test_search_matches_all_prefixes_newest_first(db: Database) -> None:
@@ -47,6 +47,9 @@ async def test_search_matches_all_prefixes_newest_first(db: Database) -> None:
     assert await find_names(db, "disk tikv1") == [("audit", "2")]
     assert await find_names(db, "ubertrag") == [("history", "T1")]
     assert await find_names(db, "kill exited") == [("ticket", "T1")]
+
+
+async def test_search_result_has_a_snippet(db: Database) -> None:
     (found,) = await search_texts(db, "duplicates")
     assert found.snippet == "The Übertragung was full of duplicates"
 
@@ -54,6 +57,7 @@ async def test_search_matches_all_prefixes_newest_first(db: Database) -> None:
 async def test_index_follows_changes(db: Database) -> None:
     await tickets.record_incident(db, "ann", replace(EXIT_SIGHTING, evidence=["it exited", "its lease ran out"]))
     assert await find_names(db, "lease") == [("ticket", "T1")]
+
     await db.execute("DELETE FROM audit WHERE seq = 2")
     await db.execute("UPDATE audit SET data = 'another' WHERE seq = 3")
     assert await find_names(db, "disk") == [("audit", "1")]
@@ -86,14 +90,14 @@ async def test_missing_table_is_a_one_line_error(db: Database) -> None:
 
 async def test_faults_and_scenarios_are_found_without_a_database() -> None:
     found = await TextSearch().find("sigkill")
-    assert (FoundIn.FAULT, "kill") in {(f.where, f.name) for f in found}
+    assert (FoundIn.FAULT, "kill") in {(result.where, result.name) for result in found}
     for one in found:
         assert await TextSearch().read_result(one)
 
 
 async def test_audit_log_is_hidden_during_secret_fault(db: Database) -> None:
     found = await TextSearch(db, secret=True).find("disk tikv1")
-    (hidden,) = [f for f in found if f.where is FoundIn.AUDIT]
+    (hidden,) = [result for result in found if result.where is FoundIn.AUDIT]
     assert await TextSearch(db, secret=True).read_result(hidden) == ("hidden while a game master fault is active",)
 
 
@@ -107,6 +111,7 @@ async def test_migration_indexes_existing_runs(tmp_path: Path) -> None:
         placeholders = ", ".join("?" * 17)
         connection.execute(f"INSERT INTO runs VALUES ({placeholders})", [*values, 1.0, 2.0, None, None, "x", "{}"])
         connection.execute(f"PRAGMA user_version={old_version}")
+
     reopened = await Database.open_in(tmp_path / "old")
     assert await find_names(reopened, "latency rejected") == [("report", "r1")]
     await reopened.close()
@@ -114,16 +119,16 @@ async def test_migration_indexes_existing_runs(tmp_path: Path) -> None:
 
 async def test_read_result_returns_full_text(db: Database) -> None:
     found = await search_texts(db, "tikv1")
-    audited = next(f for f in found if f.where is FoundIn.AUDIT)
+    audited = next(result for result in found if result.where is FoundIn.AUDIT)
     assert '  "reason": "the disk of tikv1 was changed"' in await TextSearch(db).read_result(audited)
-    ticket = next(f for f in found if f.where is FoundIn.TICKET)
+    ticket = next(result for result in found if result.where is FoundIn.TICKET)
     assert (await TextSearch(db).read_result(ticket))[0] == "it exited"
 
 
 async def test_repository_events_are_searchable(db: Database) -> None:
     event = RepositoryEvent(5.0, "lab/cluster", "push", "Raise the memory of tikv1", "bob", "https://example.org/1")
     await watch_news.add_event(db, "push-1", event)
-    (found,) = [f for f in await search_texts(db, "memory tikv1") if f.where is FoundIn.REPOSITORY]
+    (found,) = [result for result in await search_texts(db, "memory tikv1") if result.where is FoundIn.REPOSITORY]
     assert found.title == "push in lab/cluster"
     assert event.url in await TextSearch(db).read_result(found)
 
@@ -133,14 +138,23 @@ async def test_log_lines_are_found_newest_first_per_component(db: Database) -> N
         return {"tikv0": ["slow write 1", "all well"], "tikv1": ["SLOW write 2", "slow write 3"]}
 
     search = TextSearch(db, read_logs=read_logs)
-    found = [f for f in await search.find("slow write", logs=True) if f.where is FoundIn.LOG]
-    assert [(f.name, f.snippet[-1]) for f in found] == [("tikv0", "1"), ("tikv1", "3"), ("tikv1", "2")]
+    found = [each for each in await search.find("slow write", logs=True) if each.where is FoundIn.LOG]
+    assert [(result.name, result.snippet) for result in found] == [
+        ("tikv0", "slow write 1"),
+        ("tikv1", "slow write 3"),
+        ("tikv1", "SLOW write 2"),
+    ]
     assert await search.read_result(found[0]) == ("slow write 1", "all well")
-    assert not [f for f in await search.find("slow write") if f.where is FoundIn.LOG], "a chat must not see them"
+
+    default_results = await search.find("slow write")
+    assert FoundIn.LOG not in {result.where for result in default_results}, "logs are searched only on request"
 
 
 async def test_an_earlier_question_is_found_with_its_answer(db: Database) -> None:
-    await add_advice(db, "lab", Advice("why is checkout sluggish", "answer", "rules", text="tikv2 is throttled"), 0.0)
+    await add_advice(
+        db, "lab", Advice("why is checkout sluggish", "answer", "rules", text="tikv2 is throttled"), usd=0.0
+    )
     (found,) = await search_texts(db, "checkout throttled")
-    assert (found.where, found.title) == (FoundIn.QUESTION, "why is checkout sluggish")
+    assert found.where == FoundIn.QUESTION
+    assert found.title == "why is checkout sluggish"
     assert "tikv2 is throttled" in await TextSearch(db).read_result(found)

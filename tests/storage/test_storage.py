@@ -61,6 +61,7 @@ async def test_every_transition_is_stored(db: Database) -> None:
     ):
         injection = await journal.transition(injection, event)
         assert [x.state for x in await journal.list_live()] == [event.after]
+
     injection = await journal.transition(injection, InjectionEvent.RECOVERED, "back", verified=("running",))
     assert await journal.list_live() == []
     assert await journal.get("a1") == injection
@@ -75,10 +76,12 @@ async def test_stale_revert_does_not_reopen_reverted_injection(db: Database) -> 
     stale = build_injection(state=InjectionState.VERIFIED)
     await journal.begin(stale)
     reverted = await journal.transition(stale, InjectionEvent.RECOVERED)
+
     for event in (InjectionEvent.REVERT_BEGAN, InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_POSTPONED):
         with pytest.raises(ConcurrentUpdateError):
             await journal.transition(stale, event)
     assert await journal.list_live() == []
+
     assert (await journal.transition(reverted, InjectionEvent.REVERT_BEGAN)).state.live, "a revert can be repeated"
 
 
@@ -101,12 +104,14 @@ async def test_journal_enforces_transition_table(db: Database, event: InjectionE
         with contextlib.nullcontext() if allowed else pytest.raises(ConcurrentUpdateError):
             assert (await journal.transition(injection, event)).state is event.after
         stored = await journal.get(injection.id)
+
         assert stored is not None
         assert stored.state is (event.after if allowed else before)
 
 
 def test_every_state_is_reachable() -> None:
-    assert {e.after for e in InjectionEvent} | {Injection("", "", "", ()).state} == set(InjectionState)
+    initial_state = Injection(id="", lab="", kind="", targets=()).state
+    assert {initial_state} | {event.after for event in InjectionEvent} == set(InjectionState)
 
 
 @pytest.mark.parametrize("state", list(InjectionState))
@@ -123,6 +128,7 @@ async def test_corrupt_state_is_cleared_by_revert(db: Database) -> None:
     await db.execute("UPDATE injections SET state = 'reve'")
     (damaged,) = await journal.list_live()
     assert damaged.state.stuck
+
     await journal.transition(damaged, InjectionEvent.RECOVERED)
     assert await journal.list_live() == []
 
@@ -166,10 +172,12 @@ async def test_migration_from_released_schema_keeps_data(tmp_path: Path, old_ver
             connection.executescript(step)
         connection.execute(f"PRAGMA user_version={old_version}")
         connection.execute("INSERT INTO lever VALUES ('lab/1', 1, 'a demo', 'ann', 7.0)")  # the arming state
+
     db = await Database.open(path)
+
     assert (await db.fetch_rows("PRAGMA user_version"))[0][0] == len(MIGRATION_STEPS)
-    assert [tuple(r) for r in await db.fetch_rows("SELECT * FROM lever")] == [("lab/1", 1, "a demo", "ann", 7.0)]
-    assert await list_minutes(db, 0.0, 1e12, "LIVE") == []
+    assert [tuple(row) for row in await db.fetch_rows("SELECT * FROM lever")] == [("lab/1", 1, "a demo", "ann", 7.0)]
+    assert await list_minutes(db, since=0.0, until=1e12, mode="LIVE") == []
     await db.close()
 
 
@@ -180,6 +188,7 @@ async def test_newer_schema_is_refused_and_file_is_kept(tmp_path: Path) -> None:
     connection.close()
     with pytest.raises(StorageError, match="newer console"):
         await Database.open(path)
+
     assert path.exists()
 
 
@@ -195,38 +204,54 @@ async def test_arming_state_is_persisted(db: Database) -> None:
     assert not (await read_arming(db, "lab/1")).disarmed
     await set_disarmed(db, "lab/1", disarmed=True, reason="kill switch", actor="ann")
     arming = await read_arming(db, "lab/1")
-    assert (arming.disarmed, arming.reason, arming.who) == (True, "kill switch", "ann")
+    assert arming.disarmed is True
+    assert arming.reason == "kill switch"
+    assert arming.who == "ann"
     assert not (await read_arming(db, "lab/2")).disarmed
+
     await set_disarmed(db, "lab/1", disarmed=False, reason="checked", actor="bob")
     assert not (await read_arming(db, "lab/1")).disarmed
 
 
+async def try_lease(db: Database, holder: str, seconds: float = 5) -> str | None:
+    """Try to acquire the console lease. Return None on success, or else the current holder's name."""
+    current = await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder=holder, seconds=seconds)
+    return None if current is None else current.name
+
+
 async def test_lab_lease_is_exclusive(db: Database) -> None:
-    """`acquire_lease` returns None on success, or else the current holder."""
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="one", seconds=5) is None
-    other = await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="two", seconds=5)
-    assert other is not None
-    assert other.name == "one"
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="one", seconds=5) is None, (
-        "the holder can renew its lease"
-    )
+    assert await try_lease(db, "one") is None
+    assert await try_lease(db, "two") == "one"
+    assert await try_lease(db, "one") is None, "the holder can renew its lease"
+
+
+async def test_only_the_holder_can_release_a_lease(db: Database) -> None:
+    await try_lease(db, "one")
+
     await release_lease(db, "lab/1", CONSOLE_LEASE, "two")
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="two", seconds=5) is not None, (
-        "only the holder can release it"
-    )
+    assert await try_lease(db, "two") == "one"
+
     await release_lease(db, "lab/1", CONSOLE_LEASE, "one")
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="two", seconds=5) is None
+    assert await try_lease(db, "two") is None
 
 
 async def test_expired_or_orphaned_lease_can_be_acquired(db: Database) -> None:
-    await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="one", seconds=-1)
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="two", seconds=5) is None
+    await try_lease(db, "one", seconds=-1)
+    assert await try_lease(db, "two") is None
+
+    # The lease has not expired, but its process is gone.
     await db.execute("UPDATE leases SET pid=?, expires=?", (UNUSED_PID, read_boot_clock() + 100))
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, holder="three", seconds=5) is None
+    assert await try_lease(db, "three") is None
+
+
+async def test_lease_holder_from_another_boot_is_dead(db: Database) -> None:
+    await try_lease(db, "one")
     await db.execute("UPDATE leases SET boot='another boot'")
-    held = await find_holder(db, "lab/1", CONSOLE_LEASE)
-    assert held is not None
-    assert not held.alive
+
+    holder = await find_holder(db, "lab/1", CONSOLE_LEASE)
+
+    assert holder is not None
+    assert not holder.alive
     assert read_boot_id() != "another boot"
 
 
@@ -242,8 +267,10 @@ async def test_injections_of_an_ended_simulation_are_closed(db: Database) -> Non
     await remember_lab(db, "real/lab", "unix:///var/run/docker.sock", "lab")
     await Journal(db, lab).begin(build_injection("e1", lab))
     await Journal(db, "real/lab").begin(build_injection("r1", "real/lab"))
+
     await acquire_lease(db, lab, CONSOLE_LEASE, holder="mine", seconds=60)
     assert await close_ended_simulations(db) == 0, "a living console's simulation is left alone"
+
     await release_lease(db, lab, CONSOLE_LEASE, "mine")
     assert await close_ended_simulations(db) == 1
     assert [lab.id for lab in await list_labs_with_live(db)] == ["real/lab"]
@@ -262,8 +289,10 @@ async def test_reader_process_loses_no_write_of_another(tmp_path: Path) -> None:
     script += (
         "async def main():\n    db = await Database.open(Path(sys.argv[1]))\n    await db.close()\nasyncio.run(main())"
     )
+
     await asyncio.to_thread(subprocess.run, [sys.executable, "-c", script, str(path)], check=True)
-    assert path.with_name("console.db-wal").exists(), "the log was taken away under a living process"
+    assert path.with_name("console.db-wal").exists(), "the WAL must stay while the database is open"
+
     await first.execute("INSERT INTO labs VALUES ('lab', 'unix:///x', 'p', 1.0)")
     await first.close()
     await second.close()
@@ -282,4 +311,5 @@ async def test_revert_erases_secret_from_database_files(tmp_path: Path) -> None:
         file.name for file in (tmp_path / "own").glob("console.db*") if b"hunter2" in file.read_bytes()
     ]
     await db.close()
+
     assert not files_with_secret

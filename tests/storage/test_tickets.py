@@ -26,21 +26,24 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 
 async def list_events(db: Database, ticket: str) -> list[str]:
-    return [e.what for e in await tickets.list_entries(db, ticket)]
+    return [entry.what for entry in await tickets.list_entries(db, ticket)]
 
 
 async def test_incident_seen_by_two_consoles_gets_one_ticket(tmp_path: Path) -> None:
     first, second = await Database.open_in(tmp_path), await Database.open_in(tmp_path)
     assert await tickets.record_incident(first, "ann", EXIT_SIGHTING) == "T1"
     assert await tickets.record_incident(second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4)) == "T1"
+
     await tickets.record_end(first, "ann", "T1", at_wall=1010.0, reason="well")
     await first.close()
     await tickets.record_end(second, "bob", "T1", at_wall=1011.0, reason="well")
-    await tickets.record_incident(
-        second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4)
-    )  # this console sees the end later
+    # The second console reports the incident again after it has ended.
+    await tickets.record_incident(second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4))
+
     (ticket,) = await tickets.list_tickets(second)
-    assert (ticket.count, ticket.state, ticket.over_wall) == (1, TicketState.RESOLVED, 1010.0)
+    assert ticket.count == 1
+    assert ticket.state == TicketState.RESOLVED
+    assert ticket.over_wall == 1010.0
     assert await list_events(second, "T1") == ["opened", "over"]
     await second.close()
 
@@ -48,11 +51,16 @@ async def test_incident_seen_by_two_consoles_gets_one_ticket(tmp_path: Path) -> 
 async def test_recurring_error_reopens_its_ticket_and_another_gets_its_own(db: Database) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.record_end(db, "ann", "T1", at_wall=1010.0, reason="well")
+
     assert await tickets.record_incident(db, "ann", replace(EXIT_SIGHTING, began_wall=2000.0, record="r2")) == "T1"
     (ticket,) = await tickets.list_tickets(db)
-    assert (ticket.count, ticket.state, ticket.is_open, ticket.record, ticket.first_wall) == (
-        2, TicketState.OPEN, True, "r2", 1000.0,
-    )  # fmt: skip
+    assert ticket.count == 2
+    assert ticket.state == TicketState.OPEN
+    assert ticket.is_open is True
+    assert ticket.record == "r2"
+    assert ticket.first_wall == 1000.0
+
+    # A different component, symptom or lab gets a new ticket.
     for other in (
         replace(EXIT_SIGHTING, component="tikv2"),
         replace(EXIT_SIGHTING, symptom="paused"),
@@ -67,8 +75,10 @@ async def test_a_held_ticket_stays_until_a_human_resolves_it(db: Database) -> No
     await tickets.apply_act(db, "ann", "t1", TicketAct.HOLD, "look at the disk")
     await tickets.record_end(db, "ann", "T1", at_wall=1010.0, reason="well")
     (ticket,) = await tickets.list_tickets(db, unresolved=True)
-    assert (ticket.state, ticket.is_open) == (TicketState.HELD, False)
-    await tickets.apply_act(db, "ann", "T1", TicketAct.RESOLVE, "")
+    assert ticket.state == TicketState.HELD
+    assert ticket.is_open is False
+
+    await tickets.apply_act(db, "ann", "T1", TicketAct.RESOLVE, text="")
     assert await tickets.list_tickets(db, unresolved=True) == []
 
 
@@ -76,10 +86,12 @@ async def test_diagnosis_updates_the_ticket_and_keeps_its_acknowledgement(db: Da
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.record_diagnosis(db, "T1", "rules", {"fault": "kill"})
     assert (await tickets.list_tickets(db))[0].state is TicketState.DIAGNOSED
-    await tickets.apply_act(db, "ann", "T1", TicketAct.ACK, "")
+
+    await tickets.apply_act(db, "ann", "T1", TicketAct.ACK, text="")
     await tickets.record_diagnosis(db, "T1", "model", {"fault": "pause"})
     (ticket,) = await tickets.list_tickets(db)
-    assert (ticket.state, ticket.diagnosis_summary) == (TicketState.ACKNOWLEDGED, "pause")
+    assert ticket.state == TicketState.ACKNOWLEDGED
+    assert ticket.diagnosis_summary == "pause"
 
 
 @pytest.mark.parametrize(
@@ -95,12 +107,17 @@ async def test_invalid_ticket_action_is_refused_and_changes_nothing(
     db: Database, ticket: str, actions: list[TicketAct], message: str
 ) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
-    for action in actions[:-1]:
-        await tickets.apply_act(db, "ann", ticket, action, "")
-    before = await tickets.list_tickets(db), await list_events(db, "T1")
+    *valid_actions, invalid_action = actions
+    for action in valid_actions:
+        await tickets.apply_act(db, "ann", ticket, action, text="")
+    tickets_before = await tickets.list_tickets(db)
+    events_before = await list_events(db, "T1")
+
     with pytest.raises(TicketError, match=message):
-        await tickets.apply_act(db, "ann", ticket, actions[-1], "")
-    assert (await tickets.list_tickets(db), await list_events(db, "T1")) == before
+        await tickets.apply_act(db, "ann", ticket, invalid_action, text="")
+
+    assert await tickets.list_tickets(db) == tickets_before
+    assert await list_events(db, "T1") == events_before
 
 
 async def test_most_similar_tickets_come_first(db: Database) -> None:
@@ -110,4 +127,4 @@ async def test_most_similar_tickets_come_first(db: Database) -> None:
         replace(EXIT_SIGHTING, component="tikv3", symptom="silent"),
     ):
         await tickets.record_incident(db, "ann", other)
-    assert [t.id for t in await tickets.find_similar_tickets(db, "lab/1", "tikv1", "exited")] == ["T2", "T1"]
+    assert [ticket.id for ticket in await tickets.find_similar_tickets(db, "lab/1", "tikv1", "exited")] == ["T2", "T1"]

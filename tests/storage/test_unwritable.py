@@ -1,4 +1,7 @@
-"""Test a journal that cannot be written: its rows can still be read, and it does not count as damaged."""
+"""Test a journal that cannot be written: its rows can still be read, and it does not count as damaged.
+
+`small_disk` is a file system that tests can fill or make read-only.
+"""
 
 from __future__ import annotations
 
@@ -37,14 +40,14 @@ async def add_to_wal(folder: Path, id_: str) -> None:
 
 def map_files(folder: Path) -> dict[str, int]:
     """Map the files to their inode numbers, without those that SQLite keeps beside the database."""
-    return {p.name: p.stat().st_ino for p in folder.iterdir() if not p.name.endswith(("-shm", "-wal"))}
+    return {path.name: path.stat().st_ino for path in folder.iterdir() if not path.name.endswith(("-shm", "-wal"))}
 
 
 async def open_unwritable(folder: Path, *ids: str, repair: bool = True) -> Database:
     """Open a journal that cannot be written; check that all its rows are there and that nothing can be begun."""
     before = map_files(folder)
     db = await Database.open_in(folder, repair=repair)
-    assert sorted(i.id for i in await Journal(db, "lab/1").list_live()) == sorted(ids)
+    assert sorted(injection.id for injection in await Journal(db, "lab/1").list_live()) == sorted(ids)
     assert await list_unacknowledged_damages(db) == []
     with pytest.raises(StorageError):
         await Journal(db, "lab/1").begin(build_injection("new"))
@@ -60,11 +63,13 @@ async def test_full_disk_is_not_treated_as_corruption(small_disk: SmallDisk, rep
     db = await open_unwritable(small_disk.folder, "a", "b", repair=repair)
     assert "the disk is full" in db.unwritable
     assert not await db.attach()
+
     small_disk.free()
     assert await db.attach()
     assert db.unwritable == ""
+
     await Journal(db, "lab/1").begin(build_injection("new"))
-    assert sorted(i.id for i in await Journal(db, "lab/1").list_live()) == ["a", "b", "new"]
+    assert sorted(injection.id for injection in await Journal(db, "lab/1").list_live()) == ["a", "b", "new"]
     await db.close()
 
 
@@ -74,7 +79,8 @@ async def test_disk_that_fills_later_keeps_the_journal_readable(small_disk: Smal
     await journal.begin(build_injection("a"))
     small_disk.fill()
     assert "the disk is full" in db.unwritable, "new faults are refused even if the WAL has room"
-    assert [i.id for i in await journal.list_live()] == ["a"]
+    assert [injection.id for injection in await journal.list_live()] == ["a"]
+
     small_disk.free()
     assert db.unwritable == ""
     await db.close()
@@ -103,6 +109,7 @@ async def test_locked_journal_can_still_be_read(tmp_path: Path, monkeypatch: pyt
     hanging.execute("PRAGMA locking_mode=EXCLUSIVE")
     hanging.execute("BEGIN EXCLUSIVE")
     db = await open_unwritable(tmp_path, "a")
+
     assert "locked" in db.unwritable
     hanging.close()
     assert await db.attach()
@@ -120,9 +127,12 @@ async def test_revert_result_is_kept_until_it_can_be_written(small_disk: SmallDi
     (live,) = await journal.list_live()
     with pytest.raises(StorageError, match="the disk is full"):
         await journal.end(live, InjectionEvent.RECOVERED, "put back")
-    assert (await journal.list_live(), journal.has_pending_writes) == ([], True)
+    assert await journal.list_live() == []
+    assert journal.has_pending_writes is True
+
     small_disk.free()
     assert await db.attach()
+
     await journal.write_pending()
     assert not journal.has_pending_writes
     assert await Journal(db, "lab/1").list_live() == []
