@@ -24,9 +24,9 @@ PD_KINDS = {kind.spec.kind: kind for kind in (*CONTROL_PLANE_KINDS, *PLACEMENT_K
 SIMULATED_FAULTS = (ACT_BY_NAME.keys() & FAULTS) | PD_KINDS.keys()
 
 
-def count_zones(word: str) -> int:
+def count_zones(fault: str) -> int:
     """Return the zones that a fault needs: a store has a label only in a zone."""
-    return 3 if word == FaultType.MISSING_LABEL else 0
+    return 3 if fault == FaultType.MISSING_LABEL else 0
 
 
 async def keep_advancing(lab: WorldLab) -> None:
@@ -34,11 +34,11 @@ async def keep_advancing(lab: WorldLab) -> None:
         await asyncio.sleep(0.05)
 
 
-async def stage_fault(lab: WorldLab, word: str, names: tuple[str, ...]) -> Callable[[], Awaitable[None]]:
+async def stage_fault(lab: WorldLab, fault: str, names: tuple[str, ...]) -> Callable[[], Awaitable[None]]:
     """Apply the real kind of a fault of PD, or the act of any other fault. Return its revert."""
-    if word == FaultType.LEADER_TRANSFER:
+    if fault == FaultType.LEADER_TRANSFER:
         names = (lab.world.pd.elections.leader,)
-    if kind := PD_KINDS.get(word):
+    if kind := PD_KINDS.get(fault):
         instances = await lab.list_instances()
         (target,) = (each for each in instances if each.service in names)
         params = {param.name: param.default for param in kind.spec.params}
@@ -46,7 +46,7 @@ async def stage_fault(lab: WorldLab, word: str, names: tuple[str, ...]) -> Calla
         await kind.apply(lab, undo)
         return partial(kind.revert, lab, undo)
     world = lab.advance_world()
-    undo_act = ACT_BY_NAME[word](world, [world.find_container(name) for name in names], 1.0)
+    undo_act = ACT_BY_NAME[fault](world, [world.find_container(name) for name in names], 1.0)
 
     async def revert() -> None:
         undo_act()

@@ -43,9 +43,12 @@ def test_checker_agrees_with_brute_force(tmp_path: Path) -> None:
         history = read_events(generate_case(seed, size=8), tmp_path)
         analysis = history.evaluate()
         verdicts[analysis.verdict] += 1
-        assert (analysis.verdict is not Verdict.VIOLATED) == has_order(history.operations), seed
-        assert not analysis.evidence or not has_order(analysis.evidence), seed
-    assert min(verdicts[Verdict.VALID], verdicts[Verdict.VIOLATED]) > 200
+        is_linearizable = has_order(history.operations)
+        assert (analysis.verdict is not Verdict.VIOLATED) == is_linearizable, seed
+        if analysis.evidence:
+            assert not has_order(analysis.evidence), seed
+
+    assert min(verdicts[Verdict.VALID], verdicts[Verdict.VIOLATED]) > 200  # Both verdicts are well covered.
     assert not verdicts[Verdict.UNKNOWN]
 
 
@@ -55,28 +58,37 @@ def test_checker_agrees_with_porcupine(tmp_path: Path) -> None:
         pytest.skip("Porcupine needs Go and its module")
     cases = [generate_case(seed, size=40) for seed in range(2000)]
     text = "".join(format_lines(events) + END_OF_HISTORY for events in cases)
+
     answers = subprocess.run([porcupine], input=text, capture_output=True, text=True, check=True).stdout.split()
+
     for seed, (events, answer) in enumerate(zip(cases, answers, strict=True)):
         analysis = read_events(events, tmp_path).evaluate()
         expected = (Verdict.VALID, Verdict.NOT_TESTED) if answer == "true" else (Verdict.VIOLATED,)
         assert analysis.verdict in expected, seed
         assert len(analysis.evidence) <= 8, seed
+
     assert min(Counter(answers).values()) > 600
 
 
 def build_operations(*rows: tuple[str, Any] | tuple[str, Any, OperationOutcome]) -> list[Operation]:
     """Turn (function, value, outcome=DONE) rows into sequential operations. Client N starts at second N."""
-    return [Operation(n, row[0], row[1], (*row, DONE)[2], n, n + 0.5) for n, row in enumerate(rows, 1)]
+
+    def build_operation(client: int, function: str, value: Any, outcome: OperationOutcome = DONE) -> Operation:
+        return Operation(client, function, value, outcome, began=client, ended=client + 0.5)
+
+    return [build_operation(client, *row) for client, row in enumerate(rows, 1)]
 
 
 def test_stale_read_is_shrunk_to_three_operations_and_explained() -> None:
-    noise = [Operation(0, "write", 100 + n, DONE, n / 10, n / 10 + 0.05) for n in range(100)]
+    noise = [Operation(0, "write", 100 + n, DONE, began=n / 10, ended=n / 10 + 0.05) for n in range(100)]
     evidence = (
         Operation(1, "write", 41, DONE, began=11.0, ended=11.1),
         Operation(2, "write", 44, DONE, began=11.8, ended=11.9),
         Operation(3, "read", 41, DONE, began=12.4, ended=12.5, node="tikv2"),
     )
+
     analysis = check_history([*noise, *evidence, Operation(4, "read", 44, DONE, began=13, ended=14)], Model.REGISTER)
+
     assert analysis.evidence == evidence
     assert analysis.reason == (
         "Client 3 read 41 from tikv2 at 12.4s, although the write of 44 was acknowledged at 11.9s."
@@ -119,12 +131,16 @@ def test_indeterminate_write_may_apply_late_and_no_reads_is_not_tested(rows: lis
 
 
 def test_search_budget_applies_only_to_repeated_values(tmp_path: Path) -> None:
-    # `values=0` makes every value unique.
-    repeated, unique = (
-        read_events(generate_events(Random(1), size=300, clients=5, values=n), tmp_path).operations for n in (3, 0)
-    )
+    def generate_operations(values: int) -> list[Operation]:
+        return read_events(generate_events(Random(1), size=300, clients=5, values=values), tmp_path).operations
+
+    repeated = generate_operations(values=3)
+    unique = generate_operations(values=0)  # 0 makes every value unique.
+
     assert check_history(repeated, Model.REGISTER).verdict is Verdict.VALID
     assert check_history(repeated, Model.REGISTER, budget=500).verdict is Verdict.UNKNOWN
     assert check_history(unique, Model.REGISTER, budget=0).verdict is Verdict.VALID
+
+    # A violation on another key is found even if the budget runs out.
     lost = [Operation(1, "read", 5, DONE, began=0, ended=1, key="other")]
     assert check_history([*repeated, *lost], Model.REGISTER, budget=500).verdict is Verdict.VIOLATED

@@ -1,11 +1,15 @@
-"""Test `history check` with Jepsen formats, common file encodings and invalid files."""
+"""Test `history check` with Jepsen formats, common file encodings and invalid files.
+
+Events are written as (process, type, function, value) rows. An operation has an invocation and a completion event.
+"""
 
 from __future__ import annotations
 
 import gzip
 import json
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -41,14 +45,19 @@ EDN = """{:process 0, :type :invoke, :f :write, :value 1}
 """
 
 
+class Result(NamedTuple):
+    code: int
+    output: str
+
+
 @pytest.fixture
 def check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Any:
     """Return a function that runs `history check` on file content, and returns the exit code and output."""
 
-    def run(content: str | bytes, *options: str) -> tuple[int, str]:
+    def run(content: str | bytes, *options: str) -> Result:
         (tmp_path / "h.json").write_bytes(content.encode() if isinstance(content, str) else content)
         code = run_command(["history", "check", str(tmp_path / "h.json"), *options])
-        return code, "".join(capsys.readouterr())
+        return Result(code, "".join(capsys.readouterr()))
 
     return run
 
@@ -56,27 +65,33 @@ def check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Any:
 @pytest.mark.parametrize(
     "content",
     [
-        LINES,
-        LINES.rstrip(),
-        json.dumps(STALE_READ),
-        json.dumps(STALE_READ, indent=2),
-        "\ufeff" + LINES.replace("\n", "\r\n\r\n"),
-        LINES.encode("utf-16"),
-        gzip.compress(LINES.encode(), mtime=0),
-        format_lines(e | {"type": f":{e['type']}", "f": f":{e['f']}"} for e in STALE_READ),
-        EDN,
-        f"; saved\n({EDN}) ; the end",
-        "[" + EDN.replace("{", "#jepsen.history.Op{") + "]",
+        pytest.param(LINES, id="JSON lines"),
+        pytest.param(LINES.rstrip(), id="no final newline"),
+        pytest.param(json.dumps(STALE_READ), id="JSON list"),
+        pytest.param(json.dumps(STALE_READ, indent=2), id="indented JSON"),
+        pytest.param("\ufeff" + LINES.replace("\n", "\r\n\r\n"), id="BOM and CRLF"),
+        pytest.param(LINES.encode("utf-16"), id="UTF-16"),
+        pytest.param(gzip.compress(LINES.encode(), mtime=0), id="gzip"),
+        pytest.param(
+            format_lines(event | {"type": f":{event['type']}", "f": f":{event['f']}"} for event in STALE_READ),
+            id="keywords in JSON",
+        ),
+        pytest.param(EDN, id="EDN"),
+        pytest.param(f"; saved\n({EDN}) ; the end", id="EDN list with comments"),
+        pytest.param("[" + EDN.replace("{", "#jepsen.history.Op{") + "]", id="tagged EDN records"),
     ],
-    ids=range(11),
 )
 def test_every_form_of_a_file_gets_the_same_verdict(check: Any, content: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history_text, "BLOCK_LENGTH", 7)
     monkeypatch.setattr(history_text, "HEAD_LENGTH", 50)
+
     code, output = check(content, "--json")
-    answer = json.loads(output)
-    assert (code, answer["verdict"], answer["checked"]) == (VIOLATED, "violated", 3)
-    assert [each["began"]["event"] for each in answer["evidence"]] == [1, 3, 5]
+
+    report = json.loads(output)
+    assert code == VIOLATED
+    assert report["verdict"] == "violated"
+    assert report["checked"] == 3
+    assert [operation["began"]["event"] for operation in report["evidence"]] == [1, 3, 5]
 
 
 def build_keyed(key: int, *rows: tuple[Any, ...]) -> list[tuple[Any, ...]]:
@@ -85,31 +100,59 @@ def build_keyed(key: int, *rows: tuple[Any, ...]) -> list[tuple[Any, ...]]:
 
 
 ADD_1 = (0, "invoke", "add", 1), (0, "ok", "add", 1)
-READ_SET = (1, "invoke", "read", None)
+INVOKE_WRITE_1 = (0, "invoke", "write", 1)
+INVOKE_READ = (1, "invoke", "read", None)
 READ_NOTHING = (1, "invoke", "read", None), (1, "ok", "read", None)
 
 
 @pytest.mark.parametrize(
-    ("rows", "model", "code"),
+    ("rows", "code"),
     [
-        ([("nemesis", "info", "start", "cut"), *WRITE_1, (-1, "info", "stop", None), *READ_1], "register", VALID),
-        ([WRITE_1[0], *READ_1], "register", VALID),
-        ([WRITE_1[0], (0, "info", "write", "timed-out"), *READ_NOTHING, *READ_1], "register", VALID),
-        ([WRITE_1[0], (0, "fail", "write", 1), *READ_1], "register", VIOLATED),
-        ([(0, "invoke", "write", True), (0, "ok", "write", True), *READ_1], "register", VIOLATED),
-        ([*build_keyed(1, *WRITE_1), *build_keyed(2, *READ_NOTHING), *build_keyed(1, *READ_1)], "register", VALID),
-        ([*build_keyed(1, *WRITE_1), *build_keyed(2, *READ_1)], "register", VIOLATED),
-        ([*build_keyed(1, *WRITE_1), READ_1[0], (1, "ok", "read", [2, None])], "register", VALID),
-        ([(*row, t) for row, t in zip((*READ_1, *WRITE_1), (30, 40, 10, 20), strict=True)], "register", VALID),
-        ([], "register", NOT_TESTED),
-        ([*ADD_1, READ_SET, (1, "ok", "read", [1])], "set", VALID),
-        ([*ADD_1, READ_SET, (1, "ok", "read", [])], "set", VIOLATED),
-        ([*build_keyed(1, *ADD_1, READ_SET, (1, "ok", "read", [1]))], "set", VALID),
-        (ADD_1, "set", NOT_TESTED),
+        pytest.param(
+            [("nemesis", "info", "start", "cut"), *WRITE_1, (-1, "info", "stop", None), *READ_1],
+            VALID,
+            id="nemesis events",
+        ),
+        pytest.param([INVOKE_WRITE_1, *READ_1], VALID, id="unfinished write is read"),
+        pytest.param(
+            [INVOKE_WRITE_1, (0, "info", "write", "timed-out"), *READ_NOTHING, *READ_1],
+            VALID,
+            id="timed-out write applies late",
+        ),
+        pytest.param([INVOKE_WRITE_1, (0, "fail", "write", 1), *READ_1], VIOLATED, id="failed write is read"),
+        pytest.param([(0, "invoke", "write", True), (0, "ok", "write", True), *READ_1], VIOLATED, id="true is not 1"),
+        pytest.param(
+            [*build_keyed(1, *WRITE_1), *build_keyed(2, *READ_NOTHING), *build_keyed(1, *READ_1)],
+            VALID,
+            id="independent keys",
+        ),
+        pytest.param([*build_keyed(1, *WRITE_1), *build_keyed(2, *READ_1)], VIOLATED, id="value of another key"),
+        pytest.param(
+            [*build_keyed(1, *WRITE_1), INVOKE_READ, (1, "ok", "read", [2, None])], VALID, id="key only in completion"
+        ),
+        pytest.param(
+            [(*row, t) for row, t in zip((*READ_1, *WRITE_1), (30, 40, 10, 20), strict=True)],
+            VALID,
+            id="times override file order",
+        ),
+        pytest.param([], NOT_TESTED, id="no events"),
     ],
 )
-def test_jepsen_history_formats_get_their_verdicts(check: Any, rows: Any, model: str, code: int) -> None:
-    assert check(json.dumps(build_events(*rows)), "--model", model)[0] == code
+def test_jepsen_register_history_gets_its_verdict(check: Any, rows: Any, code: int) -> None:
+    assert check(json.dumps(build_events(*rows)), "--model", "register").code == code
+
+
+@pytest.mark.parametrize(
+    ("rows", "code"),
+    [
+        pytest.param([*ADD_1, INVOKE_READ, (1, "ok", "read", [1])], VALID, id="element is read"),
+        pytest.param([*ADD_1, INVOKE_READ, (1, "ok", "read", [])], VIOLATED, id="element is lost"),
+        pytest.param(build_keyed(1, *ADD_1, INVOKE_READ, (1, "ok", "read", [1])), VALID, id="with a key"),
+        pytest.param(ADD_1, NOT_TESTED, id="never read"),
+    ],
+)
+def test_jepsen_set_history_gets_its_verdict(check: Any, rows: Any, code: int) -> None:
+    assert check(json.dumps(build_events(*rows)), "--model", "set").code == code
 
 
 @pytest.mark.parametrize(
@@ -143,7 +186,7 @@ def test_jepsen_history_formats_get_their_verdicts(check: Any, rows: Any, model:
 def test_unreadable_history_is_a_one_line_error(
     check: Any, content: Any, cause: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(history_parser, "HISTORY_FILE", Cap(1_000_000, 10))
+    monkeypatch.setattr(history_parser, "HISTORY_FILE", Cap(most_bytes=1_000_000, most_items=10))
     code, output = check(content)
     assert code == BAD_INPUT
     assert cause in output
@@ -151,38 +194,35 @@ def test_unreadable_history_is_a_one_line_error(
 
 
 def test_run_directory_resolves_to_its_history_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    def check_folder() -> tuple[int, str]:
-        return run_command(["history", "check", str(tmp_path)]), capsys.readouterr().err
+    def check_directory() -> Result:
+        return Result(run_command(["history", "check", str(tmp_path)]), capsys.readouterr().err)
 
-    assert "no history.edn" in check_folder()[1]
+    assert "no history.edn" in check_directory().output
+
     (tmp_path / "history-1.jsonl").write_text(LINES)
-    assert check_folder() == (VIOLATED, f"checking {tmp_path}/history-1.jsonl\n")
+    assert check_directory() == (VIOLATED, f"checking {tmp_path}/history-1.jsonl\n")
+
     (tmp_path / "history-2.jsonl").write_text(LINES)
-    assert "history-1.jsonl, history-2.jsonl; specify one" in check_folder()[1]
+    assert "history-1.jsonl, history-2.jsonl; specify one" in check_directory().output
+
     (tmp_path / "history.edn").write_text(EDN)
-    assert check_folder() == (VIOLATED, f"checking {tmp_path}/history.edn\n")
+    assert check_directory() == (VIOLATED, f"checking {tmp_path}/history.edn\n")
 
 
 def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check: Any, tmp_path: Path) -> None:
+    by_client_3 = partial(Operation, 3, key="r1")
+    operations = [
+        by_client_3("write", 40, OperationOutcome.UNKNOWN, began=1.0, ended=2.0),
+        by_client_3("write", 41, OperationOutcome.DONE, began=11.8, ended=11.9),
+        by_client_3("cas", (7, 8), OperationOutcome.NOT_DONE, began=12.4, ended=12.5, node="tikv2", found=(None,)),
+    ]
     with HistoryWriter(tmp_path / "own.jsonl") as writer:
-        for operation in (
-            Operation(3, "write", 40, OperationOutcome.UNKNOWN, began=1.0, ended=2.0, key="r1"),
-            Operation(3, "write", 41, OperationOutcome.DONE, began=11.8, ended=11.9, key="r1"),
-            Operation(
-                3,
-                "cas",
-                (7, 8),
-                OperationOutcome.NOT_DONE,
-                began=12.4,
-                ended=12.5,
-                key="r1",
-                node="tikv2",
-                found=(None,),
-            ),
-        ):
+        for operation in operations:
             writer.add_invocation(operation)
             writer.add_completion(operation)
+
     code, output = check((tmp_path / "own.jsonl").read_bytes())
+
     assert code == VIOLATED
     assert output.splitlines()[:2] == [
         "violated: 2 operations checked, 1 write got no response",
@@ -197,10 +237,13 @@ def test_clojure_output_beside_the_operations_is_skipped(check: Any) -> None:
      b", :at [clojure.lang.AFn$1 run "AFn.java" 22]}, :on #object[java.net.Socket 0x1f "S[a=/1]"], #_ :gone
      :more [#inst "2024-01-01" ##Inf 1/2 -1.5E-3 2.5M #"\d+" #'a/b #:x{:y 1} #_ 7]}
     """
-    assert check(nemesis + EDN)[0] == VIOLATED
+    assert check(nemesis + EDN).code == VIOLATED
+
+
+def test_edn_bank_balances_are_parsed(check: Any) -> None:
     bank = "{:process 0 :type :invoke :f :read}{:process 0 :type :ok :f :read :value {0 5, 1 5M}}"
-    assert check(bank * 2, "--model", "bank")[0] == VALID
-    assert check(bank + bank.replace("5M", "nil"), "--model", "bank")[0] == VIOLATED
+    assert check(bank * 2, "--model", "bank").code == VALID
+    assert check(bank + bank.replace("5M", "nil"), "--model", "bank").code == VIOLATED
 
 
 def call(function: str, invoked: Any, returned: Any = ..., outcome: str = "ok") -> list[tuple[Any, ...]]:
@@ -217,22 +260,23 @@ BALANCES = read({"0": 5, "1": 5})
 FROM_ZERO = [*read(0), *call("cas", [0, 3]), *read(3)]
 # Each case has the events, command options, exit code and a part of the output.
 CASES = {
+    # Workloads that the selected model cannot check
     "long fork": ([*call("write", [["w", 0, 1]]), *read([["r", 0, 1]])], "", BAD_INPUT, "transaction steps"),
-    "sequential": ([*call("write", 0), *call("read", 0, [0, ["0_0"]])], "", BAD_INPUT, "with an argument"),
+    "sequential": ([*call("write", 0), *call("read", 0, returned=[0, ["0_0"]])], "", BAD_INPUT, "with an argument"),
     "versions": (
-        [*call("write", [None, 3], [1, 3]), *read([1, 3])],
+        [*call("write", [None, 3], returned=[1, 3]), *read([1, 3])],
         "",
         BAD_INPUT,
         "different invocation and completion values",
     ),
     "dirty read": (
-        [*call("write", 1), *call("write", 2), *call("read", 1), *call("read", 3, 3, "fail")],
+        [*call("write", 1), *call("write", 2), *call("read", 1), *call("read", 3, returned=3, outcome="fail")],
         "",
         BAD_INPUT,
         "argument",
     ),
     "comments": (
-        [*call("write", [1, 7]), *call("read", [1, None], [1, [7]])],
+        [*call("write", [1, 7]), *call("read", [1, None], returned=[1, [7]])],
         "",
         BAD_INPUT,
         "every read returns a list",
@@ -253,11 +297,12 @@ CASES = {
     "balances": (BALANCES, "", BAD_INPUT, "--model bank"),
     "counter": ([*call("add", 1), *read(1)], "--model set", BAD_INPUT, "must return a list"),
     "unnamed add": (
-        [*call("add", None, 1), *call("add", None, None, "info"), *read([1, 2])],
+        [*call("add", None, returned=1), *call("add", None, returned=None, outcome="info"), *read([1, 2])],
         "--model set",
         BAD_INPUT,
         "both unknown",
     ),
+    # Registers
     "one damaged read": ([*call("write", 1), *read(1), *read([1])], "", VIOLATED, "no client wrote it"),
     "invented value": ([*call("write", 1), *read(9)], "", VIOLATED, "no client wrote it.\n"),
     "first value": (FROM_ZERO, "", BAD_INPUT, "--initial 0"),
@@ -267,6 +312,7 @@ CASES = {
     "first value or a read of the future": ([*FROM_ZERO, *call("write", 0)], "", VIOLATED, "--initial 0"),
     "first value is no JSON": (FROM_ZERO, "--initial zero", BAD_INPUT, "is not valid JSON"),
     "register read early": ([*read(None), *call("write", 1), *call("write", 2)], "", NOT_TESTED, "after 2 of 2"),
+    # Sets
     "set read early": (
         [*call("add", 1), *read([1]), *call("add", 2)],
         "--model set",
@@ -276,6 +322,7 @@ CASES = {
     "duplicate": ([*call("add", 1), *read([1, 1])], "--model set", VIOLATED, "1 2 times"),
     "added twice": ([*call("add", 1), *call("add", 1), *read([1, 1])], "--model set", VALID, "valid"),
     "damaged set": ([*call("add", 1), *read([1]), *read(1)], "--model set", VIOLATED, "a set must be a list"),
+    # Banks
     "bank read early": ([*BALANCES, *BALANCES, *TRANSFER], "--model bank", NOT_TESTED, "after 1 of 1"),
     "bank read once": ([*TRANSFER, *BALANCES], "--model bank", NOT_TESTED, "only once"),
     "no balance": ([*read({"0": 10, "1": None}), *BALANCES], "--model bank", VIOLATED, "read nothing in account 1"),
@@ -287,8 +334,12 @@ CASES = {
 
 @pytest.mark.parametrize("name", CASES)
 def test_history_check_verdicts_and_exit_codes(check: Any, name: str) -> None:
-    rows, options, expected_code, words = CASES[name]
-    code, output = check(json.dumps(build_events(*rows)), *options.split())
-    assert code == expected_code, output
-    assert words in output
-    assert check(json.dumps(build_events(*rows)), "--json", *options.split())[0] == expected_code
+    rows, options, expected_code, message = CASES[name]
+    content = json.dumps(build_events(*rows))
+
+    as_text = check(content, *options.split())
+    as_json = check(content, "--json", *options.split())
+
+    assert as_text.code == expected_code, as_text.output
+    assert message in as_text.output
+    assert as_json.code == expected_code

@@ -31,7 +31,7 @@ Check = Callable[..., CheckState]
 
 
 @pytest.fixture
-def check(tmp_path: Path) -> Check:
+def run_check(tmp_path: Path) -> Check:
     """Return a function that runs one fault under a slow check with all oracles."""
 
     async def scenario(fault: str, target: str, spec: ClusterSpec, *, reverts: bool, concludes: bool) -> CheckState:
@@ -45,20 +45,25 @@ def check(tmp_path: Path) -> Check:
         states = recorder.follow_states()
         while (await anext(states)).analysis.checked < 20:
             continue
+
         names = (world.pd.elections.leader,) if target == "pd-leader" else TARGETS_BY_ACT.get(fault, ("tikv1",))
         revert = await stage_fault(lab, fault, names)
         await asyncio.sleep(FAULT_S)
         if reverts:
             await revert()
         await asyncio.sleep(2)
+
         if concludes:
             recorder.send_line(CONCLUDE_LINE)
         recorder.stop()
-        last = [state async for state in states][-1]
+        final_state = [state async for state in states][-1]
         ticking.cancel()
         await db.close()
-        assert (last.phase, last.error, world.raw.committed) == (CheckPhase.ENDED, "", {})
-        return last
+
+        assert final_state.phase == CheckPhase.ENDED
+        assert final_state.error == ""
+        assert world.raw.committed == {}
+        return final_state
 
     def run(
         fault: str, target: str = "", *, reverts: bool = True, concludes: bool = True, **spec: object
@@ -70,21 +75,21 @@ def check(tmp_path: Path) -> Check:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", ["kill", *sorted(SIMULATED_FAULTS - {"kill"})])
-def test_faults_cause_no_false_positives(check: Check, fault: str) -> None:
-    results = check(fault, zones=count_zones(fault)).oracles
+def test_faults_cause_no_false_positives(run_check: Check, fault: str) -> None:
+    results = run_check(fault, zones=count_zones(fault)).oracles
     assert {result.oracle: result.violations for result in results} == dict.fromkeys(Oracle, 0), results
 
 
 @pytest.mark.thorough
-def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> None:
-    result = check(FaultType.KILL, "pd-leader").oracles[0]
+def test_timestamps_are_followed_across_a_change_of_the_leader(run_check: Check) -> None:
+    result = run_check(FaultType.KILL, "pd-leader").oracles[0]
     assert result.violations == 0
     assert " and pd" in result.message  # The message names two PD members.
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("bug", "target", "oracle", "words"),
+    ("bug", "target", "oracle", "message"),
     [
         (PlantedBug.LOST_ROW, "tikv1", Oracle.REPLICAS, "hold 50 keys with the checksum"),
         (PlantedBug.STALE_FOLLOWER, "tikv1", Oracle.FOLLOWER_READS, "had acknowledged its write"),
@@ -93,25 +98,26 @@ def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> 
     ],
 )
 def test_a_planted_bug_is_found_by_its_oracle_alone(
-    check: Check, bug: PlantedBug, target: str, oracle: Oracle, words: str
+    run_check: Check, bug: PlantedBug, target: str, oracle: Oracle, message: str
 ) -> None:
-    state = check(FaultType.KILL, target, bug=bug, regions=36 if oracle is Oracle.SETTLED else 6)
-    (found,) = (result for result in state.oracles if result.violations != 0)
-    assert (found.oracle, bool(found.violations)) == (oracle, True)
-    assert words in found.message
+    state = run_check(FaultType.KILL, target, bug=bug, regions=36 if oracle is Oracle.SETTLED else 6)
+    (violated,) = (result for result in state.oracles if result.violations != 0)
+    assert violated.oracle == oracle
+    assert violated.violations
+    assert message in violated.message
     assert state.analysis.verdict is Verdict.VALID
 
 
 @pytest.mark.thorough
-def test_absent_store_leaves_the_cluster_unsettled_and_its_replicas_untested(check: Check) -> None:
-    results = {result.oracle: result for result in check(FaultType.KILL, reverts=False).oracles}
+def test_absent_store_leaves_the_cluster_unsettled_and_its_replicas_untested(run_check: Check) -> None:
+    results = {result.oracle: result for result in run_check(FaultType.KILL, reverts=False).oracles}
     assert "regions with a lagging replica" in results[Oracle.SETTLED].message
     assert results[Oracle.REPLICAS].violations is None
 
 
 @pytest.mark.thorough
-def test_orphaned_check_removes_keys_and_skips_oracles(check: Check) -> None:
-    assert check("nothing", concludes=False).oracles == ()
+def test_orphaned_check_removes_keys_and_skips_oracles(run_check: Check) -> None:
+    assert run_check("nothing", concludes=False).oracles == ()
 
 
 async def test_only_pd_leader_serves_timestamps() -> None:
@@ -127,7 +133,10 @@ async def test_only_pd_leader_serves_timestamps() -> None:
         client = TimestampClient(find_endpoint)
         cluster_id = pd.id
         try:
-            assert await client.fetch_timestamp(leader, cluster_id) < await client.fetch_timestamp(leader, cluster_id)
+            first = await client.fetch_timestamp(leader, cluster_id)
+            second = await client.fetch_timestamp(leader, cluster_id)
+            assert first < second
+
             with pytest.raises(PlatformError, match="not leader"):
                 await client.fetch_timestamp(follower, cluster_id)
         finally:

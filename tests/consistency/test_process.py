@@ -29,7 +29,7 @@ from .stored_state import count_keys, list_journal
 pytestmark = pytest.mark.thorough
 
 
-def list_done_events(history: Path) -> list[dict[str, Any]]:
+def list_completed_events(history: Path) -> list[dict[str, Any]]:
     events = (json.loads(line) for path in history.iterdir() for line in path.read_text().splitlines())
     return [event for event in events if event["type"] == "ok" or "found" in event]
 
@@ -50,19 +50,23 @@ async def test_check_reaches_tls_pods_and_leaves_no_key(
             state = await check.stop()
         finally:
             await session.close("the test is over")
+
         assert state is not None
-        assert (state.analysis.verdict, state.error, count_keys(server)) == (Verdict.VALID, "", 0)
-    done = list_done_events(Path(state.history))
-    assert len(done) == state.analysis.checked
-    assert {event["node"] for event in done} == {"tikv0", "tikv1", "tikv2"}
+        assert state.analysis.verdict == Verdict.VALID
+        assert state.error == ""
+        assert count_keys(server) == 0
+
+    completed = list_completed_events(Path(state.history))
+    assert len(completed) == state.analysis.checked
+    assert {event["node"] for event in completed} == {"tikv0", "tikv1", "tikv2"}
 
 
 @pytest.mark.parametrize("is_recorder_killed", [False, True])
 def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool) -> None:
     """The recorder removes its keys when the console dies. If it dies too, `revert` does."""
     with SimServer(speed=5.0, warmup=30.0) as server:
-        words = ("history", "record", "--docker-host", server.addresses.docker_host)
-        with subprocess.Popen([sys.executable, "-m", "console", *words], cwd=ROOT) as console:
+        arguments = ("history", "record", "--docker-host", server.addresses.docker_host)
+        with subprocess.Popen([sys.executable, "-m", "console", *arguments], cwd=ROOT) as console:
             try:
                 wait_until(lambda: count_keys(server) > 10, "the first keys", TIMEOUT_S)
                 recorder = ProcessIdentity(*list_journal(tmp_path)[0])
@@ -70,12 +74,15 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
                     os.kill(recorder.pid, signal.SIGSTOP)  # Keep it from cleaning up when its console dies.
             finally:
                 console.kill()
+
         if is_recorder_killed:
             os.kill(recorder.pid, signal.SIGKILL)
         wait_until(lambda: not recorder.alive, "the end of the recorder", TIMEOUT_S)
+
         if is_recorder_killed:
             assert count_keys(server) > 10
             reverted = run_console("revert")
             assert reverted.returncode == 0
             assert "found leftover keys from consistency check" in reverted.stdout + reverted.stderr
-        assert (count_keys(server), list_journal(tmp_path)) == (0, [])
+        assert count_keys(server) == 0
+        assert list_journal(tmp_path) == []

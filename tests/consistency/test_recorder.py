@@ -6,7 +6,7 @@ import asyncio
 import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -43,14 +43,28 @@ from console.util.structs import replace
 
 from .staged_faults import FAULT_S, SIMULATED_FAULTS, TARGETS_BY_ACT, count_zones, keep_advancing, stage_fault
 
-Check = Callable[..., tuple[CheckState, World]]
+
+class CheckRun(NamedTuple):
+    state: CheckState
+    world: World
+
+
+Check = Callable[..., CheckRun]
+
+
+def list_check_leaders(world: World) -> list[int]:
+    """Return the leader's store ID for each region that lies within the check's key range."""
+    regions = world.raft.regions.values()
+    return [
+        region.leader for region in regions if region.start.startswith(b"chaos") and region.end.startswith(b"chaos")
+    ]
 
 
 @pytest.fixture
-def check(tmp_path: Path) -> Check:
+def run_check(tmp_path: Path) -> Check:
     """Return a function that runs one fault under a check, at a third of the default request rate."""
 
-    async def scenario(fault: str, is_stale: bool, spec: ClusterSpec) -> tuple[CheckState, World]:
+    async def scenario(fault: str, is_stale: bool, spec: ClusterSpec) -> CheckRun:
         world = World(spec)
         world.advance(SETTLE_S)
         lab = WorldLab(world, LoopClock(spec.epoch))
@@ -61,50 +75,54 @@ def check(tmp_path: Path) -> Check:
         states = recorder.follow_states()
         while (await anext(states)).analysis.checked < 2 * MIN_TESTED_OPERATIONS:
             continue
+
         revert = await stage_fault(lab, fault, TARGETS_BY_ACT.get(fault, ("tikv1",)))
         recorder.send_line(b"stale" if is_stale else b"fresh")
         await asyncio.sleep(FAULT_S)
         await revert()
         await asyncio.sleep(2)
+
         recorder.stop()
-        last = [state async for state in states][-1]
+        final_state = [state async for state in states][-1]
         ticking.cancel()
         await db.close()
-        assert (last.phase, last.error, world.raw.committed) == (CheckPhase.ENDED, "", {})
-        return last, world
+
+        assert final_state.phase == CheckPhase.ENDED
+        assert final_state.error == ""
+        assert world.raw.committed == {}
+        return CheckRun(final_state, world)
 
     return lambda fault, is_stale=False, **spec: run_in_virtual_time(scenario(fault, is_stale, ClusterSpec(**spec)))
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultType.ISOLATE_PEERS, *sorted(SIMULATED_FAULTS - {"isolate-peers"})])
-def test_faults_cause_no_false_positives(check: Check, fault: str) -> None:
-    analysis = check(fault, zones=count_zones(fault))[0].analysis
-    assert (analysis.verdict, analysis.reason) == (Verdict.VALID, "")
+def test_faults_cause_no_false_positives(run_check: Check, fault: str) -> None:
+    analysis = run_check(fault, zones=count_zones(fault)).state.analysis
+    assert analysis.verdict == Verdict.VALID
+    assert analysis.reason == ""
     assert analysis.checked > MIN_TESTED_OPERATIONS
 
 
 @pytest.mark.thorough
-def test_disks_that_all_skip_fsync_lose_writes(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disks_that_all_skip_fsync_lose_writes(run_check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(TARGETS_BY_ACT, FaultType.LYING_DISK, ("tikv0", "tikv1", "tikv2"))
-    assert check(FaultType.LYING_DISK)[0].analysis.verdict is Verdict.VIOLATED
+    assert run_check(FaultType.LYING_DISK).state.analysis.verdict is Verdict.VIOLATED
 
 
 @pytest.mark.thorough
-def test_partitioned_leader_leaves_writes_indeterminate_until_election(check: Check) -> None:
-    state, _ = check(FaultType.ISOLATE_PEERS)
+def test_partitioned_leader_leaves_writes_indeterminate_until_election(run_check: Check) -> None:
+    state, _ = run_check(FaultType.ISOLATE_PEERS)
     assert state.analysis.unknown > 0
     assert 8 < state.longest_gap_s < FAULT_S  # virtual seconds
 
 
 @pytest.mark.thorough
-def test_each_of_five_stores_leads_a_range(check: Check) -> None:
-    state, world = check("nothing", stores=5, regions=20)
-    check_regions = [
-        r for r in world.raft.regions.values() if r.start.startswith(b"chaos") and r.end.startswith(b"chaos")
-    ]
-    assert sorted(region.leader for region in check_regions) == sorted(world.stores)
-    assert (state.analysis.verdict, state.analysis.unknown) == (Verdict.VALID, 0)
+def test_each_of_five_stores_leads_a_range(run_check: Check) -> None:
+    state, world = run_check("nothing", stores=5, regions=20)
+    assert sorted(list_check_leaders(world)) == sorted(world.stores)
+    assert state.analysis.verdict == Verdict.VALID
+    assert state.analysis.unknown == 0
 
 
 @pytest.mark.thorough
@@ -117,8 +135,8 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
         (PlantedBug.DOUBLE_SWAP, "nothing", "only this swap"),
     ],
 )
-def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, fault: str, message: str) -> None:
-    analysis = check(fault, bug=bug)[0].analysis
+def test_a_planted_bug_is_found(run_check: Check, bug: PlantedBug, fault: str, message: str) -> None:
+    analysis = run_check(fault, bug=bug).state.analysis
     assert analysis.verdict is Verdict.VIOLATED
     assert message in analysis.reason
     assert 1 <= len(analysis.evidence) <= 5
@@ -136,15 +154,19 @@ def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
             assert region is not None
             former = region.leader
             await client.get(key)
+
+            # After a transfer, the first read is refused and the second reaches the new leader.
             lab.world.raft.transfer_leader(lab.world.raft.regions[region.id], max(region.peers))
             await asyncio.sleep(1)
-            assert [(await client.get(key)).outcome for _ in range(2)] == [
-                OperationOutcome.NOT_DONE,
-                OperationOutcome.DONE,
-            ]
+            assert (await client.get(key)).outcome is OperationOutcome.NOT_DONE
+            assert (await client.get(key)).outcome is OperationOutcome.DONE
+
+            # The former leader refuses a write, and is still remembered.
             region.leader = former
             assert (await client.put(key, b"1")).outcome is OperationOutcome.NOT_DONE
             assert client.find_former_leader(key) == former
+
+            # It refuses a read, and is forgotten.
             assert (await client.get(key, former)).outcome is OperationOutcome.NOT_DONE
             assert client.find_former_leader(key) is None
             await client.close()
@@ -153,8 +175,8 @@ def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
 
 
 @pytest.mark.thorough
-def test_stale_reads_are_caught(check: Check) -> None:
-    state, _ = check(FaultType.ISOLATE_PEERS, is_stale=True)
+def test_stale_reads_are_caught(run_check: Check) -> None:
+    state, _ = run_check(FaultType.ISOLATE_PEERS, is_stale=True)
     assert state.analysis.verdict is Verdict.VIOLATED
     assert state.analysis.evidence[-1].function == "read"
     assert state.violated_at == max(operation.ended for operation in state.analysis.evidence)
@@ -170,15 +192,20 @@ def test_check_traffic_opens_no_incident_but_violation_does() -> None:
             await session.consistency.start(CheckRequest())
             with pytest.raises(RefusedError, match="already running"):
                 await session.consistency.start(CheckRequest())
+
+            # The check's own traffic opens no incident.
             await asyncio.sleep(40)
             assert session.view().incidents == ()
             assert session.consistency.state is not None
             assert "-" not in "".join(lane for tick in session.consistency.state.ticks for lane in tick.lanes)
+
+            # Stale reads violate consistency, which does.
             assert session.consistency.set_stale_reads(on=True)
             assert await session.wait_until(lambda: bool(session.view().verdicts), 30)
             (verdict,) = session.view().verdicts.values()
             assert (verdict.fault, verdict.component) == (FaultType.INCONSISTENCY, "data")
-            assert (verdict.severity, "Clients" in verdict.narrative) == ("critical", False)
+            assert verdict.severity == "critical"
+            assert "Clients" not in verdict.narrative
 
     run_in_virtual_time(scenario())
 
@@ -203,6 +230,7 @@ def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> Non
             world = get_world_lab(session).world
             actor = session.resources.actor
             assert actor is not None
+
             if obstacle == "read-only":
                 actor.policy = replace(actor.policy, read_only="it was asked for")
             elif obstacle == "unknown load":
@@ -211,9 +239,13 @@ def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> Non
                 del world.find_container("tikv2").labels["chaos-console.allow"]
             elif obstacle.startswith("/"):
                 world.pd.registered[obstacle.encode()] = b"{}"
+
             with pytest.raises(RefusedError, match=re.escape(reason)):
                 await session.consistency.start(CheckRequest())
-            assert (len(world.raft.regions), world.raw.committed, session.consistency.state) == (spec.regions, {}, None)
+            assert len(world.raft.regions) == spec.regions
+            assert world.raw.committed == {}
+            assert session.consistency.state is None
+
             declared_raw = await session.consistency.preview(CheckRequest(is_raw=True))
             assert (declared_raw.refusal == "") is (obstacle == "unknown load")
 
@@ -222,9 +254,9 @@ def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> Non
 
 async def wait_for_leaders(session: Session, count: int) -> None:
     """Wait until exactly `count` stores lead the check's regions."""
-    raft = get_world_lab(session).world.raft
+    world = get_world_lab(session).world
     async with asyncio.timeout(30):
-        while len({r.leader for r in raft.regions.values() if r.start[:5] == r.end[:5] == b"chaos"}) != count:  # noqa: ASYNC110
+        while len(set(list_check_leaders(world))) != count:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
 
 
@@ -241,15 +273,20 @@ def test_fault_is_not_tested_unless_store_regains_leaders(monkeypatch: pytest.Mo
             await check.start(CheckRequest())
             if not may_lead:
                 monkeypatch.setattr(keys, "spread_leaders", decline)
+
+            # Move the check's leaders from tikv0 to tikv1, and give the check time to move them back.
             world = get_world_lab(session).world
-            first, second, _ = sorted(world.stores)
+            tikv0_id, tikv1_id, _ = sorted(world.stores)
             for region in world.raft.regions.values():
-                if region.leader == first and region.start.startswith(b"chaos"):
-                    world.raft.transfer_leader(region, second)
-            await wait_for_leaders(session, 2)
+                if region.leader == tikv0_id and region.start.startswith(b"chaos"):
+                    world.raft.transfer_leader(region, tikv1_id)
+            await wait_for_leaders(session, count=2)
             await asyncio.sleep(6)
             assert check.state.unled == (() if may_lead else ("tikv0",))
-            assert not isinstance(await session.operations.inject(InjectionRequest("pause", "tikv0")), Refusal)
+
+            # Pause tikv0 for 3s.
+            injection = await session.operations.inject(InjectionRequest("pause", "tikv0"))
+            assert not isinstance(injection, Refusal)
             await asyncio.sleep(3)
             await session.operations.revert_all("enough", disarm=False)
             return await check.stop()

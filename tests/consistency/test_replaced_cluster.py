@@ -62,21 +62,24 @@ def test_writer_stops_with_error_and_no_verdict(tmp_path: Path, monkeypatch: pyt
             while (await anext(states)).analysis.checked < 30:
                 continue
         else:
-            states = WorldLoad(
-                lab, db, LoadConfig(**asdict(build_check_config(lab, db)), rate=20, records=9)
-            ).follow_states()
+            config = LoadConfig(**asdict(build_check_config(lab, db)), rate=20, records=9)
+            states = WorldLoad(lab, db, config).follow_states()
             while (await anext(states)).phase is not LoadPhase.RUNNING:
                 continue
-        replace_cluster(lab)
-        last = [state async for state in states][-1]
-        assert (lab.world.raw.committed, await db.fetch_rows("SELECT 1 FROM check_keys")) == ({}, [])
-        await db.close()
-        return last
 
-    last = run_in_world(scenario)
-    assert last.error.startswith("the cluster was replaced")
-    assert last.error.count("replaced") == 1
-    assert writer == "load" or last.analysis.verdict is Verdict.NOT_TESTED
+        replace_cluster(lab)
+        final_state = [state async for state in states][-1]
+
+        assert lab.world.raw.committed == {}
+        assert await db.fetch_rows("SELECT 1 FROM check_keys") == []
+        await db.close()
+        return final_state
+
+    final_state = run_in_world(scenario)
+    assert final_state.error.startswith("the cluster was replaced")
+    assert final_state.error.count("replaced") == 1
+    if writer == "check":
+        assert final_state.analysis.verdict is Verdict.NOT_TESTED
 
 
 def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Path) -> None:
@@ -86,8 +89,11 @@ def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Pat
         await add_keys(db, config.lab, config.run, config.parts, config.cluster_id)
         replace_cluster(lab)
         lab.world.raw.committed[b"chaos-console-check.00.run.r1."] = b"1"
-        last = [state async for state in WorldRecorder(lab, db, config).follow_states()][-1]
-        assert (last.is_cluster_gone, len(lab.world.raw.committed)) == (True, 1)
+
+        final_state = [state async for state in WorldRecorder(lab, db, config).follow_states()][-1]
+
+        assert final_state.is_cluster_gone is True
+        assert len(lab.world.raw.committed) == 1
         assert not await db.fetch_rows("SELECT 1 FROM check_keys")
         await db.close()
 
@@ -113,8 +119,10 @@ def test_store_id_mismatch_detects_replacement_when_pd_is_unavailable(monkeypatc
         client = WorldRawClient(lab)
         client.bind(cluster)
         await client.read_region(b"key")
+
         replace_cluster(lab)
         monkeypatch.setattr(lab.pd, "members", list_no_members)
+
         assert (await client.put(b"key", b"1")).outcome is OperationOutcome.NOT_DONE
         with pytest.raises(ClusterReplacedError, match="rejects cluster ID"):
             cluster.raise_if_replaced()

@@ -59,11 +59,13 @@ def run_oracle(
 
 @pytest.mark.thorough
 def test_only_learners_on_tikv_count() -> None:
-    assert (run_oracle(tiflash_learners=1).violations, run_oracle(tikv_learners=1).violations) == (0, 1)
+    assert run_oracle(tiflash_learners=1).violations == 0
+    assert run_oracle(tikv_learners=1).violations == 1
 
 
 @pytest.mark.thorough
 def test_stalled_timestamp_is_not_measured_with_tidb() -> None:
     assert run_oracle(timestamp_advances=False).violations == 1
     result = run_oracle(timestamp_advances=False, through_sql=True)
-    assert (result.violations, "not measured" in result.message) == (0, True)
+    assert result.violations == 0
+    assert "not measured" in result.message

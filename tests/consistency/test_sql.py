@@ -38,11 +38,15 @@ TIDB = InstanceFacts(
 def test_check_always_uses_sql_when_tidb_is_present(tidb: InstanceFacts, is_registered: bool, refusal: str) -> None:
     async def scenario() -> None:
         lab = build_lab()
-        lab.world.pd.registered |= {b"/topology/tidb/tidb0:4000/info": b"{}"} if is_registered else {}
+        if is_registered:
+            lab.world.pd.registered[b"/topology/tidb/tidb0:4000/info"] = b"{}"
+
         ticking = asyncio.create_task(keep_advancing(lab))
         preview = await preview_check(lab, [*await lab.list_instances(), tidb], CheckRequest(is_raw=True))
         ticking.cancel()
-        assert (preview.through_sql, preview.refusal) == (True, refusal)
+
+        assert preview.through_sql is True
+        assert preview.refusal == refusal
 
     run_in_virtual_time(scenario())
 
@@ -54,11 +58,15 @@ def test_check_always_uses_sql_when_tidb_is_present(tidb: InstanceFacts, is_regi
 def test_endpoint_reaches_tidb_servers_that_the_platform_does_not_list(is_registered: bool, refusal: str) -> None:
     async def scenario() -> None:
         lab = build_lab()
-        lab.world.pd.registered |= {b"/topology/tidb/tidb0:4000/info": b"{}"} if is_registered else {}
+        if is_registered:
+            lab.world.pd.registered[b"/topology/tidb/tidb0:4000/info"] = b"{}"
+
         ticking = asyncio.create_task(keep_advancing(lab))
         preview = await preview_check(lab, await lab.list_instances(), CheckRequest(is_raw=True), "lb:4000")
         ticking.cancel()
-        assert (preview.through_sql, preview.refusal) == (True, refusal)
+
+        assert preview.through_sql is True
+        assert preview.refusal == refusal
         assert dict(preview.rows)["clients"].endswith("via lb:4000")
 
     run_in_virtual_time(scenario())

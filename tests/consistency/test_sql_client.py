@@ -1,6 +1,7 @@
 """The SQL client, the check and the built-in workload against a real MariaDB.
 
 PD is simulated, and an ordinary table replaces TiDB's list of servers. Region splits and stale reads require TiDB.
+The `lab` fixture is the simulated cluster, and `server` is the MariaDB server that poses as its TiDB.
 """
 
 from __future__ import annotations
@@ -46,6 +47,8 @@ SERVER_ID = "2bc87d9c-9500-43b4-95f0-43dbea2ad3d5"
 NO_SUCH_TABLE = "1146"
 CANNOT_CONNECT = "2003"
 CONNECTION_LOST = "2013"
+COMMIT_PACKET = b"\x07\0\0\0\x03COMMIT"  # the MySQL packet header, then COM_QUERY
+ROLLBACK_PACKET = b"\x09\0\0\0\x03ROLLBACK"
 RUN_ID = "a"
 DATABASE = format_database(RUN_ID)
 LONG_TIMEOUT_PROFILE = SqlProfile(connections=1, timeout_s=60.0)
@@ -174,15 +177,19 @@ def check_history(folder: Path, model: Model) -> Verdict:
 async def test_correct_database_passes_and_is_dropped(server: MariaDb, lab: SqlLab, tmp_path: Path) -> None:
     state = await run_check(lab, SqlSettings(address=server.address), tmp_path)
     verdicts = [check_history(tmp_path, model) for model in Model]
-    assert [state.analysis.verdict, *verdicts] == [Verdict.VALID] * 4
-    assert (state.error, lab.world.raw.committed, list_databases(server)) == ("", {}, [])
+
+    assert state.analysis.verdict is Verdict.VALID
+    assert verdicts == [Verdict.VALID] * 3  # one per model
+    assert state.error == ""
+    assert lab.world.raw.committed == {}
+    assert list_databases(server) == []
 
 
 @pytest.mark.parametrize(
     ("statement", "planted", "reason"),
     [
         (b"SET balance = ", b"SET balance=1+", "read a total of 500 in 5 accounts"),
-        (b"\x07\0\0\0\x03COMMIT", b"\x09\0\0\0\x03ROLLBACK", "acknowledged"),
+        (COMMIT_PACKET, ROLLBACK_PACKET, "acknowledged"),
     ],
     ids=["inflated balance", "commit packet becomes rollback"],
 )
@@ -198,15 +205,19 @@ async def test_planted_bug_is_found(
 
 async def test_endpoint_of_another_cluster_gets_no_write(server: MariaDb, lab: SqlLab, tmp_path: Path) -> None:
     lab.world.pd.registered = {f"/tidb/server/info/{uuid.uuid4()}".encode(): b"{}"}
-    before = server.run("SHOW GLOBAL STATUS LIKE 'Com\\_%\\_db'")
+    count_database_statements = "SHOW GLOBAL STATUS LIKE 'Com\\_%\\_db'"  # such as CREATE and DROP DATABASE
+    before = server.run(count_database_statements)
+
     state = await run_check(lab, SqlSettings(address=server.address), tmp_path)
     assert f"{server.address} belongs to another cluster" in state.error
+
     async with open_client(lab, SqlSettings(address=server.address)) as client:
         with pytest.raises(PlatformError, match="another cluster"):
             await client.create_tables([b"a"])
         with pytest.raises(RemovalError, match="another cluster"):
             await client.drop_database(timeout_s=1.0)
-    assert server.run("SHOW GLOBAL STATUS LIKE 'Com\\_%\\_db'") == before
+
+    assert server.run(count_database_statements) == before
 
 
 async def test_plain_mysql_server_is_refused(mariadb: MariaDb, lab: SqlLab) -> None:
@@ -219,7 +230,10 @@ async def test_replaced_cluster_is_noticed_and_not_modified(server: MariaDb, lab
     cluster = ClusterIdentity(lab.pd, cluster_id="7")
     async with open_client(lab, SqlSettings(address=server.address), cluster=cluster) as client:
         result = await client.put(b"k", b"v")
-        assert (result.outcome, result.code, cluster.is_gone) == (OperationOutcome.NOT_DONE, NO_SUCH_TABLE, True)
+        assert result.outcome == OperationOutcome.NOT_DONE
+        assert result.code == NO_SUCH_TABLE
+        assert cluster.is_gone is True
+
         with pytest.raises(PlatformError, match="the cluster was replaced"):
             await client.create_tables([b"a"])
     assert list_databases(server) == []
@@ -233,10 +247,14 @@ async def test_lost_connection_is_replaced(
 ) -> None:
     async with open_proxy(server) as proxy, open_client(lab, proxy.settings) as client:
         await client.create_tables([b"a"])
+
         proxy.cut_at = cut_at
         result = await client.put(b"k", b"1")
-        assert (result.outcome, result.code) == (outcome, CONNECTION_LOST)
-        assert (await client.get(b"other")).found == (None,)
+        assert result.outcome == outcome
+        assert result.code == CONNECTION_LOST
+
+        after_reconnect = await client.get(b"other")
+        assert after_reconnect.found == (None,)  # The read succeeds and finds no value.
 
 
 @pytest.mark.parametrize(
@@ -250,9 +268,10 @@ async def test_only_a_conflict_code_proves_that_a_commit_failed(
     failure = f"\x03SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}, MESSAGE_TEXT = 'Write conflict, denied'".encode()
     async with open_proxy(server) as proxy, open_client(lab, proxy.settings) as client:
         await client.create_tables([b"a"])
-        proxy.replacements = {b"\x07\0\0\0\x03COMMIT": len(failure).to_bytes(4, "little") + failure}
+        proxy.replacements = {COMMIT_PACKET: len(failure).to_bytes(4, "little") + failure}
         result = await client.put(b"k", b"1")
-    assert (result.outcome, result.code) == (outcome, code)
+    assert result.outcome == outcome
+    assert result.code == code
 
 
 async def test_connections_are_reused_until_they_expire(
@@ -271,17 +290,21 @@ async def test_connections_are_reused_until_they_expire(
             await client.drop_database(timeout_s=60.0)
         return connections
 
-    assert [await count_connections(lifetime_s=3600.0), await count_connections(lifetime_s=0.0)] == [3, 9]
+    assert await count_connections(lifetime_s=3600.0) == 3  # the pool size
+    assert await count_connections(lifetime_s=0.0) == 9  # one per request
 
 
 async def test_pool_ignores_what_the_platform_knows(server: MariaDb, lab: SqlLab) -> None:
+    """The pool still sends requests to tidb1, although the platform reports it as paused."""
     async with open_proxy(server) as first, open_proxy(server) as second:
         lab.sql_servers = (build_tidb("tidb0", first.port), replace(build_tidb("tidb1", second.port), paused=True))
         async with open_client(lab, SqlSettings(), SqlProfile(connections=12, timeout_s=3.0)) as client:
             await client.create_tables([b"a"])
             await asyncio.gather(*(client.get(b"k") for _ in range(12)))
+
             second.is_hung = True
             results = await asyncio.gather(*(client.get(b"k") for _ in range(12)))
+
     assert {(result.store, result.code) for result in results} == {("tidb0", ""), ("tidb1", "timeout")}
 
 
@@ -294,6 +317,7 @@ async def test_refused_connection_moves_on_to_the_next_server(server: MariaDb, l
             for _ in range(12):
                 await client.get(b"k")
             assert client.sent == {"tidb1": 12}
+
         # An endpoint is never bypassed.
         async with open_client(lab, SqlSettings(address=f"127.0.0.1:{closed_port}")) as client:
             assert (await client.get(b"k")).code == CANNOT_CONNECT
@@ -308,21 +332,26 @@ async def test_workload_counts_errors_by_code_and_recovers(server: MariaDb, lab:
         traffic = Traffic(client, config, asyncio.get_running_loop().time)
         await traffic.write_records()
         assert server.run(f"SELECT COUNT(*) FROM {DATABASE}.kv") == [(10,)]
+
+        # Every query on the table loses its connection.
         proxy.cut_at = b".kv"
         running = asyncio.create_task(traffic.run())
         while not (tick := traffic.take_tick()).errors:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
         assert tick.error_codes == {CONNECTION_LOST: tick.errors}
+
+        # The proxy forwards normally again.
         proxy.cut_at = b""
         while not (tick := traffic.take_tick()).count or tick.errors:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
         assert tick.error_codes == {}
+
         running.cancel()
         await asyncio.wait({running})
 
 
 async def test_session_runs_its_workload_through_the_endpoint(server: MariaDb) -> None:
-    async with open_virtual_session(1, cluster=ClusterSpec()) as session:
+    async with open_virtual_session(seed=1, cluster=ClusterSpec()) as session:
         world = get_world_lab(session).world
         world.pd.registered[f"/tidb/server/info/{SERVER_ID}".encode()] = b"{}"
         session.resources.settings.sql.address = server.address
@@ -337,12 +366,16 @@ async def test_session_runs_its_workload_through_the_endpoint(server: MariaDb) -
         session.resources.start_load = lambda config: asyncio.run_coroutine_threadsafe(
             start_on_loop(config), loop
         ).result()
+
         load = session.builtin_load
         assert f"over SQL via {server.address}" in await load.start(LoadRequest(rate=40))
         assert await session.wait_until(lambda: load.state.tick is not None and load.state.tick.count > 0, 60.0)
-        assert (len(list_databases(server)), world.raw.committed) == (1, {})
+        assert len(list_databases(server)) == 1
+        assert world.raw.committed == {}
+
         await load.stop()
-        assert (load.state.error, list_databases(server)) == ("", [])
+        assert load.state.error == ""
+        assert list_databases(server) == []
 
 
 async def test_login_and_privilege_errors_name_their_fix(
@@ -350,11 +383,15 @@ async def test_login_and_privilege_errors_name_their_fix(
 ) -> None:
     server.run("CREATE USER checker IDENTIFIED BY 'Grüße-密码-2026'", "GRANT SELECT ON tidb.* TO checker")
     settings = SqlSettings("checker", "env:OF_TIDB", address=server.address)
+
+    # The password is wrong, and the error does not reveal it.
     monkeypatch.setenv("OF_TIDB", "wrong-2026")
     async with open_client(lab, settings) as client:
         with pytest.raises(PlatformError, match=r"1045 .*see \[sql\]") as raised:
             await client.check_reach()
     assert "wrong" not in str(raised.value)
+
+    # The password is right, but the user cannot create databases.
     monkeypatch.setenv("OF_TIDB", "Grüße-密码-2026")
     async with open_client(lab, settings) as client:
         await client.check_reach()
@@ -384,8 +421,22 @@ async def test_login_remedy_depends_on_the_code_alone(
             await client.check_reach()
 
 
-def test_errors_without_a_mysql_code() -> None:
-    encoding_error = UnicodeEncodeError("latin-1", "密码-2026", 0, 2, "out of range")
-    errors = (TimeoutError(), ConnectionResetError(), IndexError(9007), aiomysql.InterfaceError(0, ""), encoding_error)
-    assert [classify_error(error) for error in errors] == ["timeout", CONNECTION_LOST, "other", "other", "other"]
-    assert "2026" not in describe_error(encoding_error)
+ENCODING_ERROR = UnicodeEncodeError("latin-1", "密码-2026", 0, 2, "out of range")
+
+
+@pytest.mark.parametrize(
+    ("error", "code"),
+    [
+        (TimeoutError(), "timeout"),
+        (ConnectionResetError(), CONNECTION_LOST),
+        (IndexError(9007), "other"),
+        (aiomysql.InterfaceError(0, ""), "other"),
+        (ENCODING_ERROR, "other"),
+    ],
+)
+def test_errors_without_a_mysql_code(error: Exception, code: str) -> None:
+    assert classify_error(error) == code
+
+
+def test_encoding_error_does_not_reveal_the_password() -> None:
+    assert "2026" not in describe_error(ENCODING_ERROR)

@@ -59,8 +59,8 @@ def register_tidb(world: World) -> None:
     world.pd.registered[b"/topology/tidb/tidb0:4000/info"] = b"{}"
 
 
-def run_console(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "tests.support.unhurried", *words]
+def run_console(*arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "tests.support.unhurried", *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
 
 
@@ -97,13 +97,18 @@ def test_write_consent_depends_on_client_and_cluster(
             register_tidb(lab.world)
         if "v2" in traits:
             select_api_v2(lab.world)
-        with mock.patch.object(lab, "find_scratch", return_value=object() if "scratch" in traits else None):
-            writers = (Writer.CHECK, Writer.CANARY)
-            return [(await request_consent(lab, instances, w, is_raw="declared" in traits)).refusal for w in writers]
 
-    for refusal, expected in zip(run_in_session(scenario), (check_refusal, canary_refusal), strict=True):
-        assert expected in refusal
-        assert bool(refusal) == bool(expected)
+        with mock.patch.object(lab, "find_scratch", return_value=object() if "scratch" in traits else None):
+            check = await request_consent(lab, instances, Writer.CHECK, is_raw="declared" in traits)
+            canary = await request_consent(lab, instances, Writer.CANARY, is_raw="declared" in traits)
+        return [check.refusal, canary.refusal]
+
+    for_check, for_canary = run_in_session(scenario)
+
+    assert check_refusal in for_check
+    assert bool(for_check) == bool(check_refusal)
+    assert canary_refusal in for_canary
+    assert bool(for_canary) == bool(canary_refusal)
 
 
 @given(st.integers(0, 29), st.binary(max_size=30))
@@ -125,12 +130,14 @@ def test_keys_span_all_stores_in_decodable_regions(writer: str) -> None:
     async def scenario(session: Session, lab: WorldLab) -> None:
         world = lab.world
         old_starts = {region.start for region in world.raft.regions.values()}
-        await (
-            session.consistency.start(CheckRequest())
-            if writer == "check"
-            else session.builtin_load.start(LoadRequest())
-        )
+
+        if writer == "check":
+            await session.consistency.start(CheckRequest())
+        else:
+            await session.builtin_load.start(LoadRequest())
         await asyncio.sleep(3)
+
+        # Four boundaries enclose three ranges, each led by a different store.
         new_starts = {region.start for region in world.raft.regions.values()} - old_starts
         assert new_starts == {encode_key(b"chaos-console-check.%02d" % part) for part in range(4)}
         assert {find_encoded_prefix(key) for key in world.raw.committed} == set(sorted(new_starts)[:3])
@@ -144,7 +151,9 @@ def test_unencoded_leftovers_of_an_earlier_version_are_removed() -> None:
     async def scenario(_: Session, lab: WorldLab) -> None:
         stored = lab.world.raw.committed
         stored |= {OLD_BOUNDARY + b".run.r1.": b"1", keys.format_prefix(1, "run") + b"r2.": b"2", b"user": b"3"}
+
         await keys.remove_keys(WorldRawClient(lab), "run", parts=3, timeout_s=60, is_leftover=True)
+
         assert list(stored) == [b"user"]
 
     run_in_session(scenario)
@@ -160,11 +169,13 @@ def test_no_canary_is_written_without_consent(client: tuple[str, ...], has_tidb:
 
     experiment = build_short_experiment("data-no-loss-on-crash", canary=True)
     (tmp_path / "run.yaml").write_text(yaml.safe_dump(experiment))
+
     with SimServer(speed=5.0, warmup=60.0) as server:
         server.call(prepare)
         engine = ("--docker-host", server.addresses.docker_host)
         run = run_console("experiment", "run", str(tmp_path / "run.yaml"), *engine)
         injection = run_console("inject", "corrupt-record", "ycsb", *engine)
+
     for result in (run, injection):
         assert result.returncode != 0
         assert "canary records are not allowed" in result.stdout + result.stderr
@@ -175,15 +186,19 @@ def test_api_v2_is_refused_with_the_reason() -> None:
     with SimServer(warmup=30.0) as server:
         server.call(select_api_v2)
         engine = ("--docker-host", server.addresses.docker_host)
-        results = [
+        app_tests = [
             run_console("app", "test", "--check", "false", *engine),
             run_console("app", "test", "--set", "storage.api-version=2", "--check", "false", "--", "true"),
+        ]
+        writers = [
             run_console("load", "--for", "1s", *engine),
             run_console("history", "record", "--for", "1s", *engine),
         ]
         assert not server.call(lambda world: len(world.raw.committed))
-    assert ["uses API V2" in result.stderr for result in results] == [True] * 4
-    assert [result.returncode for result in results] == [ExitCode.NOT_RUN] * 2 + [ExitCode.REFUSED] * 2
+
+    assert all("uses API V2" in result.stderr for result in (*app_tests, *writers))
+    assert {result.returncode for result in app_tests} == {ExitCode.NOT_RUN}
+    assert {result.returncode for result in writers} == {ExitCode.REFUSED}
 
 
 @pytest.mark.thorough
@@ -202,5 +217,9 @@ def test_an_app_is_refused_in_a_lab_with_old_boundaries(boundary: bytes, is_refu
         return ""
 
     reason = run_in_session(scenario, application=ApplicationSettings(url="sim:healthy"))
-    assert ("`chaos-console-check.00`" in reason and "`chaos-console down`" in reason) == is_refused
-    assert bool(reason) == is_refused
+
+    if is_refused:
+        assert "`chaos-console-check.00`" in reason
+        assert "`chaos-console down`" in reason
+    else:
+        assert not reason

@@ -123,17 +123,17 @@ def end_server(
     """Return the pipeline 4 s after the end of a server."""
     pipeline = DiagnosisPipeline()
     stream = Stream()
-    seen = list(stream.run(0, ENDED))
+    observations = list(stream.run(0, ENDED))
     if signal:
-        seen.append(build_event(ENDED, "kill", name, signal=signal))
-    seen.append(build_event(ENDED, "die", name, **({} if code is None else {"exitCode": str(code)})))
+        observations.append(build_event(ENDED, "kill", name, signal=signal))
+    observations.append(build_event(ENDED, "die", name, **({} if code is None else {"exitCode": str(code)})))
     stream.states[name] = "exited"
     rows = [{"name": f"lab-{n}-1", "state": s, "reason": reason * (n == name)} for n, s in stream.states.items()]
     stream.broken["docker", "containers"] = rows
-    seen += stream.run(ENDED, ENDED + 1)
+    observations += stream.run(ENDED, ENDED + 1)
     if logs_shutdown:
         data = {"service": name, "noticed": ENDED, "shutdown": True}
-        seen.append(Observation(ENDED + 1, "docker", CRASH_LOG_KIND, data))
-    for obs in (*seen, *stream.run(ENDED + 1, ENDED + 4)):
+        observations.append(Observation(ENDED + 1, "docker", CRASH_LOG_KIND, data))
+    for obs in (*observations, *stream.run(ENDED + 1, ENDED + 4)):
         pipeline.feed(obs)
     return pipeline

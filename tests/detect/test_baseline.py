@@ -28,15 +28,18 @@ def draw_noise(seed: int, n: int, level: float, spread: float = 0.15) -> list[fl
 
 @pytest.mark.parametrize("seed", range(5))
 def test_hour_of_noise_is_not_anomalous(seed: int) -> None:
-    assert not any(evaluate_values(FALL, draw_noise(seed, n=3600, level=3000, spread=0.25))[1])
+    _, unusual = evaluate_values(FALL, draw_noise(seed, n=3600, level=3000, spread=0.25))
+    assert not any(unusual)
 
 
 @pytest.mark.thorough
 @given(st.integers(0, 1000), st.floats(1, 1e6))
 def test_drop_and_its_start_time_are_detected_at_any_scale(seed: int, level: float) -> None:
-    series, unusual = evaluate_values(
-        FALL, draw_noise(seed, n=60, level=level, spread=0.05) + draw_noise(seed, n=20, level=level / 4, spread=0.05)
-    )
+    before = draw_noise(seed, n=60, level=level, spread=0.05)
+    after = draw_noise(seed, n=20, level=level / 4, spread=0.05)
+
+    series, unusual = evaluate_values(FALL, before + after)
+
     assert unusual.index(True) == 60 + FALL.run - 1
     assert series.since == 60
     assert series.expected == pytest.approx(level, rel=0.1), "the baseline predates the drop"
@@ -50,21 +53,25 @@ def test_anomaly_ends_with_the_first_baseline_value() -> None:
 
 
 def test_no_anomaly_during_warm_up() -> None:
-    assert not any(evaluate_values(RISE, [1, 1, 500])[1])
+    _, unusual = evaluate_values(RISE, [1, 1, 500])
+    assert not any(unusual)
 
 
 @pytest.mark.parametrize(("expected", "new_value", "is_unusual"), [(1, 5, False), (1, 12, True), (100, 150, False)])
 def test_anomaly_requires_both_ratio_and_difference_thresholds(
     expected: float, new_value: float, is_unusual: bool
 ) -> None:
-    assert evaluate_values(RISE, [expected] * 10 + [new_value])[0].is_unusual is is_unusual
+    series, _ = evaluate_values(RISE, [expected] * 10 + [new_value])
+    assert series.is_unusual is is_unusual
 
 
 @pytest.mark.parametrize(("new_value", "is_extreme"), [(50, False), (100, True)])
 def test_extreme_value_requires_higher_ratio(new_value: float, is_extreme: bool) -> None:
-    assert evaluate_values(RISE, [10] * 10 + [new_value])[0].is_extreme is is_extreme
+    series, _ = evaluate_values(RISE, [10] * 10 + [new_value])
+    assert series.is_extreme is is_extreme
 
 
 @pytest.mark.parametrize(("tuning", "new_value", "is_unusual"), [(FALL, 10, False), (RISE, 1000, True)])
 def test_only_adaptive_series_accepts_new_baseline(tuning: Tuning, new_value: float, is_unusual: bool) -> None:
-    assert evaluate_values(tuning, [100] * 30 + [new_value] * int(NEW_NORMAL_S + 30))[0].is_unusual is is_unusual
+    series, _ = evaluate_values(tuning, [100] * 30 + [new_value] * int(NEW_NORMAL_S + 30))
+    assert series.is_unusual is is_unusual

@@ -1,4 +1,8 @@
-"""Test that a busy host, an engine outage or a new PD leader causes no false positives and hides no real faults."""
+"""Test that a busy host, an engine outage or a new PD leader causes no false positives and hides no real faults.
+
+`stream.run(start, end)` yields observations of a healthy cluster between those seconds. An entry in
+`stream.broken[source, endpoint]` overrides that response. The `detection` fixture has already seen seconds 0 to 40.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +30,19 @@ def feed_all(detection: Detection, observations: Iterable[Observation]) -> tuple
 
 
 @pytest.fixture
-def warmed_up() -> tuple[Detection, Stream]:
-    """Detection and stream after forty quiet seconds."""
-    detection, stream = Detection(), Stream()
+def stream() -> Stream:
+    return Stream()
+
+
+@pytest.fixture
+def detection(stream: Stream) -> Detection:
+    detection = Detection()
     assert feed_all(detection, stream.run(0, 40)) == ()
-    return detection, stream
+    return detection
+
+
+def list_symptoms(incidents: Iterable[Incident]) -> set[Symptom]:
+    return {finding.symptom for incident in incidents for finding in incident.findings}
 
 
 def freeze_store(stream: Stream, name: str, start: float, end: float) -> Iterator[Observation]:
@@ -42,58 +54,61 @@ def freeze_store(stream: Stream, name: str, start: float, end: float) -> Iterato
 
 
 @pytest.mark.thorough
-def test_short_freeze_after_earlier_exit_opens_no_incident(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
+def test_short_freeze_after_earlier_exit_opens_no_incident(detection: Detection, stream: Stream) -> None:
+    # tikv1 is killed at 40s and restarts at 50s.
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(
         detection, [build_event(40.0, "die", "tikv1", exitCode="137"), Observation(40.0, "tikv1", "tcp", CLOSED_ANSWER)]
     )
     feed_all(detection, stream.run(40, 50))
     del stream.broken["tikv1", "status"]
-    back = [build_event(50.0, "start", "tikv1"), Observation(50.5, "tikv1", "tcp", OK_ANSWER)]
-    feed_all(detection, [*back, *stream.run(50.5, 90)])
-    after = feed_all(detection, freeze_store(stream, "tikv1", 90, 110))
-    assert [i.components for i in after] == [("tikv1",)], [f.text for f in after[-1].findings]
-    assert after[0].ended is not None
+    restart = [build_event(50.0, "start", "tikv1"), Observation(50.5, "tikv1", "tcp", OK_ANSWER)]
+    feed_all(detection, [*restart, *stream.run(50.5, 90)])
+
+    incidents = feed_all(detection, freeze_store(stream, "tikv1", start=90, end=110))
+
+    assert [incident.components for incident in incidents] == [("tikv1",)], [
+        finding.text for finding in incidents[-1].findings
+    ]
+    assert incidents[0].ended is not None
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("closed_at", "is_reported"), [(41.5, True), (60.0, False)])
 def test_connection_close_during_timeouts_opens_no_second_incident(
-    warmed_up: tuple[Detection, Stream], closed_at: float, is_reported: bool
+    detection: Detection, stream: Stream, closed_at: float, is_reported: bool
 ) -> None:
-    detection, stream = warmed_up
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     feed_all(detection, [*stream.run(40, closed_at), Observation(closed_at, "tikv1", "tcp", CLOSED_ANSWER)])
     (incident,) = feed_all(detection, stream.run(closed_at, 70))
     assert any(finding.symptom is Symptom.CLOSED for finding in incident.findings) is is_reported
 
 
-def test_brief_unconfirmed_timeout_is_transient(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
+def test_brief_unconfirmed_timeout_is_transient(detection: Detection, stream: Stream) -> None:
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     feed_all(detection, stream.run(40, 41.75))
+
     del stream.broken["tikv1", "status"]
-    found = feed_all(detection, stream.run(41.75, 55))
-    assert all(i.is_transient for i in found), [f.text for i in found for f in i.findings]
-    assert evaluate_level(detection.cluster, found) is Level.GREEN
+    incidents = feed_all(detection, stream.run(41.75, 55))
+
+    assert all(incident.is_transient for incident in incidents), list_symptoms(incidents)
+    assert evaluate_level(detection.cluster, incidents) is Level.GREEN
 
 
 @pytest.mark.thorough
-def test_lost_engine_is_not_a_lost_cluster(warmed_up: tuple[Detection, Stream]) -> None:
+def test_lost_engine_is_not_a_lost_cluster(detection: Detection, stream: Stream) -> None:
     """The engine's port proxies stop with it: every published port refuses, and every process answers directly."""
-    detection, stream = warmed_up
 
     def add_direct_answers(start: float, end: float) -> Iterator[Observation]:
         for obs in stream.run(start, end):
             yield obs
-            if obs.kind == "tick" and obs.t * 2 == int(obs.t * 2):
+            if obs.kind == "tick" and obs.t % 0.5 == 0:
                 yield from (Observation(obs.t, name, "direct", OK_ANSWER) for name in (*STORES, *MEMBERS))
 
     feed_all(detection, add_direct_answers(40, 45))
-    stream.broken |= {(name, "status"): REFUSED_ANSWER for name in STORES} | {
-        (name, "ping"): REFUSED_ANSWER for name in MEMBERS
-    }
+
+    stream.broken |= {(name, "status"): REFUSED_ANSWER for name in STORES}
+    stream.broken |= {(name, "ping"): REFUSED_ANSWER for name in MEMBERS}
     stream.broken["docker", "containers"] = None
     lost = Observation(45.0, "console", "source/docker events", {"ok": False, "error": "the event stream ended"})
     assert feed_all(detection, [lost, *add_direct_answers(45, 70)]) == ()
@@ -102,39 +117,39 @@ def test_lost_engine_is_not_a_lost_cluster(warmed_up: tuple[Detection, Stream]) 
 
 @pytest.mark.parametrize("empty", ["0B", "0 B", "0"])
 def test_new_pd_leader_without_disk_metrics_reports_no_full_disk(
-    warmed_up: tuple[Detection, Stream], empty: str
+    detection: Detection, stream: Stream, empty: str
 ) -> None:
-    detection, stream = warmed_up
-    stream.leader, stream.capacity = "pd1", empty
-    found = feed_all(detection, stream.run(40, 52))
-    assert Symptom.NO_SPACE not in {f.symptom for i in found for f in i.findings}
+    stream.leader = "pd1"
+    stream.capacity = empty
+    incidents = feed_all(detection, stream.run(40, 52))
+    assert Symptom.NO_SPACE not in list_symptoms(incidents)
 
 
 def test_fivefold_latency_is_detected_at_normal_throughput(
-    warmed_up: tuple[Detection, Stream],
+    detection: Detection,
+    stream: Stream,
 ) -> None:
-    detection, stream = warmed_up
-    stream.mean_us = 4500
-    found = feed_all(detection, stream.run(40, 52))
-    assert Symptom.CLIENT_SLOW in {f.symptom for i in found for f in i.findings}
+    stream.mean_us = 4500  # The baseline is 900.
+    incidents = feed_all(detection, stream.run(40, 52))
+    assert Symptom.CLIENT_SLOW in list_symptoms(incidents)
 
 
 @pytest.mark.thorough
-def test_stalled_clients_remain_an_incident(warmed_up: tuple[Detection, Stream]) -> None:
+def test_stalled_clients_remain_an_incident(detection: Detection, stream: Stream) -> None:
     """All components are healthy again, so after a while the stall has a cause of its own."""
-    detection, stream = warmed_up
     stream.ops = 0
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(detection, stream.run(40, 50))
+
     del stream.broken["tikv1", "status"]
-    found = feed_all(detection, stream.run(50, 200))
-    assert [(i.component, i.ended) for i in found] == [("tikv1", 50), ("cluster", None)]
-    assert evaluate_level(detection.cluster, found) in (Level.ORANGE, Level.RED)
+    incidents = feed_all(detection, stream.run(50, 200))
+
+    assert [(incident.component, incident.ended) for incident in incidents] == [("tikv1", 50), ("cluster", None)]
+    assert evaluate_level(detection.cluster, incidents) in (Level.ORANGE, Level.RED)
 
 
 @pytest.mark.thorough
-def test_no_component_is_blamed_when_all_are_late(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
+def test_no_component_is_blamed_when_all_are_late(detection: Detection, stream: Stream) -> None:
     late = {**OK_ANSWER, "rtt_ms": 80.0}
     for second in range(40, 100):
         slow = second % 3 != 0
@@ -142,7 +157,9 @@ def test_no_component_is_blamed_when_all_are_late(warmed_up: tuple[Detection, St
         if slow:
             stream.broken = {(n, "status"): late for n in STORES} | {(n, "ping"): late for n in MEMBERS}
         feed_all(detection, stream.run(second, second + 1))
-    assert [i.components for i in detection.incidents if not i.is_transient and i.components] == []
+
+    lasting = [incident for incident in detection.incidents if not incident.is_transient]
+    assert not any(incident.components for incident in lasting)
 
 
 def delay_store(
@@ -171,20 +188,38 @@ def cycle_rtts(stream: Stream, start: int, end: int, rtts_ms: dict[str, tuple[fl
 @pytest.mark.parametrize(
     ("rtts_before", "rtts_after", "blamed"),
     [
-        ({OTHERS: (5, 25, 40), "pd1": (5, 14, 25)}, {OTHERS: (5, 25, 40), "pd1": (5, 14, 37)}, []),
-        ({OTHERS: (2, 4, 6)}, {OTHERS: (2, 4, 15), "pd1": (2, 4, 20)}, []),
-        ({OTHERS: (5, 25, 40), "pd1": (5, 14, 25)}, {OTHERS: (5, 25, 40), "pd1": (5, 14, 110)}, ["pd1"]),
-        ({OTHERS: (2, 4, 6)}, {OTHERS: (2, 4, 6), "pd1": (2, 4, 37)}, ["pd1"]),
-        ({OTHERS: (80, 81, 82), "pd1": (2, 4, 6)}, {OTHERS: (80, 81, 82), "pd1": (2, 4, 37)}, ["pd1"]),
+        pytest.param(
+            {OTHERS: (5, 25, 40), "pd1": (5, 14, 25)},
+            {OTHERS: (5, 25, 40), "pd1": (5, 14, 37)},
+            [],
+            id="rises to the level of the others",
+        ),
+        pytest.param({OTHERS: (2, 4, 6)}, {OTHERS: (2, 4, 15), "pd1": (2, 4, 20)}, [], id="all rise a little"),
+        pytest.param(
+            {OTHERS: (5, 25, 40), "pd1": (5, 14, 25)},
+            {OTHERS: (5, 25, 40), "pd1": (5, 14, 110)},
+            ["pd1"],
+            id="far slower",
+        ),
+        pytest.param({OTHERS: (2, 4, 6)}, {OTHERS: (2, 4, 6), "pd1": (2, 4, 37)}, ["pd1"], id="idle host"),
+        pytest.param(
+            {OTHERS: (80, 81, 82), "pd1": (2, 4, 6)},
+            {OTHERS: (80, 81, 82), "pd1": (2, 4, 37)},
+            ["pd1"],
+            id="the others are remote",
+        ),
     ],
-    ids=["its past was luckier", "all rise a little", "far slower", "a quiet host", "the others are far away"],
 )
 def test_late_responses_blame_only_a_process_slower_than_the_others(
     rtts_before: dict[str, tuple[float, ...]], rtts_after: dict[str, tuple[float, ...]], blamed: list[str]
 ) -> None:
-    detection, stream = Detection(), Stream()
-    feed_all(detection, cycle_rtts(stream, 0, 30, rtts_before))
-    assert [i.component for i in feed_all(detection, cycle_rtts(stream, 30, 50, rtts_after))] == blamed
+    detection = Detection()
+    stream = Stream()
+    feed_all(detection, cycle_rtts(stream, start=0, end=30, rtts_ms=rtts_before))
+
+    incidents = feed_all(detection, cycle_rtts(stream, start=30, end=50, rtts_ms=rtts_after))
+
+    assert [incident.component for incident in incidents] == blamed
 
 
 def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]:
@@ -198,52 +233,65 @@ def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_constant_delay_is_detected_as_latency_on_busy_host(seed: int) -> None:
-    detection, stream, random = Detection(), Stream(), Random(seed)
+    detection = Detection()
+    stream = Stream()
+    random = Random(seed)
     feed_all(detection, delay_store(stream, random, start=0, end=60, delay_ms=0))
     feed_all(detection, starve_console(delay_store(stream, random, start=60, end=75, delay_ms=0)))
     assert detection.incidents == ()
-    (found,) = feed_all(detection, delay_store(stream, random, start=75, end=90, delay_ms=100))
-    assert found.components == ("tikv1",)
-    assert found.is_confirmed
-    assert Symptom.DELAYED in {f.symptom for f in found.findings}
+
+    (incident,) = feed_all(detection, delay_store(stream, random, start=75, end=90, delay_ms=100))
+    assert incident.components == ("tikv1",)
+    assert incident.is_confirmed
+    assert Symptom.DELAYED in {finding.symptom for finding in incident.findings}
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_during_console_lag_starts_at_last_fast_response(seed: int) -> None:
-    detection, stream, random = Detection(), Stream(), Random(seed)
+    detection = Detection()
+    stream = Stream()
+    random = Random(seed)
     feed_all(detection, delay_store(stream, random, start=0, end=60, delay_ms=0))
+
     feed_all(detection, starve_console(delay_store(stream, random, start=60, end=75, delay_ms=100)))
-    (found,) = feed_all(detection, delay_store(stream, random, start=75, end=90, delay_ms=100))
-    assert found.opened > 75
-    assert found.began == pytest.approx(60, abs=1)
+    (incident,) = feed_all(detection, delay_store(stream, random, start=75, end=90, delay_ms=100))
+
+    assert incident.opened > 75
+    assert incident.began == pytest.approx(60, abs=1)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_slow_responses_with_low_rtt_stay_unconfirmed_on_busy_host(seed: int) -> None:
-    detection, stream, random = Detection(), Stream(), Random(seed)
+    detection = Detection()
+    stream = Stream()
+    random = Random(seed)
     feed_all(detection, delay_store(stream, random, start=0, end=60, delay_ms=0))
+
     for second in range(60, 90):
         detection.feed(Observation(second, "console", "host", {"pressure": 90.0}))
         detection.feed(Observation(second, "tikv1", "direct", {**OK_ANSWER, "path_ms": 0.02}))
-        feed_all(
-            detection,
-            delay_store(stream, random, start=second, end=second + 1, delay_ms=random.choice((0, 60, 150, 300))),
-        )
-    assert not any(i.is_confirmed for i in detection.incidents)
+        delay_ms = random.choice((0, 60, 150, 300))
+        feed_all(detection, delay_store(stream, random, start=second, end=second + 1, delay_ms=delay_ms))
+
+    assert not any(incident.is_confirmed for incident in detection.incidents)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_incident_ends_even_if_host_gets_busier(seed: int) -> None:
-    detection, stream, random = Detection(), Stream(), Random(seed)
+    detection = Detection()
+    stream = Stream()
+    random = Random(seed)
     feed_all(detection, delay_store(stream, random, start=0, end=60, delay_ms=0, noise_ms=2))
-    (found,) = feed_all(detection, delay_store(stream, random, start=60, end=80, delay_ms=100, noise_ms=2))
-    assert found.ended is None
-    after = feed_all(detection, delay_store(stream, random, start=80, end=110, delay_ms=0, noise_ms=15))
-    assert after[0].ended is not None
-    assert after[0].ended < 95
+
+    (incident,) = feed_all(detection, delay_store(stream, random, start=60, end=80, delay_ms=100, noise_ms=2))
+    assert incident.ended is None
+
+    incidents = feed_all(detection, delay_store(stream, random, start=80, end=110, delay_ms=0, noise_ms=15))
+    assert incidents[0].ended is not None
+    assert incidents[0].ended < 95
 
 
 @pytest.mark.thorough
@@ -251,12 +299,14 @@ def test_latency_incident_ends_even_if_host_gets_busier(seed: int) -> None:
     ("pressure", "mean_us", "is_confirmed"), [(5, 4000, True), (90, 4000, False), (90, 200_000, True)]
 )
 def test_busy_host_raises_client_latency_threshold(
-    warmed_up: tuple[Detection, Stream], pressure: float, mean_us: int, is_confirmed: bool
+    detection: Detection, stream: Stream, pressure: float, mean_us: int, is_confirmed: bool
 ) -> None:
-    detection, stream = warmed_up
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
     stream.mean_us = mean_us
-    assert [i.is_confirmed for i in feed_all(detection, stream.run(40, 70))] == [True] * is_confirmed
+
+    incidents = feed_all(detection, stream.run(40, 70))
+
+    assert [incident.is_confirmed for incident in incidents] == ([True] if is_confirmed else [])
 
 
 @pytest.mark.thorough
@@ -265,11 +315,13 @@ def test_busy_host_raises_client_latency_threshold(
     [(5, (0.45,), True), (90, (0.45,), False), (90, (0.1,), True), (90, (0.45, 0.1), True)],
 )
 def test_halved_throughput_is_tolerated_on_busy_host(
-    warmed_up: tuple[Detection, Stream], pressure: float, baseline_fractions: tuple[float, ...], is_confirmed: bool
+    detection: Detection, stream: Stream, pressure: float, baseline_fractions: tuple[float, ...], is_confirmed: bool
 ) -> None:
-    detection, stream = warmed_up
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
+
+    # Each throughput level lasts 20s, and the last one is the baseline again.
     for step, share in enumerate((*baseline_fractions, 1.0)):
         stream.ops = int(share * BASELINE_OPS)
         feed_all(detection, stream.run(40 + 20 * step, 60 + 20 * step))
-    assert [i.is_confirmed for i in detection.incidents] == [True] * is_confirmed
+
+    assert [incident.is_confirmed for incident in detection.incidents] == ([True] if is_confirmed else [])

@@ -16,12 +16,17 @@ from .builders import run_detector
 BASELINE_RATES = (920e3, 767e3, 812e3, 665e3, 880e3, 790e3, 830e3)
 
 
+def build_cluster(t: float, tx_rate: float) -> Cluster:
+    container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=t, tx_rate=tx_rate))
+    return Cluster(t=t, instances={"tikv2": container})
+
+
 def is_reported_capped(*rates: float) -> bool:
     """Return whether a cap is reported after these egress rates in bytes/s, sampled every second."""
-    detector, ledger = EgressDetector(), Ledger()
+    detector = EgressDetector()
+    ledger = Ledger()
     for t, rate in enumerate(rates):
-        container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=float(t), tx_rate=rate))
-        run_detector(detector, ledger, Cluster(t=float(t), instances={"tikv2": container}))
+        run_detector(detector, ledger, build_cluster(t=float(t), tx_rate=rate))
     return (Vantage.DOCKER, Symptom.CAPPED, "tikv2") in ledger.active
 
 
@@ -40,7 +45,9 @@ def test_bandwidth_cap_is_distinguished_from_latency_by_egress(later_rates: tupl
 
 
 def test_cap_ends_when_egress_rises_again() -> None:
-    assert not is_reported_capped(*BASELINE_RATES, *(125e3,) * 6, *(2590e3, 830e3, 790e3, 800e3, 900e3))
+    capped_rates = [125e3] * 6
+    recovered_rates = [2590e3, 830e3, 790e3, 800e3, 900e3]
+    assert not is_reported_capped(*BASELINE_RATES, *capped_rates, *recovered_rates)
 
 
 @pytest.mark.parametrize(
@@ -56,22 +63,26 @@ def test_cap_ends_when_egress_rises_again() -> None:
 def test_two_sparse_samples_detect_cap_on_unresponsive_store(
     later_rates: tuple[float, ...], is_silent: bool, capped: bool
 ) -> None:
-    detector, ledger = EgressDetector(), Ledger()
+    detector = EgressDetector()
+    ledger = Ledger()
     for number, rate in enumerate((*BASELINE_RATES, *later_rates)):
         if is_silent and number > len(BASELINE_RATES):
             ledger.report(Symptom.SILENT, "tikv2", 54)
-        container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=8.0 * number, tx_rate=rate))
-        run_detector(detector, ledger, Cluster(t=8.0 * number, instances={"tikv2": container}))
+        run_detector(detector, ledger, build_cluster(t=8.0 * number, tx_rate=rate))
+
     assert bool(ledger.find(Symptom.CAPPED, "tikv2")) is capped
 
 
 @pytest.mark.parametrize(("leader", "capped"), [("pd0", True), ("pd1", False)])
 def test_lower_egress_of_former_pd_leader_is_not_a_cap(leader: str, capped: bool) -> None:
-    detector, ledger = EgressDetector(), Ledger()
+    """pd0 leads at first. When its egress drops to 28 kB/s, the PD leader is `leader`."""
+    detector = EgressDetector()
+    ledger = Ledger()
     for t, rate in enumerate((*BASELINE_RATES, *(28e3,) * 8)):
         container = Instance("lab-pd0-1", "pd0", Role.PD, stats=InstanceStats(at=float(t), tx_rate=rate))
         cluster = Cluster(t=float(t), instances={"pd0": container}, leader=leader if rate == 28e3 else "pd0")
         run_detector(detector, ledger, cluster)
+
     assert bool(ledger.find(Symptom.CAPPED, "pd0")) is capped
 
 
@@ -81,8 +92,9 @@ def test_lower_egress_of_former_pd_leader_is_not_a_cap(leader: str, capped: bool
     ids=["a cap", "a loss"],
 )
 def test_the_finding_says_how_constant_the_rate_is(later_rates: tuple[float, ...], words: str) -> None:
-    detector, ledger = EgressDetector(), Ledger()
+    detector = EgressDetector()
+    ledger = Ledger()
     for t, rate in enumerate((*BASELINE_RATES, *later_rates)):
-        container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=float(t), tx_rate=rate))
-        run_detector(detector, ledger, Cluster(t=float(t), instances={"tikv2": container}))
+        run_detector(detector, ledger, build_cluster(t=float(t), tx_rate=rate))
+
     assert words in ledger.take_changes()[-1].text

@@ -56,15 +56,20 @@ def test_exit_is_classified_by_its_status_and_log(name: str, code: int | None, c
 
 
 def test_segfault_during_injected_stop_counts_as_crash() -> None:
-    assert count_crashes(end_server("tikv1", 139, signal="15"), [OrderedEnd("tikv1", since=0.0, until=math.inf)]) == 1
+    pipeline = end_server("tikv1", code=139, signal="15")  # SIGSEGV after SIGTERM
+    injected_stop = OrderedEnd("tikv1", since=0.0, until=math.inf)
+    assert count_crashes(pipeline, [injected_stop]) == 1
 
 
 def test_exit_without_status_may_be_kill_or_crash() -> None:
-    pipeline = end_server("tikv1", None, reason=EndReason.SILENT)
+    pipeline = end_server("tikv1", code=None, reason=EndReason.SILENT)
+
     (diagnosed,) = pipeline.diagnosed
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]
     assert diagnosed.diagnosis.narrative.startswith("tikv1 exited abruptly")
     assert "possible: tikv1" in format_summary(pipeline)
+
+    # An injected kill explains the exit.
     injected = FaultRecord(
         "kill tikv1", ENDED, (fakes.build_injection(),), (RecordedIncident(diagnosed.incident, diagnosed.diagnosis),)
     )

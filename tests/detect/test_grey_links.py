@@ -1,6 +1,6 @@
 """Test detecting packet loss, latency and CPU throttling from probe connections and engine counters.
 
-A busy host must not cause false positives.
+A busy host must not cause false positives. The `detection` fixture has already seen 30 healthy seconds of `stream`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from console.model.vocabulary import Symptom
 
 from .builders import MEMBERS, OK_ANSWER, SILENT_ANSWER, STORES, Stream
 
-Answer = Callable[[str, float], dict[str, Any]]
+Answer = Callable[[float], dict[str, Any]]  # returns the probe result at a given time
 
 
 def build_answer(resent: int = 0, path_ms: float = 0.05, rtt_ms: float = 1.0) -> dict[str, Any]:
@@ -26,13 +26,14 @@ def build_answer(resent: int = 0, path_ms: float = 0.05, rtt_ms: float = 1.0) ->
     return {**OK_ANSWER, "rtt_ms": rtt_ms, "resent": resent, "path_ms": path_ms}
 
 
-def add_direct_answers(stream: Stream, start: float, end: float, answer: Answer) -> Iterator[Observation]:
-    """Yield the stream, with a direct request to every process twice a second."""
+def add_direct_answers(stream: Stream, *, start: float, end: float, **overrides: Answer) -> Iterator[Observation]:
+    """Yield the stream, with a direct probe of every server twice a second. Servers without an override are healthy."""
     for obs in stream.run(start, end):
         yield obs
-        if obs.kind == "tick" and obs.t * 2 == int(obs.t * 2):
+        if obs.kind == "tick" and obs.t % 0.5 == 0:
             for name in (*STORES, *MEMBERS):
-                yield Observation(obs.t, name, "direct", answer(name, obs.t))
+                answer = overrides[name](obs.t) if name in overrides else build_answer()
+                yield Observation(obs.t, name, "direct", answer)
 
 
 def feed_all(detection: Detection, observations: Iterator[Observation]) -> tuple[Incident, ...]:
@@ -46,64 +47,56 @@ def list_symptoms(incidents: tuple[Incident, ...], component: str) -> set[Sympto
 
 
 @pytest.fixture
-def warmed_up() -> tuple[Detection, Stream]:
-    detection, stream = Detection(), Stream()
-    assert feed_all(detection, add_direct_answers(stream, 0, 30, lambda _n, _t: build_answer())) == ()
-    return detection, stream
+def stream() -> Stream:
+    return Stream()
+
+
+@pytest.fixture
+def detection(stream: Stream) -> Detection:
+    detection = Detection()
+    assert feed_all(detection, add_direct_answers(stream, start=0, end=30)) == ()
+    return detection
 
 
 @pytest.mark.thorough
-def test_retransmissions_to_one_process_are_a_lossy_link(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
-    lossy = feed_all(
-        detection,
-        add_direct_answers(stream, 30, 40, lambda n, t: build_answer(resent=int(n == "tikv1" and t % 2 == 0))),
-    )
-    assert [i.components for i in lossy] == [("tikv1",)]
-    assert Symptom.RESENDS in list_symptoms(lossy, "tikv1")
-    assert not lossy[0].is_transient, "a kernel counter is reliable evidence"
+def test_retransmissions_to_one_process_are_a_lossy_link(detection: Detection, stream: Stream) -> None:
+    def retransmit_every_2s(t: float) -> dict[str, Any]:
+        return build_answer(resent=1 if t % 2 == 0 else 0)
+
+    incidents = feed_all(detection, add_direct_answers(stream, start=30, end=40, tikv1=retransmit_every_2s))
+
+    assert [incident.components for incident in incidents] == [("tikv1",)]
+    assert Symptom.RESENDS in list_symptoms(incidents, "tikv1")
+    assert not incidents[0].is_transient, "a kernel counter is reliable evidence"
 
 
-def test_network_latency_is_distinguished_from_a_slow_process(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
-    far = feed_all(
-        detection,
-        add_direct_answers(stream, 30, 36, lambda n, _t: build_answer(path_ms=20.0 if n == "tikv2" else 0.05)),
-    )
-    assert Symptom.FAR in list_symptoms(far, "tikv2")
+def test_network_latency_is_distinguished_from_a_slow_process(detection: Detection, stream: Stream) -> None:
+    observations = add_direct_answers(stream, start=30, end=36, tikv2=lambda _: build_answer(path_ms=20.0))
+    incidents = feed_all(detection, observations)
+    assert Symptom.FAR in list_symptoms(incidents, "tikv2")
 
 
 @pytest.mark.thorough
-def test_slow_process_shows_no_network_latency(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
-    slow = feed_all(
-        detection, add_direct_answers(stream, 30, 60, lambda n, _t: build_answer(rtt_ms=60.0 if n == "tikv2" else 1.0))
-    )
-    assert Symptom.FAR not in list_symptoms(slow, "tikv2")
+def test_slow_process_shows_no_network_latency(detection: Detection, stream: Stream) -> None:
+    observations = add_direct_answers(stream, start=30, end=60, tikv2=lambda _: build_answer(rtt_ms=60.0))
+    incidents = feed_all(detection, observations)
+    assert Symptom.FAR not in list_symptoms(incidents, "tikv2")
 
 
 @pytest.mark.thorough
-def test_intermittent_responses_are_loss_and_not_silence(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
-    is_dropped = cycle((False, True, False, False, True))
-    patchy = feed_all(
-        detection,
-        add_direct_answers(
-            stream, 30, 45, lambda n, _t: SILENT_ANSWER if n == "tikv0" and next(is_dropped) else build_answer()
-        ),
-    )
-    assert Symptom.PATCHY in list_symptoms(patchy, "tikv0")
+def test_intermittent_responses_are_loss_and_not_silence(detection: Detection, stream: Stream) -> None:
+    answers = cycle((build_answer(), SILENT_ANSWER, build_answer(), build_answer(), SILENT_ANSWER))
+    incidents = feed_all(detection, add_direct_answers(stream, start=30, end=45, tikv0=lambda _: next(answers)))
+    assert Symptom.PATCHY in list_symptoms(incidents, "tikv0")
 
 
-def test_single_freeze_is_not_reported_as_intermittent(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
-    frozen = feed_all(
-        detection,
-        add_direct_answers(
-            stream, 30, 40, lambda n, t: SILENT_ANSWER if n == "tikv0" and 32 < t < 36 else build_answer()
-        ),
-    )
-    assert Symptom.PATCHY not in list_symptoms(frozen, "tikv0")
+def test_single_freeze_is_not_reported_as_intermittent(detection: Detection, stream: Stream) -> None:
+    def freeze_once(t: float) -> dict[str, Any]:
+        return SILENT_ANSWER if 32 < t < 36 else build_answer()
+
+    incidents = feed_all(detection, add_direct_answers(stream, start=30, end=40, tikv0=freeze_once))
+
+    assert Symptom.PATCHY not in list_symptoms(incidents, "tikv0")
 
 
 def build_stats(t: float, name: str, throttled_ns: int, cpu_ns: int) -> Observation:
@@ -123,16 +116,16 @@ def throttle_store(
             yield build_stats(obs.t, "tikv1", int(total), int(obs.t * 1e8))
 
 
-def test_cpu_quota_raises_a_throttling_finding(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
-    found = feed_all(detection, throttle_store(stream, 30, 44, lambda t: 0.5 if t > 34 else 0.0))
-    assert Symptom.THROTTLED in list_symptoms(found, "tikv1")
+def test_cpu_quota_raises_a_throttling_finding(detection: Detection, stream: Stream) -> None:
+    observations = throttle_store(stream, start=30, end=44, throttled_fraction=lambda t: 0.5 if t > 34 else 0.0)
+    incidents = feed_all(detection, observations)
+    assert Symptom.THROTTLED in list_symptoms(incidents, "tikv1")
 
 
 @pytest.mark.thorough
-def test_single_throttling_burst_opens_no_incident(warmed_up: tuple[Detection, Stream]) -> None:
-    detection, stream = warmed_up
-    assert feed_all(detection, throttle_store(stream, 30, 50, lambda t: 0.5 if t == 36 else 0.0)) == ()
+def test_single_throttling_burst_opens_no_incident(detection: Detection, stream: Stream) -> None:
+    observations = throttle_store(stream, start=30, end=50, throttled_fraction=lambda t: 0.5 if t == 36 else 0.0)
+    assert feed_all(detection, observations) == ()
 
 
 DELAYED_PATH_MS = (53.3, 51.9, 50.9, 47.3, 49.3, 48.8, 48.7, 46.7, 46.0, 53.3, 48.4, 46.6, 50.9, 66.1)
@@ -147,15 +140,9 @@ ENDING_DELAY_MS = (*DELAYED_PATH_MS[:11], 69.0, 67.0, 6.0)
     ids=["latency", "a cap", "a low cap", "a latency ends"],
 )
 def test_queueing_is_distinguished_from_latency_by_round_trip_times(
-    warmed_up: tuple[Detection, Stream], path_rtts_ms: tuple[float, ...], is_queued: bool
+    detection: Detection, stream: Stream, path_rtts_ms: tuple[float, ...], is_queued: bool
 ) -> None:
     """The RTTs were measured on busy live clusters, with 50ms latency and with caps of 1,000 and 200 kbit/s."""
-    detection, stream = warmed_up
-    reported = iter(path_rtts_ms)
-    far = feed_all(
-        detection,
-        add_direct_answers(
-            stream, 30, 37, lambda n, _t: build_answer(path_ms=next(reported) if n == "tikv2" else 0.05)
-        ),
-    )
-    assert list_symptoms(far, "tikv2") == ({Symptom.FAR, Symptom.QUEUED} if is_queued else {Symptom.FAR})
+    answers = (build_answer(path_ms=rtt_ms) for rtt_ms in path_rtts_ms)
+    incidents = feed_all(detection, add_direct_answers(stream, start=30, end=37, tikv2=lambda _: next(answers)))
+    assert list_symptoms(incidents, "tikv2") == ({Symptom.FAR, Symptom.QUEUED} if is_queued else {Symptom.FAR})

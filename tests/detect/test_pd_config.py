@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 import pytest
 
 from console.detect.detectors.pd_config import PdConfigDetector, SlowHoldDetector
@@ -17,7 +19,8 @@ TIKV1_ID = 7
 
 def list_limit_findings(*rates: float | None) -> list[str]:
     """Return the findings about tikv1 after its limit had these values; None stands for a PD that gives no limits."""
-    detector, ledger = PdConfigDetector(), Ledger()
+    detector = PdConfigDetector()
+    ledger = Ledger()
     stores = {n: Store(n, pd=build_pd_store(i, f"{n}:20160")) for i, n in enumerate(("tikv0", "tikv1"))}
     for t, rate in enumerate(rates):
         limits = {"0": {"add-peer": 15, "remove-peer": 15}, "1": {"add-peer": 15, "remove-peer": rate}}
@@ -42,47 +45,73 @@ def test_tuned_store_limit_is_not_reported(rates: tuple[float | None, ...]) -> N
 
 def test_temporary_zero_limits_are_reported_as_scheduling_stopped() -> None:
     """Temporary limits are stored in PD's etcd and do not appear in `/config`."""
-    detector, ledger = PdConfigDetector(), Ledger()
+    detector = PdConfigDetector()
+    ledger = Ledger()
     limits = dict.fromkeys(("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit"), 4)
-    for t, temporary in enumerate(({}, dict.fromkeys(limits, 0.0))):
-        run_detector(detector, ledger, Cluster(t=float(t), config={"schedule": limits, "temporary": temporary}))
-    assert [f.symptom for f in ledger.active.values()] == [Symptom.SCHEDULING_STOPPED]
+    zero_limits = dict.fromkeys(limits, 0.0)
+    run_detector(detector, ledger, Cluster(t=0.0, config={"schedule": limits, "temporary": {}}))
+
+    run_detector(detector, ledger, Cluster(t=1.0, config={"schedule": limits, "temporary": zero_limits}))
+    assert [finding.symptom for finding in ledger.active.values()] == [Symptom.SCHEDULING_STOPPED]
+
     run_detector(detector, ledger, Cluster(t=9.0, config={"schedule": limits, "temporary": {}}))
     assert not ledger.active
 
 
-def list_evictions(slow_ids: list[int] | None, *states: tuple[int, int], ledger: Ledger | None = None) -> list[str]:
-    """Return the findings after tikv1's (slow score, leaders) states. Old PD versions report no `slow_ids`."""
+class StoreState(NamedTuple):
+    slow_score: int
+    leaders: int
+
+
+HEALTHY = StoreState(slow_score=1, leaders=4)
+SLOW = StoreState(slow_score=100, leaders=4)
+SLOW_WITHOUT_LEADERS = StoreState(slow_score=100, leaders=0)
+FAST_WITHOUT_LEADERS = StoreState(slow_score=1, leaders=0)
+
+
+def list_evictions(*states: StoreState, slow_ids: list[int] | None, ledger: Ledger | None = None) -> list[str]:
+    """Return the findings after tikv1 goes through these states. Old PD versions report no `slow_ids`."""
     detector, ledger = SlowHoldDetector(), ledger or Ledger()
     for t, (score, leaders) in enumerate(states):
         stores = {
             "tikv1": Store("tikv1", pd=build_pd_store(TIKV1_ID, "tikv1:20160", leaders=leaders, slow_score=score))
         }
         run_detector(detector, ledger, Cluster(t=float(t), stores=stores, config={"slow": {"stores": slow_ids}}))
-    return [f.text for f in ledger.active.values() if f.symptom is Symptom.HELD_AS_SLOW]
+    return [finding.text for finding in ledger.active.values() if finding.symptom is Symptom.HELD_AS_SLOW]
 
 
 def test_slow_store_eviction_is_reported() -> None:
-    assert list_evictions([TIKV1_ID], (1, 0)) == ["PD evicted tikv1 because it was slow"]
-    assert list_evictions([], (100, 0)) == []
+    assert list_evictions(FAST_WITHOUT_LEADERS, slow_ids=[TIKV1_ID]) == ["PD evicted tikv1 because it was slow"]
+    assert list_evictions(SLOW_WITHOUT_LEADERS, slow_ids=[]) == []
 
 
-def test_old_pd_evicts_a_slow_store_until_leaders_return() -> None:
-    assert list_evictions(None, (100, 4), (100, 0), (1, 0)) == ["PD has probably evicted tikv1 because it was slow"]
-    assert list_evictions(None, (100, 0), (1, 0), (1, 2)) == []
-    assert list_evictions(None, (1, 4), (1, 0)) == []
+def test_eviction_by_old_pd_is_inferred_from_score_and_leaders() -> None:
+    findings = list_evictions(SLOW, SLOW_WITHOUT_LEADERS, FAST_WITHOUT_LEADERS, slow_ids=None)
+    assert findings == ["PD has probably evicted tikv1 because it was slow"]
+
+
+def test_inferred_eviction_ends_when_leaders_return() -> None:
+    recovering = StoreState(slow_score=1, leaders=2)
+    assert list_evictions(SLOW_WITHOUT_LEADERS, FAST_WITHOUT_LEADERS, recovering, slow_ids=None) == []
+
+
+def test_eviction_is_not_inferred_if_store_was_never_slow() -> None:
+    assert list_evictions(HEALTHY, FAST_WITHOUT_LEADERS, slow_ids=None) == []
 
 
 def test_eviction_is_not_reported_while_its_cause_is_active() -> None:
     ledger = Ledger()
     ledger.report(Symptom.PAUSED, "tikv1", 0.0)
-    assert list_evictions([TIKV1_ID], (100, 0), ledger=ledger) == []
+    assert list_evictions(SLOW_WITHOUT_LEADERS, slow_ids=[TIKV1_ID], ledger=ledger) == []
 
 
 def test_each_testing_scheduler_gets_separate_finding() -> None:
-    detector, ledger = PdConfigDetector(), Ledger()
+    detector = PdConfigDetector()
+    ledger = Ledger()
     added = ("balance-leader-scheduler", "random-merge-scheduler", "shuffle-leader-scheduler")
+
     run_detector(detector, ledger, Cluster(t=1.0, schedulers=added))
-    assert {f.fault for f in ledger.active.values()} == {"random-merge", "shuffle-leader"}
+    assert {finding.fault for finding in ledger.active.values()} == {"random-merge", "shuffle-leader"}
+
     run_detector(detector, ledger, Cluster(t=2.0, schedulers=added[:2]))
-    assert {f.fault for f in ledger.active.values()} == {"random-merge"}
+    assert {finding.fault for finding in ledger.active.values()} == {"random-merge"}

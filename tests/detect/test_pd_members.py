@@ -17,9 +17,11 @@ def test_health_report_counts_only_if_the_reporter_passes_it(is_reporter_healthy
     pipeline = DiagnosisPipeline()
     for observation in Stream().run(0, 3):
         pipeline.feed(observation)
+
     health = {"pd0": False, "pd1": is_reporter_healthy, "pd2": False}
     for t in (4.0, 5.0, 6.0):
         pipeline.feed(Observation(t, "pd1", "health", {"status": 200, "body": health}))
+
     findings = pipeline.detection.active_findings
     assert {finding.component for finding in findings if finding.symptom is Symptom.UNHEALTHY} == expected
 

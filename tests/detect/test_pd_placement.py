@@ -25,7 +25,8 @@ def build_cluster(*, t: float, replicas: int | None, tikv0_state: str = "Up") ->
 
 
 def is_conflict_reported(*clusters: Cluster) -> bool:
-    detector, ledger = PdConfigDetector(), Ledger()
+    detector = PdConfigDetector()
+    ledger = Ledger()
     for cluster in clusters:
         run_detector(detector, ledger, cluster)
     return (Vantage.PD, Symptom.UNPLACED, "pd") in ledger.active

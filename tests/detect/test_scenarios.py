@@ -51,10 +51,10 @@ class ScrapedStream(Stream):
                 yield Observation(t, name, "metrics", dict(total))
 
 
-def run_pipeline(stream: Stream, *spans: tuple[float, float], blind: bool = True) -> DiagnosisPipeline:
-    pipeline = DiagnosisPipeline(blind=blind)
-    for start, end in spans:
-        feed_all(pipeline, stream.run(start, end))
+def start_pipeline(stream: Stream, *, healthy_s: float) -> DiagnosisPipeline:
+    """Return a pipeline in data-plane mode that has observed a healthy cluster for `healthy_s` seconds."""
+    pipeline = DiagnosisPipeline(blind=True)
+    feed_all(pipeline, stream.run(0, healthy_s))
     return pipeline
 
 
@@ -64,22 +64,26 @@ def feed_all(pipeline: DiagnosisPipeline, observations: Iterable[Observation]) -
 
 
 def get_only(pipeline: DiagnosisPipeline) -> DiagnosedIncident:
-    assert len(pipeline.diagnosed) == 1, [(j.diagnosis.fault, j.incident.components) for j in pipeline.diagnosed]
+    assert len(pipeline.diagnosed) == 1, [
+        (entry.diagnosis.fault, entry.incident.components) for entry in pipeline.diagnosed
+    ]
     return pipeline.diagnosed[0]
 
 
 def get_diagnosis(pipeline: DiagnosisPipeline) -> tuple[str, str]:
-    d = get_only(pipeline).diagnosis
-    return d.fault, d.component
+    diagnosis = get_only(pipeline).diagnosis
+    return diagnosis.fault, diagnosis.component
 
 
 @pytest.mark.thorough
 def test_constant_response_delay_is_diagnosed_as_latency() -> None:
     stream = ScrapedStream()
-    pipeline = run_pipeline(stream, (0, 60))
+    pipeline = start_pipeline(stream, healthy_s=60)
+
     stream.broken["tikv1", "status"] = SLOW_ANSWER
     stream.ops = 200
     feed_all(pipeline, stream.run(60, 80))
+
     assert get_diagnosis(pipeline) == ("latency", "tikv1")
     assert get_only(pipeline).incident.began == pytest.approx(60, abs=1.0)
 
@@ -87,21 +91,25 @@ def test_constant_response_delay_is_diagnosed_as_latency() -> None:
 @pytest.mark.thorough
 def test_slow_appends_and_commits_are_diagnosed_as_slow_disk() -> None:
     stream = ScrapedStream()
-    pipeline = run_pipeline(stream, (0, 60))
+    pipeline = start_pipeline(stream, healthy_s=60)
+
     stream.extra["tikv2"] = {"append_s": 150.0, "commit_s": 150.0}
     stream.ops = 300
     feed_all(pipeline, stream.run(60, 80))
+
     assert get_diagnosis(pipeline) == ("disk-slow", "tikv2")
 
 
 @pytest.mark.thorough
 def test_full_disk_is_diagnosed() -> None:
     stream = ScrapedStream()
-    pipeline = run_pipeline(stream, (0, 60))
+    pipeline = start_pipeline(stream, healthy_s=60)
+
     stream.ops = 0
     feed_all(pipeline, stream.run(60, 90))
     stream.extra["tikv0"] = {"available": 0.0}
     feed_all(pipeline, stream.run(90, 120))
+
     assert get_diagnosis(pipeline) == ("disk-full", "tikv0")
     assert get_only(pipeline).incident.began == pytest.approx(59.5, abs=1.5)
 
@@ -109,31 +117,37 @@ def test_full_disk_is_diagnosed() -> None:
 @pytest.mark.thorough
 def test_one_store_that_cannot_reach_pd_is_partitioned_from_pd() -> None:
     stream = ScrapedStream()
-    pipeline = run_pipeline(stream, (0, 40))
+    pipeline = start_pipeline(stream, healthy_s=40)
+
     stream.extra["tikv1"] = {"pd_failures": 1.0}
     stream.stopped_beats["tikv1"] = 40.0
     feed_all(pipeline, stream.run(40, 75))
+
     assert get_diagnosis(pipeline) == ("isolate-pd", "tikv1")
 
 
 def restart_store(stream: Stream, name: str, t: float, code: str = "0") -> list[Observation]:
     """Return 25s of observations in which a store exits at `t` and starts again 3s later."""
-    out = [build_event(t, "die", name, exitCode=code)]
+    observations = [build_event(t, "die", name, exitCode=code)]
     stream.states[name] = "exited"
     stream.broken[name, "status"] = REFUSED_ANSWER
-    out += stream.run(t + 0.25, t + 3)
+    observations += stream.run(t + 0.25, t + 3)
     stream.states[name] = "running"
     del stream.broken[name, "status"]
-    return [*out, build_event(t + 3, "start", name), *stream.run(t + 3.25, t + 25)]
+    return [*observations, build_event(t + 3, "start", name), *stream.run(t + 3.25, t + 25)]
 
 
 @pytest.mark.thorough
 def test_sequential_graceful_restarts_are_a_rolling_restart() -> None:
     stream = Stream()
-    pipeline = run_pipeline(stream, (0, 30))
+    pipeline = start_pipeline(stream, healthy_s=30)
+
     for n, name in enumerate(STORES):
-        feed_all(pipeline, restart_store(stream, name, 30.0 + 25 * n))
-    reported = [(j.diagnosis.fault, j.diagnosis.component, j.diagnosis.severity) for j in pipeline.diagnosed]
+        feed_all(pipeline, restart_store(stream, name, t=30.0 + 25 * n))
+
+    reported = [
+        (entry.diagnosis.fault, entry.diagnosis.component, entry.diagnosis.severity) for entry in pipeline.diagnosed
+    ]
     assert reported == [("restart", name, "info") for name in STORES]
     assert pipeline.diagnosed[-1].incident.restarted_before == ("tikv0", "tikv1")
 
@@ -141,13 +155,15 @@ def test_sequential_graceful_restarts_are_a_rolling_restart() -> None:
 @pytest.mark.thorough
 def test_port_closed_before_the_exit_event_belongs_to_the_operation() -> None:
     stream = Stream()
-    pipeline = run_pipeline(stream, (0, 30))
-    feed_all(pipeline, restart_store(stream, "tikv0", 30.0))
+    pipeline = start_pipeline(stream, healthy_s=30)
+
+    feed_all(pipeline, restart_store(stream, "tikv0", t=30.0))
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(pipeline, stream.observe_at(54.75))
     del stream.broken["tikv1", "status"]
-    feed_all(pipeline, restart_store(stream, "tikv1", 55.0))
-    assert [(j.diagnosis.fault, j.incident.restarted_before) for j in pipeline.diagnosed] == [
+    feed_all(pipeline, restart_store(stream, "tikv1", t=55.0))
+
+    assert [(entry.diagnosis.fault, entry.incident.restarted_before) for entry in pipeline.diagnosed] == [
         ("restart", ()),
         ("restart", ("tikv0",)),
     ]
@@ -156,28 +172,33 @@ def test_port_closed_before_the_exit_event_belongs_to_the_operation() -> None:
 @pytest.mark.thorough
 def test_sequential_kills_are_not_a_rolling_restart() -> None:
     stream = Stream()
-    pipeline = run_pipeline(stream, (0, 30))
+    pipeline = start_pipeline(stream, healthy_s=30)
+
     for n, name in enumerate(STORES):
-        feed_all(pipeline, restart_store(stream, name, 30.0 + 25 * n, code="137"))
+        feed_all(pipeline, restart_store(stream, name, t=30.0 + 25 * n, code="137"))
+
     assert len(pipeline.diagnosed) == 3
-    assert all(j.diagnosis.fault == "kill" and not j.incident.restarted_before for j in pipeline.diagnosed)
+    assert all(entry.diagnosis.fault == "kill" and not entry.incident.restarted_before for entry in pipeline.diagnosed)
 
 
 def test_stalled_console_blames_no_component() -> None:
     stream = Stream()
-    pipeline = run_pipeline(stream, (0, 30))
-    late: dict[str, Any] = {"error": "ReadTimeout", "msg": "", "rtt_ms": 6000.0}
-    feed_all(
-        pipeline, [Observation(36.0, n, k, late) for n in ("pd0", "pd1", "pd2") for k in ("ping", "stores", "members")]
-    )
-    feed_all(pipeline, [Observation(36.0, n, "status", late) for n in STORES])
+    pipeline = start_pipeline(stream, healthy_s=30)
+
+    # After a 6s stall, all pending requests time out together.
+    timeout: dict[str, Any] = {"error": "ReadTimeout", "msg": "", "rtt_ms": 6000.0}
+    for member in ("pd0", "pd1", "pd2"):
+        feed_all(pipeline, [Observation(36.0, member, kind, timeout) for kind in ("ping", "stores", "members")])
+    feed_all(pipeline, [Observation(36.0, store, "status", timeout) for store in STORES])
     feed_all(pipeline, stream.run(36.25, 60))
+
     assert pipeline.diagnosed == ()
 
 
 def test_zero_limits_are_diagnosed_as_scheduling_stopped_until_restored() -> None:
     stream = Stream()
-    pipeline = run_pipeline(stream, (0, 20))
+    pipeline = start_pipeline(stream, healthy_s=20)
+
     limits = {"leader-schedule-limit": 4, "region-schedule-limit": 2048, "replica-schedule-limit": 64}
 
     def observe_config(t: float, values: dict[str, int]) -> Observation:
@@ -185,9 +206,11 @@ def test_zero_limits_are_diagnosed_as_scheduling_stopped_until_restored() -> Non
 
     feed_all(pipeline, [observe_config(20.0, limits)])
     feed_all(pipeline, stream.run(20.25, 25))
+
     feed_all(pipeline, [observe_config(25.0, dict.fromkeys(limits, 0))])
     feed_all(pipeline, stream.run(25.25, 30))
     assert get_diagnosis(pipeline) == ("scheduling-stopped", "pd")
+
     feed_all(pipeline, [observe_config(30.0, limits)])
     feed_all(pipeline, stream.run(30.25, 40))
     assert get_only(pipeline).incident.ended == pytest.approx(30.0, abs=0.5)
@@ -196,11 +219,13 @@ def test_zero_limits_are_diagnosed_as_scheduling_stopped_until_restored() -> Non
 @pytest.mark.thorough
 def test_intermittent_port_is_diagnosed_as_flapping() -> None:
     stream = Stream()
-    pipeline = run_pipeline(stream, (0, 30))
+    pipeline = start_pipeline(stream, healthy_s=30)
+
     silent = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}
-    for turn in range(4):
+    for turn in range(4):  # 4s down, 5s up
         stream.broken["tikv1", "status"] = silent
         feed_all(pipeline, stream.run(30 + turn * 9, 34 + turn * 9))
         stream.broken["tikv1", "status"] = OK_ANSWER
         feed_all(pipeline, stream.run(34 + turn * 9, 39 + turn * 9))
+
     assert get_diagnosis(pipeline) == ("flapping", "tikv1")

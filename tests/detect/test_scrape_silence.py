@@ -32,11 +32,13 @@ def observe_minute(
 
     During the timeouts, PD gets its heartbeats only if `has_heartbeats`, and it uses `cpu_share` of a core.
     """
-    detection, stream = Detection(), Stream()
+    detection = Detection()
+    stream = Stream()
     cpu_ns = 0
     for t in range(60):
         missed = t >= 20 and is_silent(t)
-        answer = stream.broken["tikv1", "status"] = SILENT_ANSWER if missed else {**OK_ANSWER, "rtt_ms": baseline_ms}
+        answer = SILENT_ANSWER if missed else {**OK_ANSWER, "rtt_ms": baseline_ms}
+        stream.broken["tikv1", "status"] = answer
         detection.feed(Observation(t, "console", "host", {"pressure": pressure}))
         detection.feed(Observation(t, "tikv1", "direct", CONNECT_TIMEOUT if missed and is_partitioned else answer))
         if not missed:
@@ -56,19 +58,26 @@ def list_symptoms(detection: Detection) -> set[Symptom]:
     return {f.symptom for incident in detection.incidents for f in incident.findings}
 
 
+def is_during_scrape(t: int) -> bool:
+    """A scrape blocks the status port for 2s out of every 5s."""
+    return t % 5 < 2
+
+
 @pytest.mark.thorough
 def test_timeouts_during_scrapes_are_ignored_on_busy_host() -> None:
-    assert not list_symptoms(observe_minute(lambda t: t % 5 < 2))
+    detection = observe_minute(is_silent=is_during_scrape)
+    assert not list_symptoms(detection)
 
 
 @pytest.mark.thorough
 def test_timeouts_during_scrapes_are_reported_on_idle_host() -> None:
-    assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 5 < 2, pressure=5.0))
+    detection = observe_minute(is_silent=is_during_scrape, pressure=5.0)
+    assert Symptom.SILENT in list_symptoms(detection)
 
 
 @pytest.mark.thorough
 def test_sustained_timeouts_are_reported_on_busy_host() -> None:
-    assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t > 45))
+    assert Symptom.SILENT in list_symptoms(observe_minute(is_silent=lambda t: t > 45))
 
 
 @pytest.mark.thorough
@@ -80,7 +89,7 @@ def test_sustained_timeouts_are_reported_on_busy_host() -> None:
 def test_long_scrape_is_tolerated_if_store_shows_activity(
     has_heartbeats: bool, cpu_share: float | None, is_lost: bool
 ) -> None:
-    detection = observe_minute(lambda t: t > 45, has_heartbeats=has_heartbeats, cpu_share=cpu_share)
+    detection = observe_minute(is_silent=lambda t: t > 45, has_heartbeats=has_heartbeats, cpu_share=cpu_share)
     assert (Symptom.SILENT in list_symptoms(detection)) is is_lost
     assert evaluate_store(detection.cluster, "tikv1").failing is is_lost
 
@@ -88,21 +97,23 @@ def test_long_scrape_is_tolerated_if_store_shows_activity(
 @pytest.mark.thorough
 @pytest.mark.parametrize("baseline_ms", [1.0, 300.0])
 def test_flapping_link_is_detected_at_any_baseline_latency(baseline_ms: float) -> None:
-    assert Symptom.SILENT in list_symptoms(
-        observe_minute(lambda t: t % 10 < 5, is_partitioned=True, baseline_ms=baseline_ms)
-    )
+    detection = observe_minute(is_silent=lambda t: t % 10 < 5, is_partitioned=True, baseline_ms=baseline_ms)
+    assert Symptom.SILENT in list_symptoms(detection)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("since", "is_lost"), [(57, False), (45, True)])
 def test_store_health_agrees_with_incidents(since: int, is_lost: bool) -> None:
-    detection = observe_minute(lambda t: t >= since)
-    assert evaluate_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
+    detection = observe_minute(is_silent=lambda t: t >= since)
+    assert evaluate_store(detection.cluster, "tikv1").failing is is_lost
+    assert bool(detection.incidents) is is_lost
 
 
 @pytest.mark.thorough
 def test_latency_ends_at_first_fast_responses_on_busy_host() -> None:
-    detection, stream = Detection(), Stream()
+    """Every probe is slow from 60s to 95s. After that, the busy host still delays every second probe."""
+    detection = Detection()
+    stream = Stream()
     for step in range(4 * 130):
         t = step / 4
         delay_ms = 100.0 if 60 <= t < 95 or (t >= 95 and step % 2) else 1.0
@@ -112,6 +123,7 @@ def test_latency_ends_at_first_fast_responses_on_busy_host() -> None:
             detection.feed(Observation(t, "tikv1", "metrics", {"append_n": 70.0 * t}))
         for obs in stream.observe_at(t):
             detection.feed(obs)
+
     assert detection.incidents[0].cause_ended == pytest.approx(95, abs=1)
 
 
@@ -121,21 +133,26 @@ def test_latency_ends_at_first_fast_responses_on_busy_host() -> None:
     ids=["first scrape", "never answered", "too long", "no metrics at all"],
 )
 def test_previously_responsive_store_has_grace_period_for_first_scrape(silent: range, is_lost: bool) -> None:
-    detection, stream = Detection(), Stream()
+    detection = Detection()
+    stream = Stream()
     stream.stopped_beats["tikv1"] = silent.start
     for t in range(silent.stop):
         stream.broken["tikv1", "status"] = SILENT_ANSWER if t in silent else OK_ANSWER
         detection.feed(Observation(t, "console", "host", {"pressure": 95.0}))
         for obs in stream.run(t, t + 1):
             detection.feed(obs)
-    assert evaluate_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
+
+    assert evaluate_store(detection.cluster, "tikv1").failing is is_lost
+    assert bool(detection.incidents) is is_lost
 
 
 def test_exit_during_scrape_is_not_backdated_to_scrape_start() -> None:
-    detection, stream = observe_minute(lambda t: t > 52, has_heartbeats=True), Stream()
+    detection = observe_minute(is_silent=lambda t: t > 52, has_heartbeats=True)
+    stream = Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     for obs in stream.observe_at(60.25):
         detection.feed(obs)
+
     (incident,) = detection.incidents
     assert incident.began == pytest.approx(60, abs=2)
 
@@ -149,9 +166,10 @@ def test_host_counts_as_busy_for_a_minute_after_pressure_drops(calm_s: int, is_b
 
 
 def test_store_counts_as_responsive_during_scrape() -> None:
-    detection = observe_minute(lambda t: t >= 57)
+    detection = observe_minute(is_silent=lambda t: t >= 57)
     late = Finding(
         Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=20, seen=35, text="PD has had no heartbeat of tikv1"
     )
     incident = Incident("i1", began=20, opened=35, findings=(late,), components=("tikv1",))
+
     assert Clue.ANSWERING in gather_evidence(incident, detection.cluster, "tikv1", blind=False).clues

@@ -22,6 +22,7 @@ from tests.support.builders import build_pd_store
 from .builders import run_detector
 
 TIKV1_FINDING_KEY = (Vantage.PD, Symptom.SLOW_SCORE, "tikv1")
+HEALTHY_LINKS: dict[int, dict[int, int]] = {0: {}, 1: {}, 2: {}}
 
 
 def report_scores(
@@ -43,7 +44,8 @@ def report_scores(
 
 def evaluate_scores(*clusters: Cluster) -> Finding | None:
     """Run the detector on each cluster state in turn, and return the finding that is still active for tikv1."""
-    detector, ledger = SlowScoreDetector(), Ledger()
+    detector = SlowScoreDetector()
+    ledger = Ledger()
     for cluster in clusters:
         run_detector(detector, ledger, cluster)
     return ledger.active.get(TIKV1_FINDING_KEY)
@@ -54,6 +56,7 @@ def test_rising_score_opens_a_slow_disk_finding_and_falling_ends_it() -> None:
     finding = evaluate_scores(*rising)
     assert finding is not None
     assert finding.is_strong
+
     falling = [report_scores(t=30, tikv1=61), report_scores(t=40, tikv1=58), report_scores(t=50, tikv1=55)]
     assert evaluate_scores(*rising, *falling) is None
 
@@ -81,9 +84,12 @@ def test_already_high_score_needs_confirmation(before: int, is_strong: bool) -> 
 
 @pytest.mark.parametrize(("pressure", "is_strong"), [(5.0, True), (95.0, False)])
 def test_score_with_stale_metrics_needs_confirmation_on_busy_host(pressure: float, is_strong: bool) -> None:
-    before, later = report_scores(t=10, tikv1=1, appends_per_s=70), report_scores(t=30, tikv1=85)
-    stores = {name: replace(s, metrics=before.stores[name].metrics) for name, s in later.stores.items()}
-    finding = evaluate_scores(before, replace(later, stores=stores, observer=Observer(pressure=pressure)))
+    before = report_scores(t=10, tikv1=1, appends_per_s=70)
+    later = report_scores(t=30, tikv1=85)
+    stale_stores = {name: replace(store, metrics=before.stores[name].metrics) for name, store in later.stores.items()}
+
+    finding = evaluate_scores(before, replace(later, stores=stale_stores, observer=Observer(pressure=pressure)))
+
     assert finding is not None
     assert finding.is_strong is is_strong
 
@@ -112,24 +118,29 @@ def report_link_scores(t: float, scores: dict[int, dict[int, int]], *more: Obser
 
 
 def test_link_score_needs_confirmation_if_store_has_link_metrics() -> None:
-    detector, ledger = SlowScoreDetector(), Ledger()
-    run_detector(detector, ledger, report_link_scores(0, {0: {}, 1: {}, 2: {}}))
+    detector = SlowScoreDetector()
+    ledger = Ledger()
+    run_detector(detector, ledger, report_link_scores(t=0, scores=HEALTHY_LINKS))
+
     link_metrics = Observation(10, "tikv1", "metrics", {"net_n/0": 100.0})
     cluster = report_link_scores(10, {0: {1: 16}, 1: {}, 2: {1: 8}}, link_metrics)
     run_detector(detector, ledger, cluster)
+
     assert not ledger.active[Vantage.PD, Symptom.NETWORK_SCORE, "tikv1"].is_strong
 
 
 def test_high_link_scores_identify_affected_store() -> None:
     """Under packet loss, PD v8.5.7 reports high scores only on the affected store's links."""
-    detector, ledger = SlowScoreDetector(), Ledger()
-    for t, scores in (
-        (0, {0: {}, 1: {}, 2: {}}),
-        (10, {0: {1: 16}, 1: {0: 32, 2: 16}, 2: {1: 8}}),
-    ):
-        run_detector(detector, ledger, report_link_scores(t, scores))
+    detector = SlowScoreDetector()
+    ledger = Ledger()
+    run_detector(detector, ledger, report_link_scores(t=0, scores=HEALTHY_LINKS))
+
+    high_on_tikv1_links = {0: {1: 16}, 1: {0: 32, 2: 16}, 2: {1: 8}}
+    run_detector(detector, ledger, report_link_scores(t=10, scores=high_on_tikv1_links))
     assert set(ledger.active) == {(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1")}
-    run_detector(detector, ledger, report_link_scores(40, {0: {1: 13}, 1: {0: 29, 2: 13}, 2: {1: 5}}))
+
+    slightly_lower = {0: {1: 13}, 1: {0: 29, 2: 13}, 2: {1: 5}}
+    run_detector(detector, ledger, report_link_scores(t=40, scores=slightly_lower))
     assert not ledger.active, "falling scores mean that the fault has ended"
 
 
@@ -143,4 +154,5 @@ def test_disk_slow_from_the_start_is_found_by_comparing_stores(append_ms: float,
             stores[name] = replace(store, metrics=StoreMetrics(t, {"append_n": 1.0}, rates))
         return replace(cluster, stores=stores)
 
-    assert (evaluate_scores(report(t=0, score=1), report(t=10, score=16)) is not None) == is_found
+    finding = evaluate_scores(report(t=0, score=1), report(t=10, score=16))
+    assert (finding is not None) == is_found

@@ -11,18 +11,24 @@ from .builders import REFUSED_ANSWER, Stream, build_event
 
 pytestmark = pytest.mark.thorough
 
-SIGNALED_AT, EXITED_AT = 40.0, 65.0
-SIGUSR1, SIGTERM = "10", "15"
+SIGNALED_AT = 40.0
+EXITED_AT = 65.0
+SIGUSR1 = "10"
+SIGTERM = "15"
 
 
 def evaluate_exit(signal: str, exit_code: str, *, blind: bool = False) -> tuple[str, float]:
     """Return the diagnosis and the beginning for a store that gets a signal, and exits 25 s later."""
-    pipeline, stream = DiagnosisPipeline(blind=blind), Stream()
-    seen: list[Observation] = [*stream.run(0, SIGNALED_AT), build_event(SIGNALED_AT, "kill", "tikv1", signal=signal)]
-    seen += [*stream.run(SIGNALED_AT, EXITED_AT), build_event(EXITED_AT, "die", "tikv1", exitCode=exit_code)]
+    pipeline = DiagnosisPipeline(blind=blind)
+    stream = Stream()
+    observations: list[Observation] = [
+        *stream.run(0, SIGNALED_AT),
+        build_event(SIGNALED_AT, "kill", "tikv1", signal=signal),
+    ]
+    observations += [*stream.run(SIGNALED_AT, EXITED_AT), build_event(EXITED_AT, "die", "tikv1", exitCode=exit_code)]
     stream.states["tikv1"] = "exited"
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    for obs in (*seen, *stream.run(EXITED_AT, EXITED_AT + 10)):
+    for obs in (*observations, *stream.run(EXITED_AT, EXITED_AT + 10)):
         pipeline.feed(obs)
     (diagnosed,) = pipeline.diagnosed
     return diagnosed.diagnosis.fault, diagnosed.incident.began

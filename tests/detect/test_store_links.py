@@ -18,7 +18,8 @@ REFUSED_PROBE = Probe(reach=Reach.REFUSED, misses=5, at=1.0)
 
 def scrape_stores(t: float, isolated: str, has_exited: bool = False) -> Cluster:
     """Return a scrape in which the links of the `isolated` store carry no traffic."""
-    stores, probes = {}, {}
+    stores = {}
+    probes = {}
     for n, name in enumerate(STORE_NAMES):
         links = {f"net_n/{m}": 0.0 if isolated in (name, STORE_NAMES[m]) else 20.0 for m in range(3) if m != n}
         down = has_exited and name == isolated
@@ -39,16 +40,22 @@ def list_reported(*clusters: Cluster, symptom: Symptom = Symptom.PEERS_LOST) -> 
     return reported
 
 
-HEALTHY_CLUSTERS = [scrape_stores(5.0 * n, isolated="nobody") for n in range(6)]
+def is_reported_after(*clusters: Cluster, symptom: Symptom = Symptom.PEERS_LOST) -> bool:
+    return list_reported(*clusters, symptom=symptom)[-1]
+
+
+HEALTHY_CLUSTERS = [scrape_stores(t=5.0 * n, isolated="nobody") for n in range(6)]
 
 
 def test_silent_links_locate_the_isolated_store() -> None:
-    assert list_reported(*HEALTHY_CLUSTERS, scrape_stores(30, "tikv1"), scrape_stores(35, "tikv1"))[-1]
+    partitioned = [scrape_stores(t, isolated="tikv1") for t in (30, 35)]
+    assert is_reported_after(*HEALTHY_CLUSTERS, *partitioned)
 
 
 def test_store_that_restarts_isolated_is_reported() -> None:
-    down = [scrape_stores(30.0 + 5 * n, "tikv1", has_exited=True) for n in range(4)]
-    assert list_reported(*HEALTHY_CLUSTERS, *down, *(scrape_stores(50.0 + 5 * n, "tikv1") for n in range(4)))[-1]
+    down = [scrape_stores(t=30.0 + 5 * n, isolated="tikv1", has_exited=True) for n in range(4)]
+    restarted = [scrape_stores(t=50.0 + 5 * n, isolated="tikv1") for n in range(4)]
+    assert is_reported_after(*HEALTHY_CLUSTERS, *down, *restarted)
 
 
 def scrape_slow_probes(t: float, rate: float, latency_ms: float) -> Cluster:
@@ -63,31 +70,32 @@ def scrape_slow_probes(t: float, rate: float, latency_ms: float) -> Cluster:
     return Cluster(t=t, stores=stores, probes={name: {"status": Probe(reach=Reach.OK, at=t)} for name in stores})
 
 
-QUIET_LINKS = [scrape_slow_probes(5.0 * n, rate=0.0, latency_ms=0.0) for n in range(6)]
+QUIET_LINKS = [scrape_slow_probes(t=5.0 * n, rate=0.0, latency_ms=0.0) for n in range(6)]
 
 
 def test_slow_link_probes_distinguish_partition_from_slow_link() -> None:
     """Measured on TiKV 8.5.8: 9.7 probes/s taking 3.2s in a partition, and 5.9/s taking 1.2s at 30% loss."""
-    isolated = scrape_slow_probes(30, rate=9.7, latency_ms=3200)
-    slow = scrape_slow_probes(30, rate=5.9, latency_ms=1200)
-    assert list_reported(*QUIET_LINKS, isolated)[-1]
-    assert not list_reported(*QUIET_LINKS, slow)[-1]
-    assert list_reported(*QUIET_LINKS, slow, symptom=Symptom.PEERS_SLOW)[-1]
+    isolated = scrape_slow_probes(t=30, rate=9.7, latency_ms=3200)
+    slow = scrape_slow_probes(t=30, rate=5.9, latency_ms=1200)
+    assert is_reported_after(*QUIET_LINKS, isolated, symptom=Symptom.PEERS_LOST)
+    assert not is_reported_after(*QUIET_LINKS, slow, symptom=Symptom.PEERS_LOST)
+    assert is_reported_after(*QUIET_LINKS, slow, symptom=Symptom.PEERS_SLOW)
 
 
 def test_occasional_slow_link_probes_are_ignored() -> None:
-    assert not list_reported(
-        *QUIET_LINKS, scrape_slow_probes(30, rate=0.4, latency_ms=160), symptom=Symptom.PEERS_SLOW
-    )[-1]
+    occasional = scrape_slow_probes(t=30, rate=0.4, latency_ms=160)
+    assert not is_reported_after(*QUIET_LINKS, occasional, symptom=Symptom.PEERS_SLOW)
 
 
 def test_fewer_slow_link_probes_after_overload_is_not_a_partition() -> None:
-    starved = [scrape_slow_probes(5.0 * n, rate=1.6, latency_ms=250) for n in range(6)]
-    assert not any(list_reported(*starved, scrape_slow_probes(30, rate=0.2, latency_ms=160)))
+    starved = [scrape_slow_probes(t=5.0 * n, rate=1.6, latency_ms=250) for n in range(6)]
+    assert not any(list_reported(*starved, scrape_slow_probes(t=30, rate=0.2, latency_ms=160)))
 
 
 def test_stale_peer_report_does_not_prolong_partition() -> None:
-    isolated = scrape_slow_probes(30, rate=9.7, latency_ms=3200)
-    healed = scrape_slow_probes(35, rate=0.0, latency_ms=0.0)
+    isolated = scrape_slow_probes(t=30, rate=9.7, latency_ms=3200)
+    healed = scrape_slow_probes(t=35, rate=0.0, latency_ms=0.0)
     healed = replace(healed, stores={**healed.stores, "tikv2": isolated.stores["tikv2"]})
-    assert list_reported(*QUIET_LINKS, isolated, healed)[-2:] == [True, False]
+
+    assert is_reported_after(*QUIET_LINKS, isolated)
+    assert not is_reported_after(*QUIET_LINKS, isolated, healed)

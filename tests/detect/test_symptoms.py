@@ -22,5 +22,7 @@ def test_detectors_run_after_their_dependencies() -> None:
 @pytest.mark.parametrize("symptom", Symptom)
 @pytest.mark.parametrize("is_past", [False, True])
 def test_symptom_description_is_one_plain_clause(symptom: Symptom, is_past: bool) -> None:
-    finding = Finding(Vantage.PROBE, symptom, "tikv1", 0, 0, "", value=58.3, baseline=1.66, other="tikv2")
+    finding = Finding(
+        Vantage.PROBE, symptom, "tikv1", onset=0, seen=0, text="", value=58.3, baseline=1.66, other="tikv2"
+    )
     assert not set(describe_finding(finding, is_past=is_past)) & set("[]{}|:;")

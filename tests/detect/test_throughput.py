@@ -12,8 +12,10 @@ from .builders import BASELINE_OPS, Stream
 
 def observe_hung_client(seconds: float) -> tuple[Detection, Stream]:
     """Observe a client that did 50,000 operations before and does nothing."""
-    detection, stream = Detection(), Stream()
-    stream.count, stream.ops = 50_000, 0
+    detection = Detection()
+    stream = Stream()
+    stream.count = 50_000
+    stream.ops = 0
     for obs in stream.run(0, seconds):
         detection.feed(obs)
     return detection, stream
@@ -22,6 +24,7 @@ def observe_hung_client(seconds: float) -> tuple[Detection, Stream]:
 def test_client_hung_at_session_start_is_detected_within_10s() -> None:
     detection, stream = observe_hung_client(seconds=10)
     assert [i.findings[0].symptom for i in detection.incidents] == [Symptom.STALLED]
+
     stream.ops = 20  # a few operations are not a recovery
     for obs in stream.run(10, 13):
         detection.feed(obs)
@@ -39,11 +42,13 @@ def test_stall_ends_when_throughput_recovers() -> None:
 @pytest.mark.thorough
 def test_lower_client_target_ends_the_incident() -> None:
     """A rate-limited client catches up after an outage. That burst must not become the baseline for ten minutes."""
-    detection, stream = Detection(), Stream()
+    detection = Detection()
+    stream = Stream()
     for ops, start, end in ((3 * BASELINE_OPS, 0, 60), (BASELINE_OPS, 60, 160)):
         stream.ops = ops
         for obs in stream.run(start, end):
             detection.feed(obs)
+
     (incident,) = detection.incidents
     assert incident.findings[0].symptom is Symptom.FALLEN
     assert incident.ended is not None
@@ -51,10 +56,12 @@ def test_lower_client_target_ends_the_incident() -> None:
 
 @pytest.mark.thorough
 def test_throughput_drop_after_catch_up_opens_no_incident() -> None:
-    detection, stream = Detection(), Stream()
+    detection = Detection()
+    stream = Stream()
     stream.count = 20 * BASELINE_OPS  # in the 100 s before the session, so that it is 80 s behind
     for ops, start, end in ((3 * BASELINE_OPS, 0, 40), (BASELINE_OPS, 40, 140)):
         stream.ops = ops
         for obs in stream.run(start, end):
             detection.feed(obs)
+
     assert detection.incidents == ()

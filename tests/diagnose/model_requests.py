@@ -20,24 +20,24 @@ API_KEY = "sk-ant-api03-canary-0123456789"
 
 def observe_kill(*, hostile: str = "") -> DiagnosisPipeline:
     """Return a pipeline that saw a store killed, the injector's own lines, and a log that addresses the model."""
-    watch, stream = DiagnosisPipeline(), Stream()
+    pipeline, stream = DiagnosisPipeline(), Stream()
     for obs in stream.run(0, 20):
-        watch.feed(obs)
-    watch.feed(Observation(20.0, "lab", "inject", {"kind": "kill", "target": "tikv1", "canary": "INJECTOR-CANARY"}))
-    watch.feed(build_event(20.0, "kill", "tikv1", signal="9"))
-    watch.feed(build_event(20.1, "die", "tikv1", exitCode="137"))
+        pipeline.feed(obs)
+    pipeline.feed(Observation(20.0, "lab", "inject", {"kind": "kill", "target": "tikv1", "canary": "INJECTOR-CANARY"}))
+    pipeline.feed(build_event(20.0, "kill", "tikv1", signal="9"))
+    pipeline.feed(build_event(20.1, "die", "tikv1", exitCode="137"))
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     stream.states["tikv1"] = "exited"
     for obs in stream.run(20.25, 26):
-        watch.feed(obs)
+        pipeline.feed(obs)
     if hostile:
-        watch.feed(Observation(26, "console", "source/docker", {"ok": False, "error": hostile}))
-    return watch
+        pipeline.feed(Observation(26, "console", "source/docker", {"ok": False, "error": hostile}))
+    return pipeline
 
 
 def build_kill_bundle(hostile: str = "", log: tuple[str, ...] = ()) -> Bundle:
-    watch = observe_kill(hostile=hostile)
-    return build_bundle(watch.diagnosed[-1].incident, watch.cluster, (("tikv1", log),) if log else ())
+    pipeline = observe_kill(hostile=hostile)
+    return build_bundle(pipeline.diagnosed[-1].incident, pipeline.cluster, (("tikv1", log),) if log else ())
 
 
 @pytest.fixture
@@ -61,15 +61,15 @@ async def collect_chunks(diagnostician: ModelClient, given: Bundle | None = None
 
 async def collect_failure(diagnostician: ModelClient) -> tuple[str, str]:
     """Return the text that was streamed before the failure, and the failure's one line."""
-    kept: list[str] = []
+    texts: list[str] = []
 
     async def listen() -> None:
         async for chunk in diagnostician.stream_diagnosis(build_kill_bundle(), FAULTS):
-            kept.append(chunk.text if isinstance(chunk, NarrativeText) else "")
+            texts.append(chunk.text if isinstance(chunk, NarrativeText) else "")
 
     with pytest.raises(DiagnosisError) as failed:
         await listen()
     await diagnostician.close()
     assert "\n" not in str(failed.value)
     assert API_KEY not in str(failed.value)
-    return "".join(kept), str(failed.value)
+    return "".join(texts), str(failed.value)

@@ -30,9 +30,13 @@ def test_enum_case_is_ignored() -> None:
     bundle = build_kill_bundle()
     raw = fill_schema(build_answer_schema(), bundle.text) | {"fault": "Kill", "severity": "CRITICAL"}
     raw["hypotheses"] = [raw["hypotheses"][0] | {"fault": "Pause"}]
+
     answer = parse_answer(json.dumps(raw), bundle)
+
     diagnosis = answer.diagnosis
-    assert (diagnosis.fault, diagnosis.severity, diagnosis.hypotheses[0].fault) == ("kill", "critical", "pause")
+    assert diagnosis.fault == "kill"
+    assert diagnosis.severity == "critical"
+    assert diagnosis.hypotheses[0].fault == "pause"
     assert "catalogue" not in answer.note
 
 

@@ -22,6 +22,7 @@ def test_baseline_latency_predates_incident() -> None:
     for t in range(90, 130):
         history.add_sample(build_cluster(t, Probe(Reach.OK, rtt_ms=4.0 if t < INCIDENT.began else 90.0)))
     now = build_cluster(130, Probe(Reach.OK, rtt_ms=90.0, baseline_rtt_ms=88.7))
+
     assert "tikv2 status port: ok in 90.0 ms (usual 4.0)\n" in build_bundle(INCIDENT, now, calm=history).text
     assert "tikv2 status port: ok in 90.0 ms\n" in build_bundle(INCIDENT, now).text
 
@@ -35,6 +36,7 @@ def test_times_are_relative_and_invalid_metrics_are_omitted() -> None:
         instances={n: Instance(n, n, Role.STORE, s, stats=stats) for n, s in (("a", "running"), ("b", "exited"))},
         sources={"docker": SourceHealth("docker", ok=False, last_ok=112)},
     )
+
     text = build_bundle(INCIDENT, cluster).text
     for part in ("Now is +20.0", "silent since +1.0", "docker: nothing since +12.0", "held back by its CPU quota"):
         assert part in text

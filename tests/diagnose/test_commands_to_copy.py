@@ -10,7 +10,7 @@ from console.model.platform import Action, load_traits
 from console.model.vocabulary import FaultType
 
 COMMANDS = (Action.SHOW_LOG, Action.SHOW_USAGE, Action.UNPAUSE)
-SIGNATURE = Signature(FaultType.PAUSE, "", "", "", "", commands=COMMANDS)
+SIGNATURE = Signature(FaultType.PAUSE, noun="", during="", after="", action="", commands=COMMANDS)
 
 
 @pytest.mark.parametrize(

@@ -13,16 +13,12 @@ from console.observe.addresses import ComponentAddresses
 from console.session.deciding_tests import run_deciding_test
 
 
-def build_hypothesis(fault: str, component: str, confidence: float) -> Hypothesis:
-    return Hypothesis(fault, component, confidence)
-
-
 def test_exclusive_hypotheses_carry_the_deciding_test() -> None:
     ambiguity = find_ambiguity(
         [
-            build_hypothesis("pause", "tikv1", 0.6),
-            build_hypothesis("partition", "tikv1", 0.35),
-            build_hypothesis("unknown", "tikv1", 0.05),
+            Hypothesis("pause", "tikv1", confidence=0.6),
+            Hypothesis("partition", "tikv1", confidence=0.35),
+            Hypothesis("unknown", "tikv1", confidence=0.05),
         ]
     )
     assert ambiguity is not None
@@ -35,11 +31,11 @@ def test_exclusive_hypotheses_carry_the_deciding_test() -> None:
     "ranked",
     [
         [],
-        [build_hypothesis("kill", "tikv1", 0.97), build_hypothesis("stop", "tikv1", 0.02)],
-        [build_hypothesis("unknown", "cluster", 0.5), build_hypothesis("cpu", "cluster", 0.3)],
-        [build_hypothesis("quorum-loss", "pd", 0.9), build_hypothesis("kill", "pd0", 0.9)],
-        [build_hypothesis("kill", "tikv0,tikv1", 0.9), build_hypothesis("pause", "tikv1", 0.9)],
-        [build_hypothesis("cpu", "tikv1", 0.6), build_hypothesis("unknown", "tikv1", 0.4)],
+        [Hypothesis("kill", "tikv1", confidence=0.97), Hypothesis("stop", "tikv1", confidence=0.02)],
+        [Hypothesis("unknown", "cluster", confidence=0.5), Hypothesis("cpu", "cluster", confidence=0.3)],
+        [Hypothesis("quorum-loss", "pd", confidence=0.9), Hypothesis("kill", "pd0", confidence=0.9)],
+        [Hypothesis("kill", "tikv0,tikv1", confidence=0.9), Hypothesis("pause", "tikv1", confidence=0.9)],
+        [Hypothesis("cpu", "tikv1", confidence=0.6), Hypothesis("unknown", "tikv1", confidence=0.4)],
     ],
     ids=["nothing", "no rival", "unknown leads", "majority", "parts of a whole", "only doubt"],
 )
@@ -48,15 +44,18 @@ def test_clear_ranking_has_no_ambiguity(ranked: list[Hypothesis]) -> None:
 
 
 def build_diagnosis(fault: str, component: str) -> Diagnosis:
-    return Diagnosis(fault, component, 0.8, "", (), "")
+    return Diagnosis(fault, component, confidence=0.8, narrative="", hypotheses=(), action="")
 
 
 def test_disagreement_of_rules_and_model_is_an_ambiguity() -> None:
     ambiguity = compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("disk-slow", "tikv1"))
     assert ambiguity is not None
     assert ambiguity.between == ("rules: pause on tikv1", "model: disk-slow on tikv1")
-    assert compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("pause", "tikv1")) is None
-    assert compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("unknown", "tikv1")) is None
+
+
+@pytest.mark.parametrize("model_fault", ["pause", "unknown"], ids=["agrees", "undecided"])
+def test_model_that_does_not_disagree_causes_no_ambiguity(model_fault: str) -> None:
+    assert compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis(model_fault, "tikv1")) is None
 
 
 @pytest.mark.parametrize("signature", load_signatures().values(), ids=lambda s: s.fault)
@@ -73,4 +72,9 @@ async def test_every_signature_names_a_test_and_a_known_probe(signature: Signatu
     result = await run_probe(signature.probe)
     assert signature.confirm
     assert signature.confirm in result
-    assert (result == await run_probe("unknown")) is (signature.probe == "")
+
+    fallback = await run_probe("unknown")
+    if signature.probe:
+        assert result != fallback
+    else:
+        assert result == fallback

@@ -25,16 +25,20 @@ def test_destructive_fault_is_diagnosed_at_its_store(kind: FaultType) -> None:
     SimObserver(world, pipeline.feed, style="session")
     world.advance(world.now + 10)
     target = world.find_container("tikv1")
+
     undo = ACT_BY_NAME[kind](world, [target], FULL_SEVERITY)
     if kind is FaultType.SNAPSHOTS_FULL:
+        # This fault has no effect until another store restarts.
         world.advance(world.now + 5)
         assert not pipeline.diagnosed
         ACT_BY_NAME[FaultType.RESTART](world, [world.find_container("tikv2")], FULL_SEVERITY)
     world.advance(world.now + 25)
+
     diagnosed_faults = [
         diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed if diagnosed.diagnosis.component == "tikv1"
     ]
     assert any(is_correct_diagnosis(fault, kind) for fault in diagnosed_faults), diagnosed_faults
+
     undo()
     world.advance(world.now + 5)
     assert target.running

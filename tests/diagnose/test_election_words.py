@@ -115,5 +115,6 @@ def test_stall_behind_an_unresponsive_tidb_server_is_explained(fault: str, is_ex
     view = run_fault(ClusterSpec(), "pause", seconds=6).view
     tidb = replace(view.cluster.instances["tikv0"], service="tidb0", role=Role.TIDB)
     cluster = replace(view.cluster, instances={**view.cluster.instances, "tidb0": tidb})
+
     text = explain_outage(fault, ["tidb0"], view.incidents[0], cluster, view.latest_record.impact)
     assert ("Queries sent to tidb0 hang" in text) == is_explained

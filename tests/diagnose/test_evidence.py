@@ -14,7 +14,8 @@ from console.model.observation import Reach
 from console.model.vocabulary import FaultType, Symptom
 from tests.support.builders import build_pd_store, build_traffic
 
-INCIDENT_START, NOW = 100.0, 160.0
+INCIDENT_START = 100.0
+NOW = 160.0
 
 
 def build_finding(symptom: Symptom, component: str | None = "tikv1", **more: object) -> Finding:
@@ -84,21 +85,24 @@ def test_recovery_symptoms_yield_no_clues() -> None:
 
 
 def test_queueing_clue_supersedes_delay_clue() -> None:
-    assert set(collect_evidence(build_finding(Symptom.QUEUED), build_finding(Symptom.DELAYED)).clues) == {
-        Symptom.QUEUED
-    }
+    evidence = collect_evidence(build_finding(Symptom.QUEUED), build_finding(Symptom.DELAYED))
+    assert set(evidence.clues) == {Symptom.QUEUED}
 
 
 def test_clue_counts_as_missing_only_if_observable() -> None:
-    assert not collect_evidence(build_finding(Symptom.SILENT)).is_missing(Symptom.PAUSED), "no engine is asked"
-    assert collect_evidence(cluster=build_running_cluster()).is_missing(Symptom.PAUSED)
+    without_engine_data = collect_evidence(build_finding(Symptom.SILENT))
+    with_engine_data = collect_evidence(cluster=build_running_cluster())
+    assert not without_engine_data.is_missing(Symptom.PAUSED)
+    assert with_engine_data.is_missing(Symptom.PAUSED)
 
 
 def test_store_that_returns_before_its_zone_is_judged_by_its_own_outage() -> None:
     findings = (build_finding(Symptom.UNREACHABLE, cleared=INCIDENT_START + 31), build_finding(Symptom.SILENT, "pd1"))
     incident = Incident("i1", INCIDENT_START, INCIDENT_START + 0.5, findings, ("pd1", "tikv1"))
     cluster = build_store_cluster(leader_changed=INCIDENT_START + 14)
+
     evidence = gather_evidence(incident, cluster, "tikv1", blind=False)
+
     assert evidence.elapsed == 31
     assert Clue.HEARTBEATS_FRESH not in evidence.clues
     assert gather_evidence(incident, cluster, "pd1", blind=False).elapsed == NOW - INCIDENT_START

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -17,15 +17,19 @@ from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_m
 
 from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure
 
-Server = tuple[ScriptedEndpoint, str]
 KEY_ENV = {"ANTHROPIC_API_KEY": API_KEY}
+
+
+class Server(NamedTuple):
+    endpoint: ScriptedEndpoint
+    url: str
 
 
 @pytest.fixture
 async def server() -> AsyncIterator[Server]:
     """Yield the mock endpoint and its URL."""
-    async with serve_model(ModelBehaviour(pace_s=0, stall_s=60, is_local=True)) as served:
-        yield served
+    async with serve_model(ModelBehaviour(pace_s=0, stall_s=60, is_local=True)) as (endpoint, url):
+        yield Server(endpoint, url)
 
 
 def create_client(url: str, **settings: Any) -> ModelClient:
@@ -57,13 +61,18 @@ def test_settings_choose_the_model_provider(settings: dict[str, Any], environ: d
 async def test_the_narrative_streams_within_the_schema(server: Server, path: str) -> None:
     endpoint, url = server
     endpoint.queue_scenarios(["thinking"])
+
     thinking, *texts, usage, answer = await collect_chunks(create_client(url + path))
-    assert (thinking, type(usage)) == (Thinking(), TokenUsage)
+
+    assert thinking == Thinking()
+    assert type(usage) is TokenUsage
     assert usage.tokens_in > usage.tokens_out > 0
     assert isinstance(answer, DiagnosisAnswer)
-    assert (answer.diagnosis.component, answer.note) == ("tikv1", "")
+    assert answer.diagnosis.component == "tikv1"
+    assert answer.note == ""
     assert len(texts) > 3
-    assert "".join(t.text for t in texts if isinstance(t, NarrativeText)) == answer.diagnosis.narrative
+    assert "".join(chunk.text for chunk in texts if isinstance(chunk, NarrativeText)) == answer.diagnosis.narrative
+
     fields = endpoint.requests[0].body["response_format"]["json_schema"]["schema"]["properties"]
     assert set(build_kill_bundle().components) < set(fields["component"]["enum"])
 
@@ -73,25 +82,30 @@ async def test_local_model_gets_its_own_headers_and_no_key(server: Server, monke
         monkeypatch.setenv(name, API_KEY)
     monkeypatch.setenv("ANTHROPIC_CUSTOM_HEADERS", f"x-api-key: {API_KEY}")
     monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")
-    await collect_chunks(create_client(server[1], api="openai", headers={"x-team": "lab-seven"}, looks=3))
-    (request,) = server[0].requests
+
+    await collect_chunks(create_client(server.url, api="openai", headers={"x-team": "lab-seven"}, looks=3))
+
+    (request,) = server.endpoint.requests
     assert request.headers["x-team"] == "lab-seven"
     assert API_KEY not in json.dumps([request.headers, request.body])
     assert "tools" not in request.body
 
 
 async def test_a_redirect_is_not_followed(server: Server) -> None:
-    with serve_http(LocalHttp(LocalResponse(307, headers={"Location": f"{server[1]}/v1/chat/completions"}))) as url:
+    with serve_http(LocalHttp(LocalResponse(307, headers={"Location": f"{server.url}/v1/chat/completions"}))) as url:
         _, error = await collect_failure(create_client(url))
     assert "307" in error
-    assert not server[0].requests
+    assert not server.endpoint.requests
 
 
 @pytest.mark.thorough
 async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server) -> None:
-    server[0].behaviour.read_s = 3
-    assert isinstance((await collect_chunks(create_client(server[1], silence=2)))[-1], DiagnosisAnswer)
-    _, error = await collect_failure(create_client(server[1], timeout=0.2))
+    server.endpoint.behaviour.read_s = 3
+
+    chunks = await collect_chunks(create_client(server.url, silence=2))
+    assert isinstance(chunks[-1], DiagnosisAnswer)
+
+    _, error = await collect_failure(create_client(server.url, timeout=0.2))
     assert "timed out after 0.2s; raise diagnose.timeout" in error
 
 
@@ -110,8 +124,8 @@ async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server
     ],
 )
 async def test_each_failure_has_specific_message(server: Server, scenario: str, message: str) -> None:
-    server[0].queue_scenarios([scenario])
-    _, error = await collect_failure(create_client(server[1], silence=0.3 if scenario == "stall" else None))
+    server.endpoint.queue_scenarios([scenario])
+    _, error = await collect_failure(create_client(server.url, silence=0.3 if scenario == "stall" else None))
     assert message in error
 
 
@@ -120,5 +134,5 @@ async def test_local_messages_api_without_schema_suggests_openai(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
-    _, error = await collect_failure(ModelClient(replace(create_client(server[1]).settings, is_local=False)))
+    _, error = await collect_failure(ModelClient(replace(create_client(server.url).settings, is_local=False)))
     assert 'diagnose.api = "openai"' in error

@@ -51,6 +51,7 @@ def build_named_bundle(name: str) -> Bundle:
 def test_external_text_stays_within_the_fence_and_the_budget(name: str) -> None:
     bundle = build_named_bundle(name)
     prompt = build_user_text(bundle)
+
     before, _, rest = prompt.partition(f"<telemetry-{bundle.fence}>\n")
     within, _, after = rest.partition(f"\n</telemetry-{bundle.fence}>")
     assert before == build_user_text(build_kill_bundle()).partition("<")[0], "no cluster data precedes the tag"
@@ -63,19 +64,22 @@ def test_external_text_stays_within_the_fence_and_the_budget(name: str) -> None:
 
 @pytest.mark.thorough
 def test_each_prompt_gets_a_new_fence() -> None:
-    a, b = build_kill_bundle(), build_kill_bundle()
-    assert a == b
-    assert a.fence != b.fence
-    assert a.fence not in build_system_prompt(FAULTS)
+    first = build_kill_bundle()
+    second = build_kill_bundle()
+    assert first == second
+    assert first.fence != second.fence
+    assert first.fence not in build_system_prompt(FAULTS)
 
 
 @parametrize_first_quick("name", filter(None, HOSTILE_NAMES))
 def test_component_name_is_shell_quoted_in_command(name: str) -> None:
     bundle = build_named_bundle(name)
-    reported = next(t for t, known in bundle.components.items() if known.name == name)
-    found = parse_answer(json.dumps(build_answer(component=reported)), bundle).diagnosis
-    assert found.component == name
-    assert found.commands == (f"docker start {shlex.quote(name)}",)
+    alias = next(key for key, known in bundle.components.items() if known.name == name)
+
+    diagnosis = parse_answer(json.dumps(build_answer(component=alias)), bundle).diagnosis
+
+    assert diagnosis.component == name
+    assert diagnosis.commands == (f"docker start {shlex.quote(name)}",)
 
 
 anything = st.recursive(
@@ -97,12 +101,12 @@ def read_outcome(text: str) -> DiagnosisAnswer | str:
 @settings(max_examples=300)
 @given(st.dictionaries(st.sampled_from(sorted(build_answer())), anything, max_size=4))
 def test_answer_of_any_types_gives_a_diagnosis_or_a_one_line_error(fields: dict[str, Any]) -> None:
-    found = read_outcome(json.dumps(build_answer(**fields)))
-    if isinstance(found, DiagnosisAnswer):
-        assert 0 <= found.diagnosis.confidence <= 1
-        assert found.diagnosis.narrative.encode().decode() == found.diagnosis.narrative
+    outcome = read_outcome(json.dumps(build_answer(**fields)))
+    if isinstance(outcome, DiagnosisAnswer):
+        assert 0 <= outcome.diagnosis.confidence <= 1
+        assert outcome.diagnosis.narrative.encode().decode() == outcome.diagnosis.narrative
     else:
-        assert "\n" not in found
+        assert "\n" not in outcome
 
 
 DEEP_LIST = "[" * 3000 + "]" * 3000
@@ -111,21 +115,24 @@ DEEP_LIST = "[" * 3000 + "]" * 3000
 @pytest.mark.parametrize(
     "text",
     [
-        DEEP_LIST,
-        f'{{"narrative": {DEEP_LIST}}}',
-        json.dumps(build_answer())[:-1] + f', "x": {DEEP_LIST}}}',
-        '{"a":' * 9000,
-        "",
-        "null",
-        "1e999",
-        "\ud800",
-        json.dumps(build_answer(confidence=10**400)),
-        json.dumps(build_answer(narrative="x" * 60_000)),
+        pytest.param(DEEP_LIST, id="deep list"),
+        pytest.param(f'{{"narrative": {DEEP_LIST}}}', id="deep narrative"),
+        pytest.param(json.dumps(build_answer())[:-1] + f', "x": {DEEP_LIST}}}', id="deep extra field"),
+        pytest.param('{"a":' * 9000, id="unclosed objects"),
+        pytest.param("", id="empty"),
+        pytest.param("null", id="null"),
+        pytest.param("1e999", id="infinity"),
+        pytest.param("\ud800", id="lone surrogate"),
+        pytest.param(json.dumps(build_answer(confidence=10**400)), id="huge confidence"),
+        pytest.param(json.dumps(build_answer(narrative="x" * 60_000)), id="long narrative"),
     ],
 )
 def test_answer_of_any_depth_and_size_is_bounded(text: str) -> None:
-    found = read_outcome(text)
-    assert len(found) < 300 if isinstance(found, str) else len(found.diagnosis.narrative) <= 4000
+    outcome = read_outcome(text)
+    if isinstance(outcome, str):
+        assert len(outcome) < 300
+    else:
+        assert len(outcome.diagnosis.narrative) <= 4000
 
 
 EVENT_TYPES = ("message_start", "content_block_start", "content_block_delta", "message_delta", "error", "odd")
@@ -166,9 +173,9 @@ def test_events_of_any_types_are_accepted_or_a_one_line_error(payloads: list[dic
 @pytest.mark.thorough
 @given(st.text(), st.data())
 def test_narrative_is_emitted_incrementally(text: str, data: st.DataObject) -> None:
-    whole = json.dumps({"narrative": text, "fault": "kill"}, ensure_ascii=data.draw(st.booleans()))
-    cuts = sorted(data.draw(st.lists(st.integers(0, len(whole)), max_size=6)))
-    pieces = [whole[a:b] for a, b in zip([0, *cuts], [*cuts, len(whole)], strict=True)]
+    response = json.dumps({"narrative": text, "fault": "kill"}, ensure_ascii=data.draw(st.booleans()))
+    cuts = sorted(data.draw(st.lists(st.integers(0, len(response)), max_size=6)))
+    pieces = [response[start:end] for start, end in zip([0, *cuts], [*cuts, len(response)], strict=True)]
     narrative = Narrative()
     assert "".join(map(narrative.add_text, pieces)) == text
 
@@ -218,14 +225,22 @@ async def start_server(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callabl
 
 @pytest.mark.parametrize(
     ("write", "status", "is_local"),
-    [(send_endless_text, 200, False), *((send_endless_line, s, local) for s in (200, 500) for local in (False, True))],
+    [
+        (send_endless_text, 200, False),
+        (send_endless_line, 200, False),
+        (send_endless_line, 200, True),
+        (send_endless_line, 500, False),
+        (send_endless_line, 500, True),
+    ],
 )
 async def test_endless_response_is_truncated(
     start_server: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int, is_local: bool
 ) -> None:
     model = ModelClient(ModelSettings(base_url=await start_server(write, status), is_local=is_local))
+
     with pytest.raises(DiagnosisError) as failed:
         async for _ in model.stream_diagnosis(KILL_BUNDLE, FAULTS):
             pass
     await model.close()
+
     assert re.search(r"response is too long|connection lost mid-response|status 500|is unreachable", str(failed.value))

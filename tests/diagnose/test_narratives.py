@@ -24,7 +24,9 @@ from console.sim.physics.world import World
 
 SNAPSHOT = Path(__file__).with_name("narratives.txt")
 MAX_FIRST_WORDS = 16
-QUIET_S, DURING_S, AFTER_S = 40.0, 28.0, 35.0
+QUIET_S = 40.0
+DURING_S = 28.0
+AFTER_S = 35.0
 STORE_FAULTS = """kill crash stop restart pause crash-loop memory memory-tight partition isolate-pd isolate-peers
     isolate-clients loss latency bandwidth flapping cpu disk-slow disk-full eviction store-limit"""
 CASES = (
@@ -47,15 +49,16 @@ def diagnose_fault(fault: str, target: str) -> tuple[Diagnosis, Diagnosis]:
     world.advance(WARMUP_S)
     observer = SimObserver(world, pipeline.feed, style="session")
     world.advance(world.now + QUIET_S)
+
     leader = pipeline.cluster.leader
     names = {"pd-leader": leader, "pd-follower": min(pipeline.cluster.members.keys() - {leader})}.get(target, target)
     observer.note_input()
-    undo = ACT_BY_NAME[fault](
-        world, [c for c in world.engine.containers.values() if c.service in names.split(",")], 1.0
-    )
+    containers = [container for container in world.engine.containers.values() if container.service in names.split(",")]
+    undo = ACT_BY_NAME[fault](world, containers, 1.0)  # full severity
     world.advance(world.now + DURING_S * (3 if fault in ("disk-full", "rolling-restart") else 1))
     during = pipeline.diagnosed[-1].diagnosis
     number = len(pipeline.diagnosed) - 1
+
     undo()
     world.advance(world.now + AFTER_S * (3 if fault == "disk-full" else 1))
     # PD keeps a store that was slow without leaders, which is an incident of its own.
@@ -79,13 +82,13 @@ def format_unstaged() -> str:
     """Return the first sentences for fault types that the simulator does not run, or runs under another name."""
     reported = {diagnosis.fault for case in CASES for diagnosis in diagnose_fault(*case)}
     words = {"c": "tikv1", "has": "has", "was": "was", "age": "28s", "lasted": "28s"}
-    return "\n".join(
-        format_text(
-            f"{s.fault}, from its table", *(t.format(**words) for t in (s.during, s.after, f"Action: {s.action}"))
-        )
-        for s in load_signatures().values()
-        if s.fault not in reported
-    )
+    sections = []
+    for signature in load_signatures().values():
+        if signature.fault not in reported:
+            templates = (signature.during, signature.after, f"Action: {signature.action}")
+            texts = [template.format(**words) for template in templates]
+            sections.append(format_text(f"{signature.fault}, from its table", *texts))
+    return "\n".join(sections)
 
 
 @pytest.mark.thorough
@@ -100,12 +103,16 @@ def test_narratives_match_snapshot(request: pytest.FixtureRequest) -> None:
 @pytest.mark.parametrize(("fault", "target"), CASES)
 def test_narrative_is_short_during_and_after_the_fault(fault: str, target: str) -> None:
     during, after = diagnose_fault(fault, target)
-    assert (after.fault, after.is_over) == (during.fault, True)
+
+    assert after.fault == during.fault
+    assert after.is_over is True
     for diagnosis in (during, after):
-        assert len(diagnosis.narrative.partition(". ")[0].split()) <= MAX_FIRST_WORDS
+        first_sentence, _, _ = diagnosis.narrative.partition(". ")
+        assert len(first_sentence.split()) <= MAX_FIRST_WORDS
         assert not re.search(r"[:;{}]|\d\.\d+s\b", diagnosis.narrative), "no colon, and whole seconds"
-        assert not re.search(r"\b[A-Z_]{5,}\b", " ".join(diagnosis.commands)), "no blanks"
-        assert not (target.startswith("pd-") and re.search(r"[Ii]ts \d* ?leader|has no leaders", diagnosis.narrative))
+        assert not re.search(r"\b[A-Z_]{5,}\b", " ".join(diagnosis.commands)), "a command contains a placeholder"
+        if target.startswith("pd-"):  # Only stores have region leaders.
+            assert not re.search(r"[Ii]ts \d* ?leader|has no leaders", diagnosis.narrative)
 
 
 @pytest.mark.parametrize("fault", load_signatures())

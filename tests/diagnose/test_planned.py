@@ -11,15 +11,15 @@ from tests.detect.builders import REFUSED_ANSWER, Stream
 from tests.support.marks import parametrize_first_quick
 
 
-def build_event(t: float, action: str, ident: str, name: str, service: str, **attributes: str) -> Observation:
+def build_event(t: float, action: str, container_id: str, name: str, service: str, **attributes: str) -> Observation:
     labels = {"com.docker.compose.service": service, "com.docker.compose.project": "lab", "name": name, **attributes}
     return Observation(
-        t, DOCKER, "event", {"Type": "container", "Action": action, "Actor": {"ID": ident, "Attributes": labels}}
+        t, DOCKER, "event", {"Type": "container", "Action": action, "Actor": {"ID": container_id, "Attributes": labels}}
     )
 
 
-def build_row(ident: str, service: str, state: str) -> dict[str, Any]:
-    return {"name": f"lab-{service}-1", "service": service, "id": ident, "state": state, "networks": ["lab"]}
+def build_row(container_id: str, service: str, state: str) -> dict[str, Any]:
+    return {"name": f"lab-{service}-1", "service": service, "id": container_id, "state": state, "networks": ["lab"]}
 
 
 def recreate_container(t: float, service: str, code: str) -> list[Observation]:
@@ -39,24 +39,32 @@ def recreate_container(t: float, service: str, code: str) -> list[Observation]:
 def test_recreated_container_replaces_the_old_one() -> None:
     listed = Observation(0.0, DOCKER, "containers", [build_row("old", "ycsb", "running")])
     (container,) = fold_all([listed, *recreate_container(1.0, "ycsb", "137")]).instances.values()
-    assert (container.id, container.name, container.state) == ("new", "lab-ycsb-1", "running")
+    assert container.id == "new"
+    assert container.name == "lab-ycsb-1"
+    assert container.state == "running"
 
 
 @parametrize_first_quick(("service", "code"), [("tikv1", "0"), ("tikv1", "137"), ("ycsb", "137"), ("ycsb", "1")])
 def test_planned_operation_has_info_severity(service: str, code: str) -> None:
-    pipeline, stream = DiagnosisPipeline(), Stream()
-    rows = [build_row("old" if s == service else s, s, "running") for s in stream.states]
+    pipeline = DiagnosisPipeline()
+    stream = Stream()
+    rows = [build_row("old" if name == service else name, name, "running") for name in stream.states]
     stream.broken["docker", "containers"] = rows
     for obs in stream.run(0, 30):
         pipeline.feed(obs)
+
+    # Compose recreates the container. No container list is polled during that second.
     if service != "ycsb":
         stream.broken[service, "status"] = REFUSED_ANSWER
     stream.broken["docker", "containers"] = None
     for obs in sorted([*recreate_container(30.0, service, code), *stream.run(30.1, 31)], key=lambda o: o.t):
         pipeline.feed(obs)
-    stream.broken = {("docker", "containers"): [{**r, "id": "new"} if r["id"] == "old" else r for r in rows]}
+
+    # The service runs again, under a new container ID.
+    stream.broken = {("docker", "containers"): [{**row, "id": "new"} if row["id"] == "old" else row for row in rows]}
     for obs in stream.run(31, 60):
         pipeline.feed(obs)
+
     (diagnosed,) = pipeline.diagnosed
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("planned", service)
     assert diagnosed.diagnosis.severity == "info"

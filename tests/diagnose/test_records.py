@@ -52,8 +52,10 @@ def replay_recording(name: str, **options: Any) -> dict[str, Any]:
 def test_record_gives_fault_component_and_times(name: str, blind: bool) -> None:
     expected = RECORDINGS[name]
     report = replay_recording(name, blind=blind)
+
     (incident,) = report["incidents"]
-    assert (incident["fault"], incident["component"]) == (expected.fault, expected.component)
+    assert incident["fault"] == expected.fault
+    assert incident["component"] == expected.component
     assert incident["began_s"] == pytest.approx(expected.began, abs=ONSET_TOLERANCE_S)
     assert incident["over_s"] == pytest.approx(expected.ended, abs=END_TOLERANCE_S)
     assert incident["confidence"] > 0.9
@@ -76,7 +78,8 @@ def test_steady_state_raises_nothing(name: str, blind: bool) -> None:
 @pytest.mark.thorough
 def test_cpu_starvation_is_diagnosed_by_throttling() -> None:
     (incident,) = replay_recording("cpu_quota_leader")["incidents"]
-    assert (incident["fault"], incident["component"]) == ("cpu", "tikv1")
+    assert incident["fault"] == "cpu"
+    assert incident["component"] == "tikv1"
 
 
 @pytest.mark.thorough
@@ -91,7 +94,8 @@ def test_cpu_starvation_is_diagnosed_by_throttling() -> None:
 def test_faults_seen_only_in_operators_or_traffic_are_diagnosed(name: str, fault: str, component: str) -> None:
     report = replay_recording(name)
     (incident,) = report["incidents"]
-    assert (incident["fault"], incident["component"]) == (fault, component)
+    assert incident["fault"] == fault
+    assert incident["component"] == component
     assert incident["began_s"] == pytest.approx(report["truth"]["began_s"], abs=2.5)
 
 
@@ -109,7 +113,8 @@ def test_hidden_signal_has_no_detection_time(name: str, vantage: str) -> None:
 def test_each_signal_finds_the_component_independently(name: str) -> None:
     expected = RECORDINGS[name]
     for vantage in expected.within:
-        (incident,) = replay_recording(name, without=[v for v in ALL_VANTAGES if v != vantage])["incidents"]
+        other_sources = [other for other in ALL_VANTAGES if other != vantage]
+        (incident,) = replay_recording(name, without=other_sources)["incidents"]
         assert incident["component"] == expected.component
 
 
@@ -134,7 +139,8 @@ def test_ground_truth_is_reported_only_on_request() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     assert "truth" not in build_report(record)
     truth = build_report(record, reveal=True)["truth"]
-    assert (truth["fault"], truth["target"]) == ("kill", "tikv2")
+    assert truth["fault"] == "kill"
+    assert truth["target"] == "tikv2"
 
 
 @pytest.mark.thorough

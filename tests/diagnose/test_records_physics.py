@@ -1,6 +1,7 @@
 """Regression tests for cases found in evaluation runs, each reduced to a short sparse stream.
 
-See docs/internals/evaluation.md.
+`stream.run(start, end)` yields observations of a healthy cluster between those seconds, with pd0 as the PD leader.
+An entry in `stream.broken[source, endpoint]` overrides that response. See docs/internals/evaluation.md.
 """
 
 from __future__ import annotations
@@ -52,7 +53,8 @@ class Recorder:
 
 def start_recorder(*, blind: bool = False) -> tuple[Recorder, Stream]:
     """Return a recorder and its stream after 40 healthy seconds."""
-    recorder, stream = Recorder(blind=blind), Stream()
+    recorder = Recorder(blind=blind)
+    stream = Stream()
     recorder.feed(add_stats(stream.run(0, 40)))
     return recorder, stream
 
@@ -63,19 +65,23 @@ def add_stats(stream: Iterable[Observation]) -> Iterator[Observation]:
 
 
 def add_shared_stats(
-    stream: Iterable[Observation], share: dict[str, float], sent: dict[str, float], load: float = 1.0
+    stream: Iterable[Observation], share: dict[str, float], bytes_sent: dict[str, float], load: float = 1.0
 ) -> Iterator[Observation]:
-    """Yield the stream with counters by share; `sent` keeps them from call to call, `load` scales the traffic."""
+    """Yield the stream with traffic counters: each store's `share` of `load`, accumulated in `bytes_sent`."""
     for obs in stream:
         yield obs
         if obs.src == "docker" and obs.kind == "containers" and obs.t % 2 == 0:
             for name in STORES:
-                sent[name] = sent.get(name, 0.0) + 2e6 * share[name] * load
-                data = {"cpu_total_ns": int(sent[name] * 300), "rx_bytes": 0, "tx_bytes": int(sent[name])}
+                bytes_sent[name] = bytes_sent.get(name, 0.0) + 2e6 * share[name] * load
+                data = {"cpu_total_ns": int(bytes_sent[name] * 300), "rx_bytes": 0, "tx_bytes": int(bytes_sent[name])}
                 yield Observation(obs.t, "docker", f"stats/lab-{name}-1", data)
 
 
 ONLY_TIKV2_SERVES = {"tikv0": 0.002, "tikv1": 0.002, "tikv2": 1.0}
+
+
+def without_docker(stream: Iterable[Observation]) -> Iterator[Observation]:
+    return (obs for obs in stream if obs.src != "docker")
 
 
 def set_pd_answer(stream: Stream, member: str, answer: Any) -> None:
@@ -86,13 +92,14 @@ def set_pd_answer(stream: Stream, member: str, answer: Any) -> None:
 def test_pd_health_is_stale_once_another_member_hangs() -> None:
     """A frozen leader makes its followers hang one by one, although no store or follower has failed."""
     recorder, stream = start_recorder()
+
     stream.states["pd0"] = "paused"
     recorder.feed([build_event(40.0, "pause", "pd0")])
     set_pd_answer(stream, "pd0", HUNG_ANSWER)
     set_pd_answer(stream, "pd1", HUNG_ANSWER)
-    frozen = stream.broken | {("pd2", k): None for k in ("stores", "members", "health")}
-    stream.broken = frozen
+    set_pd_answer(stream, "pd2", None)  # Its requests are still pending.
     recorder.feed(add_stats(stream.run(42, 56)))
+
     assert recorder.get_diagnosis() == ("pause", "pd0")
 
 
@@ -101,42 +108,53 @@ def test_late_findings_of_the_old_leader_join_the_same_incident() -> None:
     for member in MEMBERS:
         set_pd_answer(stream, member, HUNG_ANSWER)
     recorder.feed(stream.run(42, 52))
+
     stream.leader = "pd1"
-    for key in [k for k in stream.broken if k[0] != "pd0"]:
-        del stream.broken[key]
+    for member, kind in list(stream.broken):
+        if member != "pd0":
+            del stream.broken[member, kind]
     recorder.feed(stream.run(52, 70))
+
     assert recorder.get_diagnosis() == ("pause", "pd0")
 
 
 def test_pd_quorum_loss_is_diagnosed_without_engine_data() -> None:
-    recorder, stream = Recorder(), Stream()
-    only_data = (o for o in stream.run(0, 40) if o.src != "docker")
-    recorder.feed(only_data)
+    recorder = Recorder()
+    stream = Stream()
+    recorder.feed(without_docker(stream.run(0, 40)))
+
     set_pd_answer(stream, "pd0", REFUSED_ANSWER)
     set_pd_answer(stream, "pd1", REFUSED_ANSWER)
     set_pd_answer(stream, "pd2", REDIRECT_ANSWER)
-    recorder.feed(o for o in stream.run(40, 60) if o.src != "docker")
+    recorder.feed(without_docker(stream.run(40, 60)))
+
     assert recorder.get_diagnosis() == ("quorum-loss", "pd")
 
 
 def test_member_that_logs_its_shutdown_is_diagnosed_as_stop() -> None:
-    recorder, stream = Recorder(), Stream()
-    recorder.feed(o for o in stream.run(0, 40) if o.src != "docker")
+    recorder = Recorder()
+    stream = Stream()
+    recorder.feed(without_docker(stream.run(0, 40)))
+
     set_pd_answer(stream, "pd2", CLOSING_ANSWER)
-    recorder.feed(o for o in stream.run(40, 41.5) if o.src != "docker")
+    recorder.feed(without_docker(stream.run(40, 41.5)))
     set_pd_answer(stream, "pd2", REFUSED_ANSWER)
-    recorder.feed(o for o in stream.run(41.5, 60) if o.src != "docker")
+    recorder.feed(without_docker(stream.run(41.5, 60)))
+
     assert recorder.get_diagnosis() == ("stop", "pd2")
 
 
 def test_kill_and_stop_are_reported_as_ambiguous_without_an_exit_code() -> None:
-    recorder, stream = Recorder(), Stream()
-    recorder.feed(o for o in stream.run(0, 40) if o.src != "docker")
+    recorder = Recorder()
+    stream = Stream()
+    recorder.feed(without_docker(stream.run(0, 40)))
+
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     stream.stopped_beats["tikv1"] = 40.0
-    recorder.feed(o for o in stream.run(40, 65) if o.src != "docker")
+    recorder.feed(without_docker(stream.run(40, 65)))
+
     ranked = recorder.only_incident.diagnosis.hypotheses
-    assert [h.fault for h in ranked[:2]] == ["kill", "stop"]
+    assert [hypothesis.fault for hypothesis in ranked[:2]] == ["kill", "stop"]
     assert ranked[0].confidence < 0.75
 
 
@@ -147,9 +165,11 @@ def test_failed_start_does_not_change_earlier_stop_diagnosis() -> None:
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     recorder.feed([build_event(40.0, "die", "tikv1", exitCode="0")])
     recorder.feed(stream.run(40, 60))
+
     recorder.feed([build_event(60.0, "start", "tikv1"), build_event(60.2, "die", "tikv1", exitCode="1")])
     recorder.feed(stream.run(60.25, 64))
-    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.pipeline.diagnosed] == [
+
+    assert [(entry.diagnosis.fault, entry.incident.began) for entry in recorder.pipeline.diagnosed] == [
         ("stop", 40),
         ("crash", 60.2),
     ]
@@ -161,30 +181,40 @@ def test_pd_operators_identify_evicted_store() -> None:
         # Store 2 is tikv1.
         "evict-leader-scheduler {evict leader: from store 2 to one in [1 3], or to 1 (for compatibility)} (kind:leader"
     )
+
     recorder.feed([Observation(40.0, "pd0", "operators", {"status": 200, "body": [operator]})])
     recorder.feed([Observation(41.0, "pd0", "operators", {"status": 200, "body": []})])
     recorder.feed(add_stats(stream.run(41, 50)))
+
     assert recorder.get_diagnosis() == ("eviction", "tikv1")
     assert recorder.only_incident.incident.ended is None, "the scheduler stays when its operators are done"
 
 
 def test_flat_throughput_is_diagnosed_as_cap_on_only_serving_store() -> None:
-    recorder, stream = Recorder(), Stream()
-    sent = dict[str, float]()
-    recorder.feed(add_shared_stats(stream.run(0, 40), ONLY_TIKV2_SERVES, sent))
+    recorder = Recorder()
+    stream = Stream()
+    bytes_sent = dict[str, float]()
+    recorder.feed(add_shared_stats(stream.run(0, 40), ONLY_TIKV2_SERVES, bytes_sent))
+
     stream.ops = 200  # flat: a cap
-    recorder.feed(add_shared_stats(stream.run(40, 64), ONLY_TIKV2_SERVES, sent, load=0.2))
+    recorder.feed(add_shared_stats(stream.run(40, 64), ONLY_TIKV2_SERVES, bytes_sent, load=0.2))
+
     assert recorder.get_diagnosis() == ("bandwidth", "tikv2")
 
 
 def test_trickling_link_suggests_loss_and_not_partition() -> None:
-    recorder, stream = Recorder(), Stream()
-    sent = dict[str, float]()
+    recorder = Recorder()
+    stream = Stream()
+    bytes_sent = dict[str, float]()
     stream.ops = 5000
-    recorder.feed(add_shared_stats(stream.run(0, 40), ONLY_TIKV2_SERVES, sent))
+    recorder.feed(add_shared_stats(stream.run(0, 40), ONLY_TIKV2_SERVES, bytes_sent))
+
     for second in range(40, 62):
         stream.ops = 40 + 17 * (second % 3)
-        recorder.feed(add_shared_stats(stream.run(second, second + 1), ONLY_TIKV2_SERVES, sent, load=stream.ops / 5000))
+        recorder.feed(
+            add_shared_stats(stream.run(second, second + 1), ONLY_TIKV2_SERVES, bytes_sent, load=stream.ops / 5000)
+        )
+
     assert recorder.get_diagnosis() == ("unknown", "cluster"), "the throughput pattern is the only evidence"
     assert "It may be packet loss on tikv2" in recorder.only_incident.diagnosis.narrative
 
@@ -202,60 +232,70 @@ def test_store_traffic_above_client_traffic_is_diagnosed_as_overload(
     store_factor: float, client_factor: float, is_overload: bool
 ) -> None:
     """An idle client does not imply other clients, because stores still exchange background traffic."""
-    recorder, stream = Recorder(), Stream()
-    sent = dict[str, float]()
-    client_bytes = [0.0]
+    recorder = Recorder()
+    stream = Stream()
+    bytes_sent = dict[str, float]()
+    client_bytes = 0.0
 
     def add_client_stats(observed: Iterable[Observation], load: float, client_load: float) -> Iterator[Observation]:
-        for obs in add_shared_stats(observed, ONLY_TIKV2_SERVES, sent, load):
+        nonlocal client_bytes
+        for obs in add_shared_stats(observed, ONLY_TIKV2_SERVES, bytes_sent, load):
             if obs.src == "docker" and obs.kind.startswith("stats/"):
                 yield Observation(obs.t, obs.src, obs.kind, {**obs.data, "rx_bytes": obs.data["tx_bytes"]})
                 if "tikv2" in obs.kind:
-                    client_bytes[0] += 2e6 * client_load
-                    yield Observation(
-                        obs.t, "docker", "stats/lab-ycsb-1", {"cpu_total_ns": 0, "tx_bytes": int(client_bytes[0])}
-                    )
+                    client_bytes += 2e6 * client_load
+                    client_stats = {"cpu_total_ns": 0, "tx_bytes": int(client_bytes)}
+                    yield Observation(obs.t, "docker", "stats/lab-ycsb-1", client_stats)
             else:
                 yield obs
 
-    recorder.feed(add_client_stats(stream.run(0, 60), 1.0, 1.0))
+    recorder.feed(add_client_stats(stream.run(0, 60), load=1.0, client_load=1.0))
     stream.ops = int(1000 * client_factor)
-    recorder.feed(add_client_stats(stream.run(60, 90), store_factor, client_factor))
+    recorder.feed(add_client_stats(stream.run(60, 90), load=store_factor, client_load=client_factor))
+
     assert (recorder.get_diagnosis() == ("overload", "ycsb")) is is_overload
 
 
 def test_each_repeated_pause_is_diagnosed_as_pause() -> None:
     recorder, stream = start_recorder()
-    for turn in range(4):
+    for turn in range(4):  # 4s paused, 4s running
         t = 40.0 + 8 * turn
         recorder.feed([build_event(t, "pause", "tikv1")])
         stream.states["tikv1"] = "paused"
         stream.broken["tikv1", "status"] = HUNG_ANSWER
         recorder.feed(add_stats(stream.run(t + 2.0, t + 4.0)))
+
         recorder.feed([build_event(t + 4.0, "unpause", "tikv1")])
         stream.states["tikv1"] = "running"
         del stream.broken["tikv1", "status"]
         recorder.feed(add_stats(stream.run(t + 4.25, t + 8.0)))
-    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.pipeline.diagnosed] == [
+
+    assert [(entry.diagnosis.fault, entry.incident.began) for entry in recorder.pipeline.diagnosed] == [
         ("pause", t) for t in (40, 48, 56, 64)
     ]
 
 
 def test_leader_loss_and_pending_peers_of_a_live_store_are_a_peer_partition() -> None:
-    recorder, stream = Recorder(), Stream()
+    recorder = Recorder()
+    stream = Stream()
     recorder.feed(stream.run(0, 60))
+
     stream.leaders["tikv0"] = 2
     recorder.feed([Observation(60.5, "pd0", "check/pending-peer", {"status": 200, "body": 2})])
     recorder.feed(stream.run(60.5, 80))
+
     assert recorder.get_diagnosis() == ("isolate-peers", "tikv0")
 
 
 def test_briefly_lagging_peers_open_no_incident() -> None:
-    recorder, stream = Recorder(), Stream()
+    recorder = Recorder()
+    stream = Stream()
     recorder.feed(stream.run(0, 60))
+
     stream.leaders["tikv0"] = 2
     recorder.feed([Observation(60.5, "pd0", "check/pending-peer", {"status": 200, "body": 2})])
     recorder.feed(stream.run(60.5, 65))
     recorder.feed([Observation(65.0, "pd0", "check/pending-peer", {"status": 200, "body": 0})])
     recorder.feed(stream.run(65, 80))
+
     assert recorder.pipeline.diagnosed == ()

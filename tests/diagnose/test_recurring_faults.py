@@ -50,40 +50,41 @@ class Simulation:
 @pytest.mark.parametrize("fault", ["stop", "kill", "pause"])
 def test_failed_pd_leader_is_never_described_as_follower(fault: str) -> None:
     simulation = Simulation()
-    reported = simulation.inject(fault, simulation.pipeline.cluster.leader, 20)
-    assert not [d.narrative for d in reported if "follower" in d.narrative]
-    assert f"{simulation.pipeline.cluster.leader} took over" in reported[-1].narrative
+    diagnoses = simulation.inject(fault, simulation.pipeline.cluster.leader, seconds=20)
+    assert not [diagnosis.narrative for diagnosis in diagnoses if "follower" in diagnosis.narrative]
+    assert f"{simulation.pipeline.cluster.leader} took over" in diagnoses[-1].narrative
 
 
 def test_failover_to_previous_leader_is_described_as_takeover() -> None:
     simulation = Simulation(seed=3)
     first_leader = simulation.pipeline.cluster.leader
     simulation.inject("leader-transfer", first_leader, seconds=20)
-    reported = simulation.inject("stop", simulation.pipeline.cluster.leader, seconds=12)
+    diagnoses = simulation.inject("stop", simulation.pipeline.cluster.leader, seconds=12)
     assert simulation.pipeline.cluster.leader == first_leader
-    assert f"{first_leader} took over" in reported[-1].narrative
+    assert f"{first_leader} took over" in diagnoses[-1].narrative
 
 
 def test_member_stopped_long_after_transfer_is_described_as_follower() -> None:
     simulation = Simulation()
     first_leader = simulation.pipeline.cluster.leader
     simulation.inject("leader-transfer", first_leader, seconds=20)
-    assert f"{first_leader} is a follower" in simulation.inject("stop", first_leader, seconds=8)[-1].narrative
+    diagnoses = simulation.inject("stop", first_leader, seconds=8)
+    assert f"{first_leader} is a follower" in diagnoses[-1].narrative
 
 
 def test_crash_loop_is_diagnosed_by_its_exits_and_not_by_its_port() -> None:
-    reported = [
-        d.narrative for d in Simulation().inject("crash-loop", "tikv1", seconds=20) if d.fault == FaultType.CRASH_LOOP
-    ]
-    assert "That happened 5 times." in reported[-1]
-    assert not [text for text in reported if "refuse" in text]
+    diagnoses = Simulation().inject("crash-loop", "tikv1", seconds=20)
+
+    narratives = [diagnosis.narrative for diagnosis in diagnoses if diagnosis.fault == FaultType.CRASH_LOOP]
+    assert "That happened 5 times." in narratives[-1]
+    assert not [text for text in narratives if "refuse" in text]
 
 
 @pytest.mark.parametrize(("seed", "severity"), [(2, 1.0), (1, 0.5)])
 def test_packet_loss_with_steady_rate_is_not_diagnosed_as_cap(seed: int, severity: float) -> None:
-    reported = Simulation(seed).inject("loss", "tikv1", seconds=30, severity=severity)
-    assert reported[-1].fault == FaultType.LOSS
-    assert FaultType.BANDWIDTH not in {d.fault for d in reported}
+    diagnoses = Simulation(seed).inject("loss", "tikv1", seconds=30, severity=severity)
+    assert diagnoses[-1].fault == FaultType.LOSS
+    assert FaultType.BANDWIDTH not in {diagnosis.fault for diagnosis in diagnoses}
 
 
 def test_ambiguous_packet_loss_mentions_bandwidth_cap() -> None:

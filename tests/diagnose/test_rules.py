@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -17,6 +19,7 @@ from console.model.component import Role
 from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.incident import Finding, Incident, Vantage
+from console.model.observation import Observation
 from console.model.vocabulary import FaultType, Symptom
 from tests.detect.builders import REFUSED_ANSWER, SILENT_ANSWER, Stream, build_event
 
@@ -52,60 +55,72 @@ def test_clue_is_not_missing_before_it_can_appear(signature: Signature) -> None:
     assert score_clues(signature, set(), elapsed=0.0) > score_clues(signature, set(), elapsed=120.0)
 
 
+def feed_all(pipeline: DiagnosisPipeline, observations: Iterable[Observation]) -> None:
+    for obs in observations:
+        pipeline.feed(obs)
+
+
+def exit_store(pipeline: DiagnosisPipeline, stream: Stream, name: str, *, at: float, code: str) -> None:
+    """Report the exit of a store, and make its status port refuse connections."""
+    stream.states[name] = "exited"
+    stream.broken[name, "status"] = REFUSED_ANSWER
+    pipeline.feed(build_event(at, "die", name, exitCode=code))
+
+
 def freeze_store(name: str, other: str) -> DiagnosisPipeline:
     """Freeze the store `name`, check that `other` is not blamed, and return the pipeline."""
-    pipeline, stream = DiagnosisPipeline(blind=True), Stream()
-    for obs in stream.run(0, 30):
-        pipeline.feed(obs)
+    pipeline = DiagnosisPipeline(blind=True)
+    stream = Stream()
+    feed_all(pipeline, stream.run(0, 30))
     stream.broken[name, "status"] = SILENT_ANSWER
     stream.stopped_beats[name] = 30.0
     stream.ops = 0
-    for obs in stream.run(30, 50):
-        pipeline.feed(obs)
-    assert not [j for j in pipeline.diagnosed if j.incident.component == other]
+    feed_all(pipeline, stream.run(30, 50))
+    assert not [entry for entry in pipeline.diagnosed if entry.incident.component == other]
     return pipeline
 
 
 @pytest.mark.thorough
 def test_diagnosis_does_not_depend_on_component_names() -> None:
-    (a,), (b,) = freeze_store("tikv0", "tikv1").diagnosed, freeze_store("tikv1", "tikv0").diagnosed
-    assert (a.diagnosis.fault, b.diagnosis.fault) == ("pause", "pause")
-    assert a.diagnosis.confidence == pytest.approx(b.diagnosis.confidence, abs=0.01)
+    (first,) = freeze_store("tikv0", other="tikv1").diagnosed
+    (second,) = freeze_store("tikv1", other="tikv0").diagnosed
+    assert first.diagnosis.fault == second.diagnosis.fault == "pause"
+    assert first.diagnosis.confidence == pytest.approx(second.diagnosis.confidence, abs=0.01)
 
 
 def start_pipeline(blind: bool = False) -> DiagnosisPipeline:
     """Return a pipeline that has observed 30 healthy seconds."""
-    pipeline, stream = DiagnosisPipeline(blind=blind), Stream()
-    for obs in stream.run(0, 30):
-        pipeline.feed(obs)
+    pipeline = DiagnosisPipeline(blind=blind)
+    stream = Stream()
+    feed_all(pipeline, stream.run(0, 30))
     return pipeline
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("code", "fault"), [("137", "kill"), ("0", "stop"), ("143", "stop")])
 def test_exit_code_distinguishes_a_kill_from_a_stop(code: str, fault: str) -> None:
-    pipeline, stream = start_pipeline(), Stream()
-    stream.states["tikv1"] = "exited"
-    stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    pipeline.feed(build_event(30.0, "die", "tikv1", exitCode=code))
-    for obs in stream.run(30.25, 40):
-        pipeline.feed(obs)
+    pipeline = start_pipeline()
+    stream = Stream()
+
+    exit_store(pipeline, stream, "tikv1", at=30.0, code=code)
+    feed_all(pipeline, stream.run(30.25, 40))
+
     (diagnosed,) = pipeline.diagnosed
     assert diagnosed.diagnosis.fault == fault
 
 
 def test_exit_and_return_is_diagnosed_as_restart() -> None:
-    pipeline, stream = start_pipeline(), Stream()
-    stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    pipeline.feed(build_event(30.0, "die", "tikv1", exitCode="0"))
-    stream.states["tikv1"] = "exited"
-    for obs in stream.run(30.25, 31):
-        pipeline.feed(obs)
+    pipeline = start_pipeline()
+    stream = Stream()
+
+    exit_store(pipeline, stream, "tikv1", at=30.0, code="0")
+    feed_all(pipeline, stream.run(30.25, 31))
+
     pipeline.feed(build_event(31.0, "start", "tikv1"))
     stream.states["tikv1"] = "running"
     stream.broken.clear()
-    for obs in stream.run(31.25, 45):
-        pipeline.feed(obs)
+    feed_all(pipeline, stream.run(31.25, 45))
+
     (diagnosed,) = pipeline.diagnosed
     assert diagnosed.diagnosis.fault == "restart"
     assert diagnosed.incident.ended is not None
@@ -113,34 +128,36 @@ def test_exit_and_return_is_diagnosed_as_restart() -> None:
 
 @pytest.mark.thorough
 def test_refusing_store_is_diagnosed_as_partition_in_data_plane_mode() -> None:
-    pipeline, stream = start_pipeline(blind=True), Stream()
+    pipeline = start_pipeline(blind=True)
+    stream = Stream()
+
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     stream.stopped_beats["tikv1"] = 30.0
-    for obs in stream.run(30, 50):
-        pipeline.feed(obs)
+    feed_all(pipeline, stream.run(30, 50))
+
     (diagnosed,) = pipeline.diagnosed
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("partition", "tikv1")
 
 
 def test_two_lost_stores_of_three_are_a_quorum_loss() -> None:
-    pipeline, stream = start_pipeline(), Stream()
+    pipeline = start_pipeline()
+    stream = Stream()
+
     for name in ("tikv0", "tikv2"):
-        stream.states[name] = "exited"
-        stream.broken[name, "status"] = REFUSED_ANSWER
-        pipeline.feed(build_event(30.0, "die", name, exitCode="137"))
-    for obs in stream.run(30.25, 36):
-        pipeline.feed(obs)
+        exit_store(pipeline, stream, name, at=30.0, code="137")
+    feed_all(pipeline, stream.run(30.25, 36))
+
     (diagnosed,) = pipeline.diagnosed
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("quorum-loss", "tikv")
 
 
 def test_a_narrative_is_short_and_says_what_to_do() -> None:
-    pipeline, stream = start_pipeline(), Stream()
-    stream.states["tikv1"] = "exited"
-    stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    pipeline.feed(build_event(30.0, "die", "tikv1", exitCode="137"))
-    for obs in stream.run(30.25, 36):
-        pipeline.feed(obs)
+    pipeline = start_pipeline()
+    stream = Stream()
+
+    exit_store(pipeline, stream, "tikv1", at=30.0, code="137")
+    feed_all(pipeline, stream.run(30.25, 36))
+
     (diagnosed,) = pipeline.diagnosed
     assert len(diagnosed.diagnosis.narrative.split()) <= 90
     assert diagnosed.diagnosis.narrative.startswith("tikv1 was killed")
@@ -149,12 +166,12 @@ def test_a_narrative_is_short_and_says_what_to_do() -> None:
 
 def test_process_that_exits_is_not_described_as_killed() -> None:
     """Exit code 2 indicates a panic."""
-    pipeline, stream = start_pipeline(), Stream()
-    stream.states["tikv1"] = "exited"
-    stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    pipeline.feed(build_event(30.0, "die", "tikv1", exitCode="2"))
-    for obs in stream.run(30.25, 40):
-        pipeline.feed(obs)
+    pipeline = start_pipeline()
+    stream = Stream()
+
+    exit_store(pipeline, stream, "tikv1", at=30.0, code="2")
+    feed_all(pipeline, stream.run(30.25, 40))
+
     (diagnosed,) = pipeline.diagnosed
     assert diagnosed.diagnosis.fault == "crash"
     assert diagnosed.diagnosis.narrative.startswith("tikv1 crashed")
@@ -164,34 +181,36 @@ def test_process_that_exits_is_not_described_as_killed() -> None:
 @pytest.mark.thorough
 def test_a_later_incident_mentions_the_ongoing_stall() -> None:
     """A store is partitioned, reconnects, and exits before any operation succeeds, so clients never recover."""
-    pipeline, stream = DiagnosisPipeline(), Stream()
-    for obs in stream.run(0, 30):
-        pipeline.feed(obs)
+    pipeline = DiagnosisPipeline()
+    stream = Stream()
+    feed_all(pipeline, stream.run(0, 30))
+
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     stream.ops = 0
-    for obs in stream.run(30, 50):
-        pipeline.feed(obs)
+    feed_all(pipeline, stream.run(30, 50))
+
     stream.broken.clear()
-    for obs in stream.run(50, 56):
-        pipeline.feed(obs)
-    stream.states["tikv1"] = "exited"
-    stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    pipeline.feed(build_event(56.0, "die", "tikv1", exitCode="137"))
-    for obs in stream.run(56.25, 66):
-        pipeline.feed(obs)
+    feed_all(pipeline, stream.run(50, 56))
+
+    exit_store(pipeline, stream, "tikv1", at=56.0, code="137")
+    feed_all(pipeline, stream.run(56.25, 66))
+
     first, second = pipeline.diagnosed
-    assert (first.incident.ended is not None, second.incident.ended) == (True, None)
+    assert first.incident.ended is not None
+    assert second.incident.ended is None
     assert second.incident.began == pytest.approx(56, abs=1)
     assert "Clients are still stalled" in second.diagnosis.narrative
-    assert evaluate_level(pipeline.cluster, [j.incident for j in pipeline.diagnosed]) is Level.ORANGE
+    assert evaluate_level(pipeline.cluster, [entry.incident for entry in pipeline.diagnosed]) is Level.ORANGE
 
 
 def test_leader_transfer_and_return_are_one_incident() -> None:
-    pipeline, stream = start_pipeline(), Stream()
+    pipeline = start_pipeline()
+    stream = Stream()
+
     for leader, start, end in (("pd1", 30, 42), ("pd0", 42, 60)):
         stream.leader = leader
-        for obs in stream.run(start, end):
-            pipeline.feed(obs)
+        feed_all(pipeline, stream.run(start, end))
+
     (diagnosed,) = pipeline.diagnosed
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("leader-transfer", "pd0")
     assert diagnosed.diagnosis.confidence > 0.9
@@ -209,10 +228,10 @@ def test_hypotheses_include_components_without_direct_evidence() -> None:
 @pytest.mark.parametrize(
     ("pressure", "symptom", "value", "is_capped"),
     [
-        (90.0, Symptom.SLOW, 120.0, True),
-        (0.0, Symptom.SLOW, 120.0, False),
-        (90.0, Symptom.SLOW, 3000.0, False),
-        (90.0, Symptom.RESENDS, None, False),
+        pytest.param(90.0, Symptom.SLOW, 120.0, True, id="small delay on a busy host"),
+        pytest.param(0.0, Symptom.SLOW, 120.0, False, id="small delay on an idle host"),
+        pytest.param(90.0, Symptom.SLOW, 3000.0, False, id="large delay on a busy host"),
+        pytest.param(90.0, Symptom.RESENDS, None, False, id="retransmissions on a busy host"),
     ],
 )
 def test_small_delays_on_an_overloaded_host_count_as_one_source(
@@ -224,7 +243,10 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
         Finding(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1", onset=10.0, seen=12.0, text=""),
     )
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
-    best = rank_hypotheses(Incident("i1", 10.0, 11.0, findings, ("tikv1",)), cluster)[0]
+    incident = Incident("i1", began=10.0, opened=11.0, findings=findings, components=("tikv1",))
+
+    best = rank_hypotheses(incident, cluster)[0]
+
     assert best.fault is FaultType.LOSS
     assert (best.confidence <= 0.8) is is_capped
 
@@ -253,6 +275,7 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
         findings.append(Finding(Vantage.WORKLOAD, impact, component=None, onset=10.0, seen=11.0, text=""))
     incident = Incident("i1", began=10.0, opened=11.0, findings=tuple(findings), components=("tikv1",))
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
+
     assert diagnose(incident, cluster, rank_hypotheses(incident, cluster)).fault == fault
 
 
@@ -266,7 +289,9 @@ def test_low_confidence_hypothesis_is_only_listed_as_a_possibility() -> None:
     )
 
     guess = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", confidence=0.13),))
-    assert (guess.fault, guess.component, guess.commands) == ("unknown", "cluster", ())
+    assert guess.fault == "unknown"
+    assert guess.component == "cluster"
+    assert guess.commands == ()
     assert "tikv0" not in guess.headline + guess.action
     assert guess.narrative.endswith("It may be a slow disk on tikv0.")
 

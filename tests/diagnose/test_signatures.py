@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 import pytest
 
 from console.cli.main import run
@@ -46,19 +48,24 @@ WINNING_EVIDENCE = {
 }
 
 
-def rank_faults(component: str, clues: str, signals: set[Signal]) -> list[tuple[str, float]]:
-    """Return (fault, score) pairs for space-separated clues, best first."""
+class RankedFault(NamedTuple):
+    fault: str
+    score: float
+
+
+def rank_faults(component: str, clues: str, signals: set[Signal]) -> list[RankedFault]:
+    """Rank the faults for space-separated clues, best first."""
     assert set(clues.split()) <= CLUE_WORDS
     evidence = Evidence(component, guess_role(component), LATE_S, {c: c for c in clues.split()}, signals=signals)
-    return [(scored.signature.fault, scored.score) for scored in rank_signatures([evidence])]
+    return [RankedFault(scored.signature.fault, scored.score) for scored in rank_signatures([evidence])]
 
 
 @pytest.mark.parametrize("fault", [f for f, s in load_signatures().items() if s.weights and f != FaultType.ONE_WAY])
 def test_every_signature_can_win(fault: str) -> None:
     assert fault in WINNING_EVIDENCE, f"add the evidence for {fault} to WINNING_EVIDENCE in this file"
     best, second = rank_faults(*WINNING_EVIDENCE[fault], set(Signal) - {Signal.ENGINE})[:2]
-    assert best[0] == fault
-    assert best[1] > second[1]
+    assert best.fault == fault
+    assert best.score > second.score
 
 
 def test_one_way_partition_ranks_second_for_full_partition() -> None:
@@ -68,7 +75,8 @@ def test_one_way_partition_ranks_second_for_full_partition() -> None:
 
 
 def test_evidence_without_a_signature_ranks_unknown_first() -> None:
-    assert rank_faults(*WINNING_EVIDENCE[FaultType.UNKNOWN], set(Signal))[0][0] == FaultType.UNKNOWN
+    best, *_ = rank_faults(*WINNING_EVIDENCE[FaultType.UNKNOWN], set(Signal))
+    assert best.fault == FaultType.UNKNOWN
 
 
 def test_every_diagnosis_has_a_signature() -> None:
@@ -95,4 +103,5 @@ def test_the_command_prints_two_signatures_side_by_side(capsys: pytest.CaptureFi
     rows = [row.split() for row in capsys.readouterr().out.splitlines()]
     assert rows[0] == ["CLUE", "LATENCY", "LOSS"]
     assert ["far", "10", "[-4]", "-2"] in rows
+
     assert run(["dev", "signatures", "eviction"]) == ExitCode.USAGE

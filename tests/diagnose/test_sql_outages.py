@@ -111,9 +111,8 @@ def test_ordinary_traffic_opens_no_incident(before: dict, after: dict) -> None:
 
 
 def test_store_symptom_does_not_hide_an_unrelated_cause() -> None:
-    assert "read-only on tidb" in diagnose_change(
-        NORMAL, failing(READ_ONLY_MODE, percent=50), store_answer=SILENT_ANSWER
-    )
+    diagnoses = diagnose_change(NORMAL, failing(READ_ONLY_MODE, percent=50), store_answer=SILENT_ANSWER)
+    assert "read-only on tidb" in diagnoses
 
 
 def test_tidb_is_not_blamed_while_a_store_has_yet_to_answer() -> None:
@@ -121,13 +120,9 @@ def test_tidb_is_not_blamed_while_a_store_has_yet_to_answer() -> None:
 
 
 def test_brief_failures_open_no_incident() -> None:
-    assert (
-        diagnose_change(
-            NORMAL, failing(REGION_UNAVAILABLE, percent=100), probe={"result": "refuses connections"}, seconds=2
-        )
-        == []
-    )
-    assert diagnose_change(failing(DUPLICATE_KEY, percent=5), failing(REGION_UNAVAILABLE, percent=100), seconds=2) == []
+    outage = failing(REGION_UNAVAILABLE, percent=100)
+    assert diagnose_change(NORMAL, outage, probe={"result": "refuses connections"}, seconds=2) == []
+    assert diagnose_change(failing(DUPLICATE_KEY, percent=5), outage, seconds=2) == []
 
 
 @pytest.mark.parametrize(
@@ -159,7 +154,9 @@ def test_session_setup_is_not_traffic() -> None:
         'tidb_server_query_total{result="Error",type="Query"} 7\n'
         'tidb_server_query_total{result="OK",type="Query"} 7\n'
     )
-    assert (values["sql_n"], values["sql_errors"], values["sql_error/1146"]) == (7, 7, 7)
+    assert values["sql_n"] == 7
+    assert values["sql_errors"] == 7
+    assert values["sql_error/1146"] == 7
 
 
 @pytest.mark.thorough
@@ -177,7 +174,8 @@ def test_replay_gives_the_live_diagnosis(tmp_path: Path, outage: str, header: st
     for observation in read_record(session.recording.path).observations:
         replay.feed(observation)
 
-    (live,), (replayed,) = session.diagnosed, replay.diagnosed
+    (live,) = session.diagnosed
+    (replayed,) = replay.diagnosed
     assert replayed.diagnosis == live.diagnosis
     assert text in live.diagnosis.narrative
     assert build_cluster_status(session.view()).state.summary.startswith(header)

@@ -55,7 +55,8 @@ def build_cluster(t: float = 110, errors: float = 9, inspection: SqlInspection =
 
 def test_request_covers_every_hop() -> None:
     history = BaselineHistory()
-    history.add_sample(build_cluster(90, errors=0))
+    history.add_sample(build_cluster(t=90, errors=0))
+
     text = build_bundle(INCIDENT, build_cluster(), calm=history).text
     for part in (
         "7 × error 2013",
@@ -93,7 +94,10 @@ def test_layers_and_uncataloged_causes_are_accepted_without_commands() -> None:
         raw = fill_schema(build_answer_schema(bundle), bundle.text) | {"fault": fault, "component": component}
         answer = parse_answer(json.dumps(raw), bundle)
         diagnosis = answer.diagnosis
-        assert (diagnosis.fault, diagnosis.component, diagnosis.commands, answer.note) == (fault, component, (), "")
+        assert diagnosis.fault == fault
+        assert diagnosis.component == component
+        assert diagnosis.commands == ()
+        assert answer.note == ""
 
 
 @pytest.mark.parametrize(("now", "queries"), [(110, 0), (120, 1)], ids=["5s old", "15s old"])
@@ -106,8 +110,11 @@ async def test_tool_reuses_a_recent_inspection(now: float, queries: int) -> None
         return BLOCKER
 
     tool = SqlTool(inspect, get_cluster=lambda: snapshots[-1], has_secret=lambda: False)
-    assert all("session 42" in text for text in await asyncio.gather(tool.run(), tool.run()))
-    assert len(snapshots) - 1 == queries
+
+    outputs = await asyncio.gather(tool.run(), tool.run())
+
+    assert all("session 42" in text for text in outputs)
+    assert len(snapshots) - 1 == queries  # Each query adds a snapshot.
 
 
 async def test_tool_is_unavailable_during_a_secret_fault() -> None:

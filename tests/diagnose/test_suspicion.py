@@ -20,12 +20,17 @@ def build_kill(cause_ended: float | None = None, ended: float | None = None) -> 
     incident = Incident(
         "i1", began=1.0, opened=1.0, findings=(), components=("tikv1",), ended=ended, cause_ended=cause_ended
     )
-    return DiagnosedIncident(incident, Diagnosis("kill", "tikv1", 0.98, "", (), "", severity="critical"))
+    return DiagnosedIncident(
+        incident,
+        Diagnosis("kill", "tikv1", confidence=0.98, narrative="", hypotheses=(), action="", severity="critical"),
+    )
 
 
 def build_other(fault: str, *, is_confirmed: bool, severity: str = "info") -> DiagnosedIncident:
     incident = Incident("i2", began=5.0, opened=5.0, findings=(), components=("pd1",), is_confirmed=is_confirmed)
-    return DiagnosedIncident(incident, Diagnosis(fault, "pd1", 0.1, "", (), "", severity=severity))
+    return DiagnosedIncident(
+        incident, Diagnosis(fault, "pd1", confidence=0.1, narrative="", hypotheses=(), action="", severity=severity)
+    )
 
 
 @pytest.mark.parametrize(
@@ -56,13 +61,15 @@ def test_suspected_incident_is_diagnosed_only_once_confirmed(monkeypatch: pytest
     pipeline: Any = SimpleNamespace(
         diagnosed=(build_kill(cause_ended=9.0, ended=12.0), build_other("unknown", is_confirmed=False))
     )
-    diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 2.0), streaming=False)
+    diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, started=2.0), streaming=False)
     policy = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, AsyncMock(), Path())
-    policy.follow_incidents(13.0)
+    policy.follow_incidents(now=13.0)
     diagnoser.answer_by_rules.reset_mock()
-    assert policy.follow_incidents(14.0) == []
+
+    assert policy.follow_incidents(now=14.0) == []
     diagnoser.answer_by_rules.assert_not_called()
+
     confirmed = build_other("latency", is_confirmed=True)
     pipeline.diagnosed = (pipeline.diagnosed[0], confirmed)
-    assert policy.follow_incidents(15.0) == [confirmed]
+    assert policy.follow_incidents(now=15.0) == [confirmed]
     diagnoser.answer_by_rules.assert_called_once_with(confirmed)

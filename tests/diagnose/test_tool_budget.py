@@ -43,20 +43,30 @@ async def diagnose_with_tools(
 async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEndpoint) -> None:
     """The tool budget stops a model that calls tools endlessly before the timeout does."""
     endpoint.behaviour.default = "looks"  # The mock calls a tool whenever it is allowed to.
+
     chunks, tool_calls = await diagnose_with_tools(endpoint, limit=3)
+
     assert [name for name, _ in tool_calls] == ["pd_query", "log_tail", "region_check"]
-    assert tool_calls[0][1]["path"] in PD_PATHS
+    _, pd_query_arguments = tool_calls[0]
+    assert pd_query_arguments["path"] in PD_PATHS
     assert isinstance(chunks[-1], DiagnosisAnswer)
+
+    # The fourth request forbids further tool calls.
     assert len(endpoint.requests) == 4
     last = endpoint.requests[-1].body
     assert last["tool_choice"] == {"type": "none"}
-    results = [m["content"][0] for m in last["messages"] if m["role"] == "user" and isinstance(m["content"], list)]
-    assert [r["type"] for r in results] == ["tool_result"] * 3
-    calls = [m["content"][0] for m in last["messages"] if m["role"] == "assistant"]
-    assert [c["id"] for c in calls] == [r["tool_use_id"] for r in results]
-    usage = [c for c in chunks if isinstance(c, TokenUsage)]
-    assert [u.tokens_in for u in usage] == sorted(u.tokens_in for u in usage), "usage is cumulative"
-    assert len(usage) == 4
+
+    # It contains one result for each call.
+    calls = [message["content"][0] for message in last["messages"] if message["role"] == "assistant"]
+    user_contents = [message["content"] for message in last["messages"] if message["role"] == "user"]
+    results = [content[0] for content in user_contents if isinstance(content, list)]
+    assert [result["type"] for result in results] == ["tool_result"] * 3
+    assert [call["id"] for call in calls] == [result["tool_use_id"] for result in results]
+
+    # Cumulative usage is reported after each request.
+    tokens_in = [chunk.tokens_in for chunk in chunks if isinstance(chunk, TokenUsage)]
+    assert len(tokens_in) == 4
+    assert tokens_in == sorted(tokens_in)
 
 
 async def test_model_gets_no_tool_without_permission(endpoint: ScriptedEndpoint) -> None:
@@ -71,6 +81,9 @@ def test_tool_calls_are_saved_privately(tmp_path: Path) -> None:
     path = save_tool_calls(tmp_path, "inc-1", [ToolCall("pd_query", {"path": "stores"}, "3 stores")])
     assert json.loads(path.read_text()) == [{"tool": "pd_query", "asked": {"path": "stores"}, "said": "3 stores"}]
     assert path.stat().st_mode & 0o077 == 0
+
+
+def test_tool_call_is_displayed_as_one_line() -> None:
     assert ToolCall("pd_query", {"path": "stores"}, "").line == "[tool call: pd_query stores]"
 
 

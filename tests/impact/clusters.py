@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from console.cluster import fold
 from console.impact.attribution import summarize_span
@@ -42,9 +43,17 @@ def build_cluster(
     return Cluster(t=intervals[-1].t, workload=Workload(intervals, **load))
 
 
-def list_periods(impact: ClientImpact) -> list[tuple[str, float, float]]:
-    """Return the type, start time (relative to `FAULT_AT`) and duration of each impact period."""
-    return [(each.type.value, round(each.began - FAULT_AT, 1), round(each.seconds, 1)) for each in impact.periods]
+class RelativePeriod(NamedTuple):
+    type: str
+    after_s: float  # start time, relative to `FAULT_AT`
+    seconds: float
+
+
+def list_periods(impact: ClientImpact) -> list[RelativePeriod]:
+    return [
+        RelativePeriod(period.type.value, round(period.began - FAULT_AT, 1), round(period.seconds, 1))
+        for period in impact.periods
+    ]
 
 
 def summarize(cluster: Cluster, began: float = FAULT_AT, ended: float | None = None) -> ImpactSummary:

@@ -17,7 +17,9 @@ from tests.support.builders import build_traffic
 
 def generate_samples(rng: random.Random, count: int) -> list[TrafficSample]:
     """Return noisy samples with stalls, slowdowns, bursts, errors and missing data."""
-    samples, t, level = [], 0.0, 100
+    samples = []
+    t = 0.0
+    level = 100
     seconds = rng.choice([1.0, 1.0, 5.0])
     for _ in range(count):
         t += seconds * (8 if rng.random() < 0.01 else rng.uniform(0.95, 1.05))
@@ -54,6 +56,7 @@ def test_sliding_window_is_rated_as_in_one_uncached_pass(seed: int, monkeypatch:
     cached = rate_windows()
     # Disable the cache: process all samples as one chunk.
     monkeypatch.setattr(baseline, "memoize_by_chunk", lambda function, samples, series: [(function, samples)])
+
     assert cached == rate_windows()
 
 
@@ -64,4 +67,5 @@ def test_only_the_edges_of_a_sliding_window_are_processed_again() -> None:
         processed.clear()
         for process, chunk in memoize_by_chunk(processed.extend, window):
             process(chunk)
+
     assert 0 < len(processed) <= 2 * CHUNK_SAMPLES

@@ -1,7 +1,7 @@
 """Test how client samples are classified into impact periods and summarized.
 
 `build_cluster` takes the throughput of each sample after `FAULT_AT`, as a percentage of the baseline.
-`list_periods` returns (type, seconds after `FAULT_AT`, duration). In `fold_rounds`, `{}` is a healthy probe round.
+In `fold_rounds`, `{}` is a healthy probe round.
 """
 
 from __future__ import annotations
@@ -23,9 +23,19 @@ from console.session.records.events import list_record_events
 from console.ui.host import BLANK_VIEW
 from console.util.structs import replace
 
-from .clusters import DURING_FAULT, FAULT_AT, build_cluster, build_stall, fold_rounds, list_periods, summarize
+from .clusters import (
+    DURING_FAULT,
+    FAULT_AT,
+    RelativePeriod,
+    build_cluster,
+    build_stall,
+    fold_rounds,
+    list_periods,
+    summarize,
+)
 
 FROM_TIDB_COUNTERS = {"by_stores": True, "by_sql": True}
+NO_FAULTS = ()
 NORMAL = [100] * 6
 
 
@@ -52,19 +62,23 @@ def test_throughput_is_classified(percents: list[int], summary: str) -> None:
 
 def test_stall_bounds_are_interpolated_from_missing_operations() -> None:
     cluster = build_cluster([100, 60, 0, 20, 100], seconds=5)
-    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("stalled", 8, 11)]
+    # The 5s samples miss 2s, 5s and 4s worth of operations.
+    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [RelativePeriod("stalled", after_s=8, seconds=11)]
 
 
 def test_probes_locate_a_stall_that_is_shorter_than_two_samples() -> None:
     cluster = build_cluster([100, 40, 40, 100, 100], seconds=5)
-    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("degraded", 5, 10)]
-    cluster = fold_rounds({t: {} for t in range(1, 56)} | build_stall(38, 44), cluster)
-    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("stalled", 7, 6)]
+    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [RelativePeriod("degraded", after_s=5, seconds=10)]
+
+    cluster = fold_rounds({t: {} for t in range(1, 56)} | build_stall(first=38, last=44), cluster)
+    assert list_periods(measure_impact(cluster, DURING_FAULT)) == [RelativePeriod("stalled", after_s=7, seconds=6)]
 
 
 @pytest.mark.parametrize("discarded", range(0, 110, 3))
 def test_baseline_survives_discarded_samples(discarded: int) -> None:
-    slowdown, catch_up, normal = [40] * 25, [200] * 15, [100] * 30
+    slowdown = [40] * 25
+    catch_up = [200] * 15
+    normal = [100] * 30
     cluster = build_cluster((slowdown + catch_up + normal) * 15)
     faults = tuple(Period(FAULT_AT + 70 * run, FAULT_AT + 70 * run + 25) for run in range(15))
     kept = cluster.workload.intervals[discarded : discarded + MAX_INTERVALS]
@@ -73,13 +87,16 @@ def test_baseline_survives_discarded_samples(discarded: int) -> None:
     impact = measure_impact(cluster, faults)
 
     assert impact.traffic.baseline_ops == 100
-    assert ("degraded", 770, 25) in list_periods(impact)  # the 12th of the 70s cycles
+    assert RelativePeriod("degraded", after_s=770, seconds=25) in list_periods(impact)  # the 12th of the 70s cycles
 
 
 def test_brief_recovery_does_not_end_stall() -> None:
     summary = summarize(build_cluster([0] * 9 + [40, 135, 60, 0]))
     assert describe_impact(summary, is_open=True) == "Clients have been stalled for 13s (averaging 18% of baseline)."
     assert summarize_impact(summary, is_final=False) == "clients stalled 13s or more"
+
+
+def test_ended_stall_includes_its_brief_recovery() -> None:
     ended = summarize(build_cluster([0] * 9 + [40, 135, 60, 0, *NORMAL]))
     assert describe_impact(ended, is_open=False) == "Clients stalled for 13s (averaging 18% of baseline)."
 
@@ -99,8 +116,9 @@ def test_a_brief_trickle_does_not_end_a_stall(after: list[int], stalled_s: int |
 def test_a_rate_that_hovers_around_the_threshold_is_one_slowdown() -> None:
     percents = [40, 40, 40, 60, 35, 35, 78, 90, 95, 70, 35, 35]
     for count in range(3, len(percents) + 1):
-        (period,) = measure_impact(build_cluster(percents[:count]), ()).periods
-        assert (period.type, period.is_ongoing) == (ImpactType.DEGRADED, True)
+        (period,) = measure_impact(build_cluster(percents[:count]), NO_FAULTS).periods
+        assert period.type == ImpactType.DEGRADED
+        assert period.is_ongoing is True
 
 
 def test_slowdown_end_is_backdated_after_hold_time() -> None:
@@ -110,18 +128,19 @@ def test_slowdown_end_is_backdated_after_hold_time() -> None:
 
 @pytest.mark.parametrize("percents", [[60, 70] * 5, [20, 100, 100, 100, 100, 20, 100]])
 def test_noise_without_a_fault_is_no_impact(percents: list[int]) -> None:
-    assert not measure_impact(build_cluster(percents), ()).periods
+    assert not measure_impact(build_cluster(percents), NO_FAULTS).periods
 
 
 def test_sustained_drop_is_slowdown_only_after_fault() -> None:
     cluster = build_cluster([40] * 60)
-    assert measure_impact(cluster, ()).find_ongoing(ImpactType.DEGRADED) is None
+    assert measure_impact(cluster, NO_FAULTS).find_ongoing(ImpactType.DEGRADED) is None
     assert measure_impact(cluster, (Period(FAULT_AT, FAULT_AT + 10),)).find_ongoing(ImpactType.DEGRADED)
 
 
 def test_catching_up_does_not_raise_the_baseline() -> None:
     cluster = build_cluster([0] * 20 + [300] * 40 + [100] * 20)
-    assert list_periods(measure_impact(cluster, (Period(FAULT_AT, FAULT_AT + 22),))) == [("stalled", 0, 20)]
+    impact = measure_impact(cluster, (Period(FAULT_AT, FAULT_AT + 22),))
+    assert list_periods(impact) == [RelativePeriod("stalled", after_s=0, seconds=20)]
 
 
 @pytest.mark.parametrize(
@@ -136,29 +155,40 @@ def test_high_latency_is_debounced(latencies_ms: tuple, is_expected: bool) -> No
 
 def test_errors_count_as_impact_at_normal_throughput() -> None:
     summary = summarize(build_cluster([95] * 12, errors=[0, 2, 0, 0, 1, *[0] * 7]))
-    assert (summarize_impact(summary), summary.recovered) == ("clients had 3 errors", FAULT_AT + 5)
+    assert summarize_impact(summary) == "clients had 3 errors"
+    assert summary.recovered == FAULT_AT + 5
 
 
 def test_baseline_errors_do_not_count_as_impact() -> None:
     cluster = build_cluster([100] * 60, errors=[1, 0, 3, 2] * 15)
-    assert summarize_impact(summarize(cluster, FAULT_AT + 40)) == "clients unaffected"
+    assert summarize_impact(summarize(cluster, began=FAULT_AT + 40)) == "clients unaffected"
+
+
+def test_errors_above_the_baseline_count_as_impact() -> None:
     cluster = build_cluster([100] * 60, errors=[1, 0, 3, 2] * 10 + [30] * 20)
-    assert summarize_impact(summarize(cluster, FAULT_AT + 40)) == "clients had 600 errors"
+    assert summarize_impact(summarize(cluster, began=FAULT_AT + 40)) == "clients had 600 errors"
 
 
 def test_a_gap_in_the_reports_is_not_measured() -> None:
     cluster = build_cluster([100] * 30)
     intervals = tuple(each for each in cluster.workload.intervals if not FAULT_AT + 2 < each.t < FAULT_AT + 20)
     summary = summarize(replace(cluster, workload=replace(cluster.workload, intervals=intervals)))
-    assert (summarize_impact(summary), summary.stalled_s) == ("clients not measured", None)
+    assert summarize_impact(summary) == "clients not measured"
+    assert summary.stalled_s is None
 
 
-def test_probes_are_not_client_impact_while_traffic_is_measured() -> None:
-    rounds = {t: {} for t in range(1, 51)} | build_stall(33, 45)
-    for load in ({}, FROM_TIDB_COUNTERS):
-        assert not measure_impact(fold_rounds(rounds, build_cluster([100] * 20, **load)), DURING_FAULT).periods
-    idle = build_cluster([100] * 20, by_stores=True)
-    with_tidb = replace(fold_rounds(rounds, idle), sql_servers={"tidb0": SqlServer()})
+ROUNDS_WITH_STALL = {t: {} for t in range(1, 51)} | build_stall(first=33, last=45)
+
+
+@pytest.mark.parametrize("load", [{}, FROM_TIDB_COUNTERS], ids=["client reports", "TiDB counters"])
+def test_probes_are_not_client_impact_while_traffic_is_measured(load: dict[str, bool]) -> None:
+    cluster = fold_rounds(ROUNDS_WITH_STALL, build_cluster([100] * 20, **load))
+    assert not measure_impact(cluster, DURING_FAULT).periods
+
+
+def test_probe_stall_is_reported_if_a_tidb_cluster_has_only_store_counters() -> None:
+    cluster = fold_rounds(ROUNDS_WITH_STALL, build_cluster([100] * 20, by_stores=True))
+    with_tidb = replace(cluster, sql_servers={"tidb0": SqlServer()})
     assert summarize_impact(summarize(with_tidb)) == "read probes stalled 13s"
 
 
@@ -169,12 +199,14 @@ def read_client_state(cluster, *incidents: Incident) -> str:
 
 
 def test_traffic_that_does_not_return_stays_visible() -> None:
-    incident = Incident("i1", FAULT_AT, FAULT_AT, (), ended=FAULT_AT + 20)
+    incident = Incident("i1", began=FAULT_AT, opened=FAULT_AT, findings=(), ended=FAULT_AT + 20)
     by_counters = build_cluster([0] * 90, **FROM_TIDB_COUNTERS)
     by_reports = replace(build_cluster([100]), t=FAULT_AT + 91)
+
     for cluster in (by_counters, by_reports):
         summary = summarize(cluster, ended=incident.ended)
-        assert (summary.stalled_s, summary.recovered) == (None, None)
+        assert summary.stalled_s is None
+        assert summary.recovered is None
         assert summarize_impact(summary) == "clients stopped and did not return"
         assert read_client_state(cluster, incident) == "clients silent for 90s"
 
@@ -189,9 +221,10 @@ def test_traffic_that_stops_at_the_revert_has_not_recovered(percent_after: int, 
 
 
 def test_a_client_that_finishes_is_not_blamed() -> None:
-    incident = Incident("i1", FAULT_AT, FAULT_AT, (), ended=FAULT_AT + 20)
+    incident = Incident("i1", began=FAULT_AT, opened=FAULT_AT, findings=(), ended=FAULT_AT + 20)
     after_the_fault = build_cluster([100] * 30 + [0] * 60, **FROM_TIDB_COUNTERS)
     reported_finish = replace(build_cluster([100] * 10, finished=True), t=FAULT_AT + 90)
+
     for cluster in (after_the_fault, reported_finish):
         assert not summarize(cluster, ended=incident.ended).periods
         assert not read_client_state(cluster, incident)
@@ -200,7 +233,7 @@ def test_a_client_that_finishes_is_not_blamed() -> None:
 @pytest.mark.parametrize("load", [{}, {"by_stores": True}, FROM_TIDB_COUNTERS])
 def test_a_cluster_that_starts_idle_gets_a_baseline_from_its_traffic(load: dict[str, bool]) -> None:
     cluster = build_cluster([100] * 30, calm_ops=0, **load)
-    assert measure_impact(cluster, ()).traffic.baseline_ops == 100
+    assert measure_impact(cluster, NO_FAULTS).traffic.baseline_ops == 100
 
 
 @pytest.mark.parametrize("load", [{}, {"by_stores": True}, FROM_TIDB_COUNTERS])

@@ -131,12 +131,15 @@ def check_source(simulation: Simulation, name: str) -> None:
     losses = [period for period in impact.periods if period.type in (ImpactType.STALLED, ImpactType.DEGRADED)]
     context = name, [(period.type.value, period.span) for period in losses]
 
+    # Every true outage and slowdown is reported.
     for outage in simulation.list_spans_below(0.01, min_seconds=tolerance_s + 1):
         covered_s = sum(measure_overlap(outage, stall.span) for stall in stalls)
         assert covered_s >= outage.seconds - tolerance_s, ("missed outage", outage, context)
     for slowdown in simulation.list_spans_below(0.6, min_seconds=10):
         covered_s = sum(measure_overlap(slowdown, loss.span) for loss in losses)
         assert covered_s >= slowdown.seconds - 2 * tolerance_s, ("missed slowdown", slowdown, context)
+
+    # Every reported stall and loss really happened.
     low_spans = simulation.list_spans_below(0.5, min_seconds=0)
     for stall in stalls:
         inside = [span for span in low_spans if measure_overlap(span, stall.span)]
@@ -146,6 +149,7 @@ def check_source(simulation: Simulation, name: str) -> None:
         lowest = min(simulation.measure_share(t, t + 1) for t in simulation.times if loss.began - 1 <= t < loss.ended)
         assert lowest < 0.8, ("invented loss", loss, context)
 
+    # Each loss belongs to exactly one fault.
     spans = [FaultSpan(str(number), *fault) for number, fault in enumerate(simulation.faults)]
     owned = [period for summary in summarize_faults(impact, spans).values() for period in summary.periods]
     assert all(owned.count(loss) == 1 for loss in losses), context
@@ -155,10 +159,12 @@ def check_source(simulation: Simulation, name: str) -> None:
 def test_the_impact_of_each_fault_type(kind: str) -> None:
     simulation = Simulation(seed=KINDS.index(kind))
     simulation.run(BASELINE_S)
-    revert = simulation.inject(kind, 1)
+
+    revert = simulation.inject(kind, number=1)
     simulation.run(FAULT_S)
     revert()
     simulation.run(RECOVERY_S)
+
     if kind == "kill":
         assert simulation.list_spans_below(0.01, min_seconds=5), "the oracle must see the election"
     for name in SOURCES:
@@ -171,6 +177,7 @@ def test_the_impact_of_overlapping_faults(seed: int) -> None:
     simulation = Simulation(seed)
     reverts = []
     simulation.run(BASELINE_S)
+
     for number, kind in enumerate(simulation.random.sample(KINDS, 2)):
         reverts.append(simulation.inject(kind, number))
         simulation.run(simulation.random.uniform(2, FAULT_S / 2))
@@ -178,5 +185,6 @@ def test_the_impact_of_overlapping_faults(seed: int) -> None:
         revert()
         simulation.run(simulation.random.uniform(2, FAULT_S / 2))
     simulation.run(RECOVERY_S)
+
     for name in SOURCES:
         check_source(simulation, name)

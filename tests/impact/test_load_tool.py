@@ -31,7 +31,8 @@ LOST_CONNECTION_LINE = (
     "FATAL: mysql_stmt_execute() returned error 2013 (Lost connection to server during query) for query 'COMMIT'"
 )
 GO_TPC_ERROR = "[2026-03-01 10:00:00] execute run failed, err {}"
-FAULT = Period(30.0, 60.0)
+FAULT = Period(began=30.0, ended=60.0)
+INCONCLUSIVE = None
 
 
 class MockTool:
@@ -71,6 +72,9 @@ class MockTool:
             elif ops:
                 self.feed("line", GO_TPC.format(op="PAYMENT", takes=1.0, count=ops))
 
+    def run_steadily(self, *, ops: int, seconds: int) -> None:
+        self.run_process(*[ops] * seconds)
+
     def crash(self, down_s: int) -> None:
         self.feed("line", LOST_CONNECTION_LINE)
         self.report("restarting")
@@ -91,16 +95,23 @@ class MockTool:
 @pytest.mark.parametrize("down_s", [1, 8, 45])
 def test_tool_downtime_is_not_a_stall_and_keeps_baseline(tool: str, down_s: int) -> None:
     mock_tool = MockTool(tool)
-    mock_tool.run_process(*[100] * 30)
+    mock_tool.run_steadily(ops=100, seconds=30)
+
     mock_tool.crash(down_s=down_s)
     (ongoing,) = mock_tool.summarize().periods
-    assert (ongoing.type, ongoing.is_ongoing, ongoing.seconds) == (ImpactType.NO_TRAFFIC, True, down_s)
+    assert ongoing.type == ImpactType.NO_TRAFFIC
+    assert ongoing.is_ongoing is True
+    assert ongoing.seconds == down_s
 
-    mock_tool.run_process(*[40] * 10)
+    mock_tool.run_steadily(ops=40, seconds=10)
     impact = measure_impact(mock_tool.cluster, (FAULT,))
     down, slowdown = impact.periods
-    assert (down.span, down.is_ongoing, down.error_codes) == ((30, 30 + down_s), False, (("2013", 1),))
-    assert (slowdown.type, slowdown.baseline_ops, slowdown.mean_ops) == (ImpactType.DEGRADED, 100, 40)
+    assert down.span == (30, 30 + down_s)
+    assert down.is_ongoing is False
+    assert down.error_codes == (("2013", 1),)
+    assert slowdown.type == ImpactType.DEGRADED
+    assert slowdown.baseline_ops == 100
+    assert slowdown.mean_ops == 40
     assert down.to_data()["tool_failure"] == {
         "summary": f"{tool} failed with signal SIGSEGV",
         "output": [LOST_CONNECTION_LINE],
@@ -109,15 +120,15 @@ def test_tool_downtime_is_not_a_stall_and_keeps_baseline(tool: str, down_s: int)
 
 def test_baseline_survives_a_crash_without_a_fault() -> None:
     mock_tool = MockTool()
-    mock_tool.run_process(*[100] * 20)
+    mock_tool.run_steadily(ops=100, seconds=20)
     mock_tool.crash(down_s=10)
-    mock_tool.run_process(20, 20, 20, 20, 20, 20, 20)
+    mock_tool.run_steadily(ops=20, seconds=7)
     assert measure_impact(mock_tool.cluster, ()).traffic.baseline_ops == 100
 
 
 def test_silent_crash_is_summarized_as_tool_downtime() -> None:
     mock_tool = MockTool()
-    mock_tool.run_process(*[100] * 30)
+    mock_tool.run_steadily(ops=100, seconds=30)
     mock_tool.report("restarting")
     mock_tool.wait(5)
     assert summarize_impact(mock_tool.summarize()) == "load tool down 5s"
@@ -125,11 +136,14 @@ def test_silent_crash_is_summarized_as_tool_downtime() -> None:
 
 def test_stall_before_a_crash_ends_with_it() -> None:
     mock_tool = MockTool()
-    mock_tool.run_process(*[100] * 30, *[0] * 10)
+    rates = [100] * 30 + [0] * 10
+    mock_tool.run_process(*rates)
     mock_tool.crash(down_s=6)
-    mock_tool.run_process(*[100] * 20)
+    mock_tool.run_steadily(ops=100, seconds=20)
+
     summary = mock_tool.summarize()
-    assert (summary.stalled_s, summary.missed_operations) == (10, 1000)
+    assert summary.stalled_s == 10
+    assert summary.missed_operations == 1000  # 10s at 100 ops/s
     assert summarize_impact(summary) == "clients stalled 10s, 1 error, load tool down 6s"
     assert describe_impact(summary, is_open=False) == (
         "Clients stalled for 10s. 1 request failed (error 2013, lost connection). "
@@ -139,35 +153,47 @@ def test_stall_before_a_crash_ends_with_it() -> None:
 
 def test_failed_restarts_form_one_downtime_until_stop() -> None:
     mock_tool = MockTool()
-    mock_tool.run_process(*[100] * 30)
+    mock_tool.run_steadily(ops=100, seconds=30)
+
     mock_tool.crash(down_s=2)
     mock_tool.feed("line", "FATAL: error 2002: Can't connect to server on '127.0.0.1' (115)")
     mock_tool.crash(down_s=3)
     mock_tool.report("stopped")
     mock_tool.wait(20)
+
     (down,) = mock_tool.summarize().periods
-    assert (down.seconds, down.is_ongoing, down.to_data()["errors_by_code"]) == (5, False, {"2013": 2, "2002": 1})
+    assert down.seconds == 5
+    assert down.is_ongoing is False
+    assert down.to_data()["errors_by_code"] == {"2013": 2, "2002": 1}
     assert mock_tool.summarize().stalled_s is None
 
 
 @pytest.mark.parametrize(
-    ("down_s", "ops", "verdicts"),
-    [(0, 100, [True, True]), (4, 100, [True, None]), (4, 10, [False, False]), (26, 100, [None, None])],
-    ids=["no downtime", "brief downtime", "brief downtime then slow", "mostly down"],
+    ("down_s", "ops", "throughput_passes", "minimum_passes"),
+    [
+        pytest.param(0, 100, True, True, id="no downtime"),
+        pytest.param(4, 100, True, INCONCLUSIVE, id="brief downtime"),
+        pytest.param(4, 10, False, False, id="brief downtime then slow"),
+        pytest.param(26, 100, INCONCLUSIVE, INCONCLUSIVE, id="mostly down"),
+    ],
 )
-def test_no_criterion_passes_on_time_without_load(down_s: int, ops: int, verdicts: list[bool | None]) -> None:
+def test_no_criterion_passes_on_time_without_load(
+    down_s: int, ops: int, throughput_passes: bool | None, minimum_passes: bool | None
+) -> None:
     mock_tool = MockTool()
-    mock_tool.run_process(*[100] * (30 if down_s else 60))
+    mock_tool.run_steadily(ops=100, seconds=30 if down_s else 60)
     if down_s:
         mock_tool.crash(down_s=down_s)
-        mock_tool.run_process(*[ops] * (30 - down_s))
-    assert [mock_tool.evaluate("throughput >= 70%"), mock_tool.evaluate("throughput_min >= 70%")] == verdicts
+        mock_tool.run_steadily(ops=ops, seconds=30 - down_s)
+
+    assert mock_tool.evaluate("throughput >= 70%") == throughput_passes
+    assert mock_tool.evaluate("throughput_min >= 70%") == minimum_passes
 
 
 def test_sysbench_percentile_serves_as_the_latency_of_an_experiment() -> None:
     mock_tool = MockTool()
     mock_tool.run_process(100, 100)
-    assert mock_tool.samples[-1].latency_ms == 31.37
+    assert mock_tool.samples[-1].latency_ms == 31.37  # the p95 in the SYSBENCH line
 
 
 def test_other_generators_are_ignored_beside_the_tool() -> None:
@@ -182,10 +208,14 @@ def test_first_go_tpc_report_is_as_long_as_its_longest_row() -> None:
     mock_tool = MockTool("go-tpc")
     mock_tool.wait(10)
     mock_tool.report("running")
+
     mock_tool.feed("line", GO_TPC.format(op="DELIVERY", takes=2.0, count=10))
     mock_tool.feed("line", GO_TPC.format(op="PAYMENT", takes=10.0, count=190))
+
     (interval,) = mock_tool.cluster.workload.intervals
-    assert (interval.seconds, interval.ops, interval.idle_s) == (10, 20, 0)
+    assert interval.seconds == 10
+    assert interval.ops == 20
+    assert interval.idle_s == 0
 
 
 def test_go_tpc_rate_is_not_inflated_by_a_late_first_transaction() -> None:
@@ -199,17 +229,21 @@ def test_go_tpc_rate_is_not_inflated_by_a_late_first_transaction() -> None:
 
 def test_flood_of_errors_is_counted_exactly_once() -> None:
     mock_tool = MockTool("go-tpc")
-    mock_tool.run_process(*[100] * 30)
+    mock_tool.run_steadily(ops=100, seconds=30)
     thinner = LogThinner(LOAD_TOOL)
     lines = [GO_TPC_ERROR.format("exec x failed Error 9005 (HY000): Region is unavailable")] * 40
     lines += [GO_TPC_ERROR.format("invalid connection")] * 9
     report = [GO_TPC.format(op=op, takes=1.0, count=n) for op, n in (("PAYMENT", 100), ("PAYMENT_ERR", 45))]
+
     for batch in (lines, report):
         for line in batch:
             for obs in thinner.filter_line(mock_tool.t, line):
                 mock_tool.feed(obs.kind, obs.data)
         mock_tool.wait(1)
-    assert (mock_tool.summarize().errors, mock_tool.summarize().error_codes) == (49, (("9005", 40), ("other", 9)))
+
+    summary = mock_tool.summarize()
+    assert summary.errors == 49  # the logged errors, without adding the report's 45
+    assert summary.error_codes == (("9005", 40), ("other", 9))
 
 
 def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
@@ -220,13 +254,14 @@ def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
         cluster = fold(
             cluster, Observation(t, BUILTIN_LOAD, "state", {"run": "a-load", "phase": "running", "tick": tick})
         )
+
     summary = summarize_span(measure_impact(cluster, (FAULT,)), *FAULT)
     assert describe_impact(summary, is_open=False) == (
         "18 requests failed (12 × error 2013, lost connection; 4 × timeout; 2 × other)."
     )
-    assert "(" not in describe_impact(
-        replace(summary, periods=(replace(summary.periods[0], error_codes=()),)), is_open=False
-    )
+
+    without_codes = replace(summary, periods=(replace(summary.periods[0], error_codes=()),))
+    assert "(" not in describe_impact(without_codes, is_open=False)
 
 
 @pytest.mark.parametrize(

@@ -56,7 +56,7 @@ class ProbeOnlySimulation:
         """Wait `after_s`, inject and revert a fault, and return the longest stall by the client's own count."""
         self.world.advance(self.world.now + after_s)
         began = self.observer.t
-        target = next(c for c in self.world.engine.containers.values() if c.service == component)
+        target = self.world.find_container(component)
         undo = ACT_BY_NAME[fault_type](self.world, [target], FULL_SEVERITY)
         self.world.advance(self.world.now + FAULT_S)
         stalled_s = summarize(self.truth, began=began, ended=self.observer.t).stalled_s
@@ -90,28 +90,30 @@ def test_reported_stall_matches_the_true_stall_with_any_seed(fault_type: str, se
 
 
 HEALTHY_ROUNDS = {t: {} for t in range(1, 41)}
+NO_STALL = "Read probes did not stall. Other clients were not measured."
 
 
 @pytest.mark.parametrize(
     ("rounds", "message"),
     [
-        (HEALTHY_ROUNDS, "Read probes did not stall. Other clients were not measured."),
-        (HEALTHY_ROUNDS | build_stall(15, 15), "Read probes did not stall. Other clients were not measured."),
-        (HEALTHY_ROUNDS | build_stall(15, 26), "Read probes stalled for 12s."),
-        (
-            HEALTHY_ROUNDS | build_stall(15, 18) | build_stall(25, 27),
+        pytest.param(HEALTHY_ROUNDS, NO_STALL, id="healthy"),
+        pytest.param(HEALTHY_ROUNDS | build_stall(first=15, last=15), NO_STALL, id="1s stall"),
+        pytest.param(HEALTHY_ROUNDS | build_stall(first=15, last=26), "Read probes stalled for 12s.", id="12s stall"),
+        pytest.param(
+            HEALTHY_ROUNDS | build_stall(first=15, last=18) | build_stall(first=25, last=27),
             "Read probes stalled for 4s (7s total).",
+            id="two stalls",
         ),
-        (
+        pytest.param(
             HEALTHY_ROUNDS | {t: {"served": [[1, 110.0]]} for t in range(15, 25)},
             "Read probes saw 110ms (baseline 2ms) latency for 10s.",
+            id="slow",
         ),
-        ({t: {} for t in HEALTHY_ROUNDS if not 15 <= t <= 25}, NOT_MEASURED),
-        ({t: {"regions": 0} for t in HEALTHY_ROUNDS}, NOT_MEASURED),
-        ({t: {"stalled": [1] * 10} for t in HEALTHY_ROUNDS}, NOT_MEASURED),
-        ({t: {"served": "none"} for t in HEALTHY_ROUNDS}, NOT_MEASURED),
+        pytest.param({t: {} for t in HEALTHY_ROUNDS if not 15 <= t <= 25}, NOT_MEASURED, id="gap"),
+        pytest.param({t: {"regions": 0} for t in HEALTHY_ROUNDS}, NOT_MEASURED, id="no regions"),
+        pytest.param({t: {"stalled": [1] * 10} for t in HEALTHY_ROUNDS}, NOT_MEASURED, id="bad count"),
+        pytest.param({t: {"served": "none"} for t in HEALTHY_ROUNDS}, NOT_MEASURED, id="bad type"),
     ],
-    ids=["healthy", "1s stall", "12s stall", "two stalls", "slow", "gap", "no regions", "bad count", "bad type"],
 )
 def test_client_summary_follows_the_read_rounds(rounds: dict[int, dict], message: str) -> None:
     assert describe_impact(summarize(fold_rounds(rounds), began=10.0, ended=35.0), is_open=False) == message
@@ -123,24 +125,24 @@ def test_check_clients_are_fallback_impact_source() -> None:
         served = 0 if 20 <= t < 26 else 100  # 100 requests per second, each 4ms, with a 6s outage
         tick = {"began": t - 1, "ended": t, "tested": 100, "served": served, "served_s": served * 0.004}
         cluster = fold(cluster, Observation(t, CHECK, "state", {"run": "a", "phase": "recording", "ticks": [tick]}))
-    assert (
-        describe_impact(summarize(cluster, began=18.0, ended=28.0), is_open=False)
-        == "Check clients stalled for 6s. 600 requests failed."
-    )
-    assert (cluster.workload.counted_by, cluster.workload.intervals[-1].mean_us) == ("check", pytest.approx(4000))
-    assert fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"})).workload.finished
+
+    summary = summarize(cluster, began=18.0, ended=28.0)
+    assert describe_impact(summary, is_open=False) == "Check clients stalled for 6s. 600 requests failed."
+    assert cluster.workload.counted_by == "check"
+    assert cluster.workload.intervals[-1].mean_us == pytest.approx(4000)
+
+    cluster = fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"}))
+    assert cluster.workload.finished
 
 
 @pytest.mark.thorough
 def test_finished_client_is_not_reported_as_stalled() -> None:
     simulation = ProbeOnlySimulation(seed=0)
     simulation.world.advance(simulation.world.now + 20)
-    ACT_BY_NAME["kill"](
-        simulation.world,
-        [next(c for c in simulation.world.engine.containers.values() if "ycsb" in c.name)],
-        FULL_SEVERITY,
-    )
+
+    ACT_BY_NAME["kill"](simulation.world, [simulation.world.find_container("ycsb")], FULL_SEVERITY)
     simulation.world.advance(simulation.world.now + 20)
+
     assert simulation.pipeline.cluster.workload.intervals[-1].ops == 0
     assert not measure_impact(simulation.pipeline.cluster, ()).periods
 
@@ -152,18 +154,14 @@ def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
     def read_header_after(seconds: float) -> str:
         simulation.world.advance(simulation.world.now + seconds)
         view = replace(BLANK_VIEW, cluster=simulation.pipeline.cluster, now=simulation.observer.t, starting="")
-        return get_plain_text(
-            compose_header(
-                build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False),
-                kill_style="kill",
-                columns=160,
-            )
-        )
+        fields = build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False)
+        return get_plain_text(compose_header(fields, kill_style="kill", columns=160))
 
-    assert re.search(r"\d\S* req/s", read_header_after(15))
-    target = next(c for c in simulation.world.engine.containers.values() if c.service == "tikv1")
+    assert re.search(r"\d\S* req/s", read_header_after(seconds=15))
+
+    target = simulation.world.find_container("tikv1")
     ACT_BY_NAME["kill"](simulation.world, [target], FULL_SEVERITY)
-    stalled = read_header_after(5)
+    stalled = read_header_after(seconds=5)
     assert "READS STALLED FOR" in stalled
     assert "— req/s" in stalled
 
@@ -178,6 +176,7 @@ def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
     )
     rounds = tuple(ReadRound(seconds=1.0, regions=16, t=float(t)) for t in range(200, 247))
     cluster = Cluster(t=246.5, workload=Workload(intervals, by_stores=True), reads=OwnReads(rounds))
+
     assert summarize(cluster, began=212.0, ended=246.0).stalled_s == pytest.approx(20, abs=3)
 
 
@@ -197,4 +196,5 @@ def test_a_later_incident_does_not_inherit_the_stall_of_a_load_that_has_ended() 
         ReadRound(seconds=1.0, regions=3, waited_s=t - 50 if 50 < t <= 60 else 0, t=t) for t in range(1, 151)
     )
     cluster = Cluster(t=150.0, workload=Workload(intervals=intervals, by_stores=True), reads=OwnReads(rounds))
+
     assert summarize_impact(summarize(cluster, began=85.0, ended=150.0)) == "read probes did not stall"

@@ -38,11 +38,13 @@ def read_client_losses(path: Path) -> list[tuple[ImpactType, Period]]:
 
 def test_tidb_counters_match_client_impact_behind_haproxy(records: Path) -> None:
     expected = read_client_losses(records / "clients" / "tidb_behind_haproxy.csv")
+
     diagnosed = evaluate_record(read_record(records / "tidb_behind_haproxy.jsonl.gz")).diagnosed
-    found = [period for each in diagnosed for period in each.impact.periods if period.type in LOSS_TYPES]
+    reported = [period for incident in diagnosed for period in incident.impact.periods if period.type in LOSS_TYPES]
+
     assert len(expected) == 7
-    assert [period.type for period in found] == [impact_type for impact_type, _ in expected]
-    for period, (_, truth) in zip(found, expected, strict=True):
+    assert [period.type for period in reported] == [impact_type for impact_type, _ in expected]
+    for period, (_, truth) in zip(reported, expected, strict=True):
         assert (period.began, period.seconds) == pytest.approx((truth.began, truth.seconds), abs=TOLERANCE_S)
 
 
@@ -50,9 +52,10 @@ def test_store_counters_report_no_false_stall_or_false_all_clear(records: Path) 
     """This recording has no read probes, and its stores publish their counters in bursts."""
     expected = read_client_losses(records / "clients" / "tikv_bare_processes.csv")
     diagnosed = evaluate_record(read_record(records / "tikv_bare_processes.jsonl.gz")).diagnosed
+
     assert len(diagnosed) == 12
-    for each in diagnosed:
-        assert "unaffected" not in each.diagnosis.narrative
-        assert each.diagnosis.stalled_s != 0
-        for period in each.impact.periods:
+    for incident in diagnosed:
+        assert "unaffected" not in incident.diagnosis.narrative
+        assert incident.diagnosis.stalled_s != 0
+        for period in incident.impact.periods:
             assert any(measure_overlap(period.span, truth) > period.seconds / 2 for _, truth in expected)

@@ -27,8 +27,10 @@ def build_rounds(until: int, stalled: range = range(0)) -> dict[int, dict]:
 def test_ongoing_tso_stall_is_reported_separately_from_reads() -> None:
     cluster = fold_rounds(build_rounds(until=20, stalled=range(15, 21)))
     summary = summarize(cluster, began=10.0, ended=None)
-    assert (summary.blocked_s, summary.stalled_s) == (6, 0)
+    assert summary.blocked_s == 6
+    assert summary.stalled_s == 0
     assert summarize_impact(summary, is_final=False) == "transactions blocked for 6s or more, read probes did not stall"
+
     description = describe_impact(summary, is_open=True)
     assert description.startswith("TSO is unavailable")
     assert (
@@ -39,7 +41,8 @@ def test_ongoing_tso_stall_is_reported_separately_from_reads() -> None:
 
 def test_past_tso_and_read_stalls_have_separate_durations() -> None:
     rounds = build_rounds(until=40, stalled=range(15, 29))
-    rounds |= {t: rounds[t] | fields for t, fields in build_stall(20, 23).items()}
+    rounds |= {t: rounds[t] | fields for t, fields in build_stall(first=20, last=23).items()}
+
     summary = summarize(fold_rounds(rounds), began=10.0, ended=35.0)
     assert summarize_impact(summary) == "transactions blocked for 14s, read probes stalled 4s"
     description = describe_impact(summary, is_open=False)
@@ -62,27 +65,35 @@ def test_round_with_invalid_tso_wait_is_dropped(invalid_wait: object) -> None:
 
 
 def test_round_is_urgent_only_with_tso_wait() -> None:
-    rounds = [Observation(1, READER, "round", {"timestamp_waited_s": waited_s}) for waited_s in (0.0, 1.0)]
-    assert [is_urgent(obs) for obs in rounds] == [False, True]
+    assert not is_urgent(Observation(1, READER, "round", {"timestamp_waited_s": 0.0}))
+    assert is_urgent(Observation(1, READER, "round", {"timestamp_waited_s": 1.0}))
 
 
 def test_stall_stays_open_when_measurement_stops() -> None:
-    (period,) = measure_impact(fold_rounds(build_rounds(until=8, stalled=range(5, 9)) | {9: {}}), ()).periods
-    assert (period.type, period.is_ongoing) == ("transactions-blocked", True)
+    rounds = build_rounds(until=8, stalled=range(5, 9))
+    rounds[9] = {}  # This round has no TSO data.
+    (period,) = measure_impact(fold_rounds(rounds), ()).periods
+    assert period.type == "transactions-blocked"
+    assert period.is_ongoing is True
 
 
 @pytest.mark.thorough
 async def test_paused_pd_leader_blocks_transactions_but_not_rawkv() -> None:
     leader = (await asyncio.to_thread(play, 1))[-1].cluster.leader
     views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)  # numbers are seconds to wait
+
+    # 6s into the stall, the status and the map show it at every terminal size.
     stalled_view = next(
         view for view in views if view.cluster.reads.rounds and view.cluster.reads.rounds[-1].timestamp_waited_s == 6
     )
     status = build_cluster_status(stalled_view)
-    assert (status.state.summary, status.client_state) == ("transactions blocked 6s", None)
+    assert status.state.summary == "transactions blocked 6s"
+    assert status.client_state is None
     assert "clients: transactions blocked 6s" in await read_map(stalled_view, (44, 24))
     assert "clients: active · transactions blocked 6s" in await read_map(stalled_view, (80, 24))
     assert "clients: active · transactions blocked 6s" in await read_map(stalled_view, (120, 40))
+
+    # Afterward, the timeline and the summary report the same duration.
     begin, end = (event.text for event in views[-1].timeline if event.source == "clients")
     assert begin == "transactions blocked"
     length = end.removeprefix("transactions resumed after ")

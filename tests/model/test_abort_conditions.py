@@ -24,7 +24,7 @@ def build_interval(t: float, ops: float, errors: int = 0, mean_us: float = 2000)
     return build_traffic(t=t, ops=ops, mean_us=mean_us, errors=errors)
 
 
-def build_working_cluster(t: float, *ops: float, errors: int = 0, mean_us: float = 2000) -> Cluster:
+def build_working_cluster(t: float, ops: list[float], errors: int = 0, mean_us: float = 2000) -> Cluster:
     """Return a cluster at time `t` with one 1s traffic sample per `ops` value, ending at `t`."""
     steps = tuple(build_interval(t - len(ops) + 1 + n, o, errors, mean_us) for n, o in enumerate(ops))
     return Cluster(t=t, workload=Workload(intervals=steps))
@@ -67,13 +67,17 @@ def test_invalid_condition_gives_its_reason(text: str, why: str) -> None:
 
 
 def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
-    cluster = build_working_cluster(10, 100, 80, errors=20, mean_us=3000)
+    cluster = build_working_cluster(t=10, ops=[100, 80], errors=20, mean_us=3000)
     assert measure_expression("errors > 1%", cluster) == 20
     assert measure_expression("throughput < 1/s", cluster) == 80
     assert measure_expression("throughput < 1%", cluster, baseline_ops=160) == 50
     assert measure_expression("latency > 1 ms", cluster) == 3
     assert measure_expression("latency > 1 s", cluster) == 0.003
-    up, silent = Probe(reach=Reach.OK), Probe(reach=Reach.SILENT, misses=2)
+
+
+def test_server_and_region_counts_are_measured() -> None:
+    up = Probe(reach=Reach.OK)
+    silent = Probe(reach=Reach.SILENT, misses=2)
     pd = build_pd_store(1, "a", leaders=3, regions=9, slow_score=None)
     stores = {
         "a": Store("a", pd),
@@ -89,11 +93,13 @@ def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
         "y": {"ping": silent},
     }
     degraded = Cluster(t=5, stores=stores, members=members, probes=probes, regions=Regions(total=12))
-    assert (
-        measure_expression("stores < 9", degraded),
-        measure_expression("members < 9", degraded),
-        measure_expression("leaderless > 9", degraded),
-    ) == (1, 1, 3)  # only store a and member x are healthy, and 9 of 12 regions have a leader
+
+    assert measure_expression("stores < 9", degraded) == 1  # Only store a is healthy.
+    assert measure_expression("members < 9", degraded) == 1  # Only member x responds.
+    assert measure_expression("leaderless > 9", degraded) == 3  # 9 of 12 regions have a leader.
+
+
+def test_staleness_is_the_time_since_a_failed_source_last_worked() -> None:
     stale_cluster = Cluster(
         t=50,
         sources={"docker": SourceHealth("docker", ok=False, since=20, at=50, last_ok=20), "pd0": SourceHealth("pd0")},
@@ -102,33 +108,39 @@ def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
 
 
 def test_a_client_whose_calls_hang_has_no_throughput() -> None:
-    assert measure_expression("throughput < 1/s", replace(build_working_cluster(10, 100), t=20)) == 0
+    silent_for_10s = replace(build_working_cluster(t=10, ops=[100]), t=20)
+    assert measure_expression("throughput < 1/s", silent_for_10s) == 0
 
 
 @pytest.mark.parametrize("metric", ["errors > 0%", "throughput < 9/s", "latency > 0 ms", "stores < 9", "members < 9"])
 def test_unmeasurable_condition_does_not_trip(metric: str) -> None:
-    assert start_watch([metric], baseline_ops=None).check_cluster(Cluster(t=99))[1] is None
+    _, tripped = start_watch([metric], baseline_ops=None).check_cluster(Cluster(t=99))
+    assert tripped is None
 
 
 def test_percentage_threshold_requires_baseline() -> None:
     with pytest.raises(AbortError, match="requires baseline throughput"):
         start_watch(["throughput < 30%"], baseline_ops=None)
-    assert (
-        start_watch([], baseline_ops=None, default_conditions=["throughput < 30%"]).check_cluster(Cluster(t=9))[1]
-        is None
-    )
+
+
+def test_default_percentage_threshold_does_not_trip_without_baseline() -> None:
+    watch = start_watch([], baseline_ops=None, default_conditions=["throughput < 30%"])
+    _, tripped = watch.check_cluster(Cluster(t=9))
+    assert tripped is None
 
 
 def test_condition_must_hold_continuously() -> None:
     watch = start_watch(["throughput < 50% for 3 s"], baseline_ops=100)
-    tripped = None
+
+    # The 60 at t=13 resets the hold time, which starts again at t=14.
     for t, ops in enumerate([40, 40, 60, 40, 40, 40], start=11):
-        assert tripped is None, "tripping takes three consecutive seconds"
-        watch, tripped = watch.check_cluster(build_working_cluster(t, ops))
-    assert tripped is None
-    watch, tripped = watch.check_cluster(build_working_cluster(17, 30))
+        watch, tripped = watch.check_cluster(build_working_cluster(t, [ops]))
+        assert tripped is None
+
+    watch, tripped = watch.check_cluster(build_working_cluster(t=17, ops=[30]))
     assert tripped is not None
-    assert (str(tripped), tripped.since) == ("throughput < 50% for 3s (measured 30%)", 14)
+    assert str(tripped) == "throughput < 50% for 3s (measured 30%)"
+    assert tripped.since == 14
 
 
 @pytest.mark.thorough
@@ -136,6 +148,7 @@ def test_condition_must_hold_continuously() -> None:
 def test_condition_trips_exactly_when_the_last_seconds_were_all_bad(values: list[float], hold_s: int) -> None:
     watch = AbortWatch((AbortCondition("throughput", below=True, value=100, unit="/s", hold_s=hold_s),))
     for t, ops in enumerate(values):
-        watch, tripped = watch.check_cluster(build_working_cluster(t, ops))
+        watch, tripped = watch.check_cluster(build_working_cluster(t, [ops]))
         window = values[max(0, t - hold_s) : t + 1]
-        assert (tripped is not None) == (len(window) == hold_s + 1 and all(v < 100 for v in window))
+        has_held = len(window) == hold_s + 1 and max(window) < 100
+        assert (tripped is not None) == has_held

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
+
 from console.model.checks import CheckResult, CheckStatus, choose_exit_code, merge_results
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
@@ -28,15 +30,16 @@ def test_no_checks_is_not_a_pass() -> None:
     assert merge_results([]).status is CheckStatus.UNKNOWN
 
 
-def test_incomplete_revert_decides_exit_code() -> None:
-    # The statuses are PASS, UNKNOWN and FAIL, in that order.
-    assert [choose_exit_code(status, [Outcome.COMPLETE]) for status in CheckStatus] == [
-        ExitCode.OK,
-        ExitCode.NOT_RUN,
-        ExitCode.CHECK_FAILED,
-    ]
-    assert [choose_exit_code(status, [Outcome.COMPLETE, Outcome.PARTIAL]) for status in CheckStatus] == [
-        ExitCode.ROLLBACK,
-        ExitCode.ROLLBACK,
-        ExitCode.ROLLBACK,
-    ]
+@pytest.mark.parametrize("status", CheckStatus)
+def test_status_decides_exit_code_after_complete_revert(status: CheckStatus) -> None:
+    exit_codes = {
+        CheckStatus.PASS: ExitCode.OK,
+        CheckStatus.UNKNOWN: ExitCode.NOT_RUN,
+        CheckStatus.FAIL: ExitCode.CHECK_FAILED,
+    }
+    assert choose_exit_code(status, [Outcome.COMPLETE]) == exit_codes[status]
+
+
+@pytest.mark.parametrize("status", CheckStatus)
+def test_incomplete_revert_decides_exit_code(status: CheckStatus) -> None:
+    assert choose_exit_code(status, [Outcome.COMPLETE, Outcome.PARTIAL]) == ExitCode.ROLLBACK

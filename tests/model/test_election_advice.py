@@ -32,12 +32,14 @@ def read_numbers(settings: tuple[str, ...]) -> list[int]:
 
 
 def test_advice_for_defaults_has_settings_trade_off_and_order() -> None:
-    stores, pd = recommend_for_stores(DEFAULTS), recommend_for_pd(DEFAULTS)
+    stores = recommend_for_stores(DEFAULTS)
+    pd = recommend_for_pd(DEFAULTS)
     assert stores.settings == (
         "raftstore.raft-base-tick-interval=200ms",
         "raftstore.raft-store-max-leader-lease=1800ms",
     )
     assert pd.settings == ("pd:election-interval=1000ms", "pd:tick-interval=100ms", "pd:lease=2")
+
     ScratchSpec(settings=(*stores.settings, *pd.settings)).check()
     for words in ("from 10–20s to 2–4s", "Trade-off", "lease to all stores first", "finding-stale-read"):
         assert words in stores.describe()
@@ -45,13 +47,15 @@ def test_advice_for_defaults_has_settings_trade_off_and_order() -> None:
 
 @pytest.mark.parametrize("settings", [TUNED, ElectionSettings()], ids=["already short", "not read"])
 def test_no_advice_without_benefit_or_known_settings(settings: ElectionSettings) -> None:
-    assert (recommend_for_stores(settings), recommend_for_pd(settings)) == (None, None)
+    assert recommend_for_stores(settings) is None
+    assert recommend_for_pd(settings) is None
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_every_step_of_the_rollout_passes_the_checks_of_tikv(seed: int) -> None:
     rng = Random(seed)
-    ticks, tick_s = rng.choice((5, 10, 20, 60)), rng.choice((1.0, 2.0, 5.0))
+    ticks = rng.choice((5, 10, 20, 60))
+    tick_s = rng.choice((1.0, 2.0, 5.0))
     lease_s = round((ticks - 1) * tick_s * rng.uniform(0.05, 1), 1)
     current = RaftSettings(
         tick_s,
@@ -61,7 +65,9 @@ def test_every_step_of_the_rollout_passes_the_checks_of_tikv(seed: int) -> None:
         max_election_ticks=2 * ticks,
         lease_s=lease_s,
     )
+
     tick_ms, lease_ms = read_numbers(recommend_for_stores(ElectionSettings({"tikv0": current})).settings)
+
     assert 0 < lease_ms <= min((ticks - 1) * tick_ms, round(1000 * lease_s))
     assert 100 <= tick_ms < 1000 * tick_s
 
@@ -81,7 +87,9 @@ def test_pd_settings_pass_the_checks_of_etcd(current: PdSettings) -> None:
 
 
 def test_a_tick_rolled_out_before_the_lease_is_a_conflict() -> None:
-    old, lease_only, new = RaftSettings(), RaftSettings(lease_s=1.8), TUNED.stores["tikv0"]
+    old = RaftSettings()
+    lease_only = RaftSettings(lease_s=1.8)
+    new = TUNED.stores["tikv0"]
     assert ElectionSettings({"a": old, "b": new}).has_lease_conflict
     assert not ElectionSettings({"a": old, "b": lease_only}).has_lease_conflict
     assert not ElectionSettings({"a": lease_only, "b": new}).has_lease_conflict
@@ -104,7 +112,14 @@ def test_a_reported_lease_does_not_prove_that_mixed_timeouts_are_safe() -> None:
     new = TUNED.stores["tikv0"]
     (advice,) = advise_on_leases(ElectionSettings({"a": RaftSettings(lease_s=1.8), "b": new}))
     assert "was started with its lease" in advice
+
+
+def test_lease_conflict_gets_advice_to_shorten_the_lease() -> None:
+    new = TUNED.stores["tikv0"]
     assert advise_on_leases(ElectionSettings({"a": RaftSettings(), "b": new}))[0].startswith("shorten")
+
+
+def test_uniform_settings_get_no_lease_advice() -> None:
     assert advise_on_leases(DEFAULTS) == advise_on_leases(TUNED) == []
 
 
@@ -114,6 +129,7 @@ def test_stores_that_are_configured_not_to_lead_do_not_decide_the_advice(remote_
     stores = {f"remote{n}": remote for n in range(remote_stores)} | {"a": RaftSettings(), "b": RaftSettings()}
     assert recommend_for_stores(ElectionSettings(stores)) == recommend_for_stores(DEFAULTS)
     assert ElectionSettings(stores).slowest_store == RaftSettings()
+
     del stores["b"]
     assert ElectionSettings(stores).slowest_store == remote, "if the only local store fails, a remote one must lead"
 
@@ -129,5 +145,7 @@ def test_a_rollout_keeps_heartbeats_within_the_election_timeout(
 
 
 def test_etcd_raises_a_short_pd_lease() -> None:
-    assert (PdSettings(lease_s=3).min_failover_s, PdSettings(lease_s=3).max_failover_s) == (11, 14)
-    assert (TUNED.pd.effective_lease_s, PdSettings(lease_s=8).effective_lease_s) == (2, 8)
+    assert PdSettings(lease_s=3).min_failover_s == 11
+    assert PdSettings(lease_s=3).max_failover_s == 14
+    assert TUNED.pd.effective_lease_s == 2
+    assert PdSettings(lease_s=8).effective_lease_s == 8

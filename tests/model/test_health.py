@@ -1,4 +1,4 @@
-"""Test component and cluster health evaluation."""
+"""Test component and cluster health evaluation. The level BLIND means that the console cannot observe the cluster."""
 
 from __future__ import annotations
 
@@ -65,14 +65,14 @@ def test_unprobed_store_is_evaluated_by_heartbeats(state: str, age_s: float, con
         (build_store_cluster(container="paused"), Condition.LOST, "its container is paused"),
         (build_store_cluster(container="exited"), Condition.LOST, "its container is exited"),
         (build_store_cluster(state=None), Condition.UNKNOWN, "its port is ok, no status from PD"),
-        (build_store_cluster(Probe(), None), Condition.UNKNOWN, "no data received"),
+        (build_store_cluster(Probe(), state=None), Condition.UNKNOWN, "no data received"),
         (Cluster(), Condition.UNKNOWN, "no data received"),
     ],
 )
 def test_store_condition_has_its_reason(cluster: Cluster, condition: Condition, why: str) -> None:
-    found = evaluate_store(cluster, "tikv1")
-    assert found.condition is condition
-    assert why in found.why
+    health = evaluate_store(cluster, "tikv1")
+    assert health.condition is condition
+    assert why in health.why
 
 
 @pytest.mark.parametrize(
@@ -122,6 +122,7 @@ def test_quorum_ignores_tombstone_stores() -> None:
     cluster = Cluster(t=10, stores=stores)
     assert list_components(cluster, Role.STORE) == ["tikv0", "tikv1", "tikv2"]
     assert find_lost_majority(cluster) is None
+
     lost = {n: {"status": SILENT_PROBE} for n in ("tikv0", "tikv1")}
     assert find_lost_majority(replace(cluster, probes=lost)) is Role.STORE
     assert evaluate_level(replace(cluster, probes=lost), ()) is Level.RED
@@ -135,8 +136,10 @@ def test_container_that_never_joined_is_not_a_down_store(state: str) -> None:
     with_old_container = replace(cluster, instances={**cluster.instances, "old-tikv": old})
     assert is_leftover(with_old_container, "old-tikv") == (state != "running")
     assert ("old-tikv" in list_components(with_old_container, Role.STORE)) == (state == "running")
-    elsewhere = {**cluster.stores, "10.0.0.7:20160": replace(cluster.stores["tikv1"], name="10.0.0.7:20160")}
-    assert not is_leftover(replace(with_old_container, stores=elsewhere), "old-tikv"), "it may be the one that PD lists"
+
+    # If PD lists a store that matches no container, the old container may be that store.
+    stores = {**cluster.stores, "10.0.0.7:20160": replace(cluster.stores["tikv1"], name="10.0.0.7:20160")}
+    assert not is_leftover(replace(with_old_container, stores=stores), "old-tikv")
 
 
 def test_unknown_cluster_is_neither_healthy_nor_lost() -> None:
@@ -162,8 +165,10 @@ def test_only_repeated_delays_make_the_console_blind() -> None:
     cluster = build_store_cluster()
     one_delay = Observer(at=10, lag_ms=400, sick_since=cluster.t, sick_until=cluster.t + 3, late_ms=400)
     assert evaluate_level(replace(cluster, observer=one_delay), ()) is Level.GREEN
+
     repeated_delays = Observer(at=16, lag_ms=400, sick_since=10, sick_until=19, late_ms=400)
-    assert evaluate_level(replace(cluster, t=16, observer=repeated_delays), ()) is Level.BLIND, "its last answer is old"
+    # By now, the last response is also stale.
+    assert evaluate_level(replace(cluster, t=16, observer=repeated_delays), ()) is Level.BLIND
 
 
 def test_cluster_is_unobservable_if_no_source_works() -> None:

@@ -48,7 +48,7 @@ def add_healthy_store(cluster: Cluster) -> Cluster:
 )
 def test_problem_is_reported_and_turns_level_yellow(pd: PdStore, regions: dict[str, int], expected: list[str]) -> None:
     cluster = add_healthy_store(build_cluster(pd, **regions))
-    assert [t.text for t in find_health_problems(cluster)] == expected
+    assert [problem.text for problem in find_health_problems(cluster)] == expected
     if pd.state == "Up":
         assert evaluate_level(cluster, ()) is (Level.YELLOW if expected else Level.GREEN)
 
@@ -64,23 +64,37 @@ def test_notes_leave_the_level_green() -> None:
     ]
 
 
-def test_non_green_levels_have_reasons() -> None:
-    """`status`, `incidents`, chat replies and the header share these reasons."""
-    down, disconnected = replace(HEALTHY, state="Down"), replace(HEALTHY, state="Disconnected")
-    source = SourceHealth("pd0", ok=False, error="pd0: 403 forbidden")
-    refusing = Cluster(t=10, members={"pd0": Member("pd0")}, sources={"pd0": source})
-    for cluster, level, expected in (
-        (build_cluster(HEALTHY), Level.GREEN, []),
-        (
-            build_cluster(down),
+REFUSING_PD = SourceHealth("pd0", ok=False, error="pd0: 403 forbidden")
+
+
+@pytest.mark.parametrize(
+    ("cluster", "level", "reasons"),
+    [
+        pytest.param(build_cluster(HEALTHY), Level.GREEN, [], id="healthy"),
+        pytest.param(
+            build_cluster(replace(HEALTHY, state="Down")),
             Level.RED,
             ["more than half of the stores are down", "tikv0 is down: PD reports it as Down", NO_STORE_UP],
+            id="down",
         ),
-        (build_cluster(disconnected), Level.YELLOW, ["tikv0 is unhealthy: PD reports it as Disconnected", NO_STORE_UP]),
-        (refusing, Level.BLIND, ["cluster state unknown: pd0: 403 forbidden"]),
-    ):
-        assert evaluate_level(cluster, ()) is level
-        assert list_reasons(cluster, ()) == expected
+        pytest.param(
+            build_cluster(replace(HEALTHY, state="Disconnected")),
+            Level.YELLOW,
+            ["tikv0 is unhealthy: PD reports it as Disconnected", NO_STORE_UP],
+            id="disconnected",
+        ),
+        pytest.param(
+            Cluster(t=10, members={"pd0": Member("pd0")}, sources={"pd0": REFUSING_PD}),
+            Level.BLIND,
+            ["cluster state unknown: pd0: 403 forbidden"],
+            id="PD refuses requests",
+        ),
+    ],
+)
+def test_non_green_levels_have_reasons(cluster: Cluster, level: Level, reasons: list[str]) -> None:
+    """`status`, `incidents`, chat replies and the header share these reasons."""
+    assert evaluate_level(cluster, ()) is level
+    assert list_reasons(cluster, ()) == reasons
 
 
 def build_pd_response(t: float, kind: str, body: object) -> Observation:
@@ -88,30 +102,31 @@ def build_pd_response(t: float, kind: str, body: object) -> Observation:
 
 
 def list_problems(*observations: Observation) -> list[str]:
-    return [t.text for t in find_health_problems(fold_all(observations))]
+    return [problem.text for problem in find_health_problems(fold_all(observations))]
 
 
 def test_leaderless_regions_are_reported_except_after_pd_election() -> None:
     def build_region_stats(t: float) -> Observation:
         return build_pd_response(t, "regions", {"count": 12, "leaders": {"1": 5, "2": 4}})  # leader count by store ID
 
-    assert list_problems(build_region_stats(1)) == ["PD reports no leader for 3 of 12 regions"]
+    assert list_problems(build_region_stats(t=1)) == ["PD reports no leader for 3 of 12 regions"]
+
     election = [build_pd_response(t, "members", {"leader": leader}) for t, leader in ((0, "pd0"), (10, "pd1"))]
-    assert list_problems(*election, build_region_stats(20)) == []
-    assert list_problems(*election, build_region_stats(100))
+    assert list_problems(*election, build_region_stats(t=20)) == []
+    assert list_problems(*election, build_region_stats(t=100))
 
 
 def test_restart_loop_is_detected_from_pd_start_times() -> None:
-    def list_restart_problems(*starts: tuple[float, int]) -> list[str]:
-        """Return the problems after these (poll time, store start time) pairs."""
-        row = {"id": 1, "addr": "tikv0:20160", "state": "Up"}
-        return list_problems(*(build_pd_response(t, "stores", [{**row, "start": start}]) for t, start in starts))
+    def build_poll(t: float, started_at: int) -> Observation:
+        return build_pd_response(t, "stores", [{"id": 1, "addr": "tikv0:20160", "state": "Up", "start": started_at}])
 
-    assert list_restart_problems((0, 100), (10, 110)) == []
-    assert list_restart_problems((0, 100), (10, 110), (20, 120)) == [
-        "tikv0 keeps restarting: PD saw 2 starts within 10 minutes"
-    ]
-    assert list_restart_problems((0, 100), (10, 110), (20, 120), (700, 120)) == []
+    one_restart = [build_poll(t=0, started_at=100), build_poll(t=10, started_at=110)]
+    two_restarts = [*one_restart, build_poll(t=20, started_at=120)]
+    stable_again = [*two_restarts, build_poll(t=700, started_at=120)]
+
+    assert list_problems(*one_restart) == []
+    assert list_problems(*two_restarts) == ["tikv0 keeps restarting: PD saw 2 starts within 10 minutes"]
+    assert list_problems(*stable_again) == []
 
 
 @pytest.mark.parametrize(
@@ -125,4 +140,5 @@ def test_restart_loop_is_detected_from_pd_start_times() -> None:
 def test_exited_auxiliary_container_is_reported(image: str, code: int, problems: list[str], notes: list[str]) -> None:
     container = Instance("lab-sql-1", "sql", Role.OTHER, "exited", exit_code=code, image=image)
     cluster = replace(build_cluster(HEALTHY), instances={"sql": container})
-    assert ([t.text for t in find_health_problems(cluster)], list_notes(cluster)) == (problems, notes)
+    assert [problem.text for problem in find_health_problems(cluster)] == problems
+    assert list_notes(cluster) == notes

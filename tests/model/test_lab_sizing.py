@@ -30,7 +30,9 @@ def test_valid_memory_settings_stay_valid_with_the_defaults():
         }
         chosen = {key: f"{size}MB" for key, size in sizes.items() if rng.random() < 0.5}
         host_bytes = (cache + buffers + rng.randrange(8, 9000)) << 20
+
         config = read_config("tikv0", *(f"{k}={v}" for k, v in chosen.items()), host_bytes=host_bytes)
+
         caches = parse_size(config["storage"]["block-cache"]["capacity"])
         caches += parse_size(config["rocksdb"].get("write-buffer-limit", "0"))
         available = min(host_bytes, MemoryBudget(host_bytes=host_bytes).compute_store_limit(chosen))

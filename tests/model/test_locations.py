@@ -31,13 +31,13 @@ CLUSTER = build_cluster(
 
 
 def test_servers_inherit_the_zone_of_their_host() -> None:
-    zones = {each.name: each.servers for each in list_domains(CLUSTER) if each.type == "zone"}
+    zones = {domain.name: domain.servers for domain in list_domains(CLUSTER) if domain.type == "zone"}
     assert zones == {"a": {"tikv0", "tikv1", "pd0", "tidb0"}, "b": {"tikv2", "pd1"}}
 
 
 def test_host_with_several_zones_assigns_none_and_is_no_domain() -> None:
     cluster = build_cluster(tikv0=("h", "a"), tikv1=("h", "b"), pd0=("h", ""))
-    assert [(each.selector, each.servers) for each in list_domains(cluster)] == [
+    assert [(domain.selector, domain.servers) for domain in list_domains(cluster)] == [
         ("zone:a", {"tikv0"}),
         ("zone:b", {"tikv1"}),
     ]

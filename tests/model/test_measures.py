@@ -15,25 +15,25 @@ def build_interval(t: float, ops: float, errors: int = 0, mean_us: float | None 
     return build_traffic(t=t, ops=ops, mean_us=mean_us, errors=errors, p99_us=9000)
 
 
-def build_cluster(t: float, *intervals: TrafficSample, finished: bool = False) -> Cluster:
+def build_cluster(*intervals: TrafficSample, t: float, finished: bool = False) -> Cluster:
     return Cluster(t=t, workload=Workload(intervals, finished=finished))
 
 
 def test_measures_use_the_last_interval() -> None:
-    cluster = build_cluster(11, build_interval(t=10, ops=900), build_interval(t=11, ops=1000, errors=10))
+    cluster = build_cluster(build_interval(t=10, ops=900), build_interval(t=11, ops=1000, errors=10), t=11)
     assert measure_cluster("throughput", cluster) == 1000
     assert measure_cluster("latency", cluster) == 2.0
     assert measure_cluster("errors", cluster) == pytest.approx(100 * 10 / 1010)
 
 
 def test_silent_client_has_zero_throughput() -> None:
-    cluster = build_cluster(20, build_interval(t=10, ops=900))
+    cluster = build_cluster(build_interval(t=10, ops=900), t=20)
     assert measure_cluster("throughput", cluster) == 0.0
     assert measure_cluster("latency", cluster) is None
     assert measure_cluster("errors", cluster) is None
 
 
-@pytest.mark.parametrize("cluster", [Cluster(t=5), build_cluster(11, build_interval(t=10, ops=900), finished=True)])
+@pytest.mark.parametrize("cluster", [Cluster(t=5), build_cluster(build_interval(t=10, ops=900), t=11, finished=True)])
 def test_throughput_is_unmeasured_without_a_client(cluster: Cluster) -> None:
     assert measure_cluster("throughput", cluster) is None
 
@@ -53,24 +53,30 @@ def test_rebalance_is_measured() -> None:
     assert measure_cluster("rebalance", Cluster()) is None
 
 
-def test_data_movement_and_busiest_store_are_measured() -> None:
+def test_data_movement_is_measured_in_seconds() -> None:
     cluster = Cluster(t=100.0, regions=Regions(total=3), operators=("move",), operators_since=40.0)
     assert measure_cluster("moving", cluster) == 60.0
     assert measure_cluster("moving", Cluster(regions=Regions(total=3))) == 0.0
     assert measure_cluster("moving", Cluster()) is None
+
+
+def test_cpu_is_measured_on_the_busiest_store() -> None:
     metrics = [StoreMetrics(at=1.0, values={"cores": 4.0}, rates={"cpu_s": rate}) for rate in (1.0, 3.0)]
     stores = {f"tikv{n}": Store(f"tikv{n}", metrics=m) for n, m in enumerate(metrics)}
     assert measure_cluster("cpu", Cluster(stores=stores)) == 75.0  # 3 of 4 cores
+
+
+def test_empty_cluster_has_no_affected_components() -> None:
     assert measure_cluster("affected", Cluster()) == 0
 
 
 def test_the_baseline_is_the_median_of_the_last_minute() -> None:
     cluster = build_cluster(
-        100,
         build_interval(t=10, ops=5),
         build_interval(t=98, ops=900),
         build_interval(t=99, ops=1000),
         build_interval(t=100, ops=1100),
+        t=100,
     )
     assert measure_baseline_ops(cluster) == 1000
     assert measure_baseline_ops(Cluster()) is None

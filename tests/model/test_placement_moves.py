@@ -13,12 +13,15 @@ def build_cluster(t: int, leaders: int) -> Cluster:
 
 
 @pytest.mark.parametrize(
-    ("period_s", "first_trip"), [(5, [25]), (15, []), (999, [])], ids=["continuous from 5s", "occasional", "never"]
+    ("period_s", "first_trip"), [(5, 25), (15, None), (999, None)], ids=["continuous from 5s", "occasional", "never"]
 )
 def test_only_continuous_movement_triggers_abort(period_s, first_trip):
+    """The store gains one leader every `period_s` seconds."""
     watch = start_watch(["moving > 20 s"], baseline_ops=None)
     trips = []
     for t in range(60):
         watch, tripped = watch.check_cluster(build_cluster(t, leaders=t // period_s))
-        trips += [t] if tripped else []
-    assert trips[:1] == first_trip
+        if tripped:
+            trips.append(t)
+
+    assert min(trips, default=None) == first_trip

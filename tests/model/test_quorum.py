@@ -29,6 +29,8 @@ def build_member(number: int, **more: object) -> dict[str, object]:
 
 
 THREE_MEMBERS = [build_member(number) for number in range(3)]
+UNSTARTED_LEARNER = {**UNSTARTED, "is_learner": True}
+TWO_VOTERS_AND_LEARNER = [build_member(0), build_member(1), build_member(2, is_learner=True)]
 
 
 def observe_members(*lists: list[dict[str, object]], containers: int = 3, down: tuple[str, ...] = ()) -> Cluster:
@@ -51,32 +53,39 @@ def explain_losses(quorums: Quorums, servers: str) -> list[str]:
 @pytest.mark.parametrize(
     ("members", "containers", "lost", "reasons"),
     [
-        (THREE_MEMBERS, 3, "pd1", []),
-        (THREE_MEMBERS, 3, "pd1 pd2 tidb0", ["it holds 2 of 3 PD members"]),
-        ([*THREE_MEMBERS, build_member(3)], 4, "pd1 pd2", ["it holds 2 of 4 PD members"]),
-        (
-            [*THREE_MEMBERS, UNSTARTED], 3, "pd1",
-            ["it holds 1 of 4 PD members; member-4104 is listed but never started"],
-        ),
-        ([*THREE_MEMBERS, UNSTARTED], 4, "pd1", ["it holds 1 of 4 PD members; pd3 is listed but never started"]),
-        ([*THREE_MEMBERS, UNSTARTED], 4, "pd3", []),
-        (
-            [*THREE_MEMBERS, {**UNSTARTED, "peer_urls": ["http://pd1:2390"]}], 3, "pd1",
-            ["it holds 1 of 4 PD members; member-4104 is listed but never started"],
-        ),
-        (
-            [*THREE_MEMBERS, {**UNSTARTED, "name": "pd3"}], 3, "pd1",
-            ["it holds 1 of 4 PD members; pd3 is listed but never started"],
-        ),
-        ([*THREE_MEMBERS, build_member(3)], 3, "pd1", ["it holds 1 of 4 PD members; pd3 is in an unknown state"]),
-        ([*THREE_MEMBERS, build_member(3), UNSTARTED], 4, "pd1", []),
-        ([*THREE_MEMBERS, {**UNSTARTED, "is_learner": True}], 3, "pd1", []),
-        ([*THREE_MEMBERS[:2], build_member(2, is_learner=True)], 3, "pd1", ["it holds 1 of 2 PD members"]),
-        ([*THREE_MEMBERS[:2], build_member(2, is_learner=True)], 3, "pd2", []),
+        pytest.param(THREE_MEMBERS, 3, "pd1", [], id="minority"),
+        pytest.param(THREE_MEMBERS, 3, "pd1 pd2 tidb0", ["it holds 2 of 3 PD members"], id="majority"),
+        pytest.param([*THREE_MEMBERS, build_member(3)], 4, "pd1 pd2", ["it holds 2 of 4 PD members"], id="half"),
+        pytest.param([*THREE_MEMBERS, UNSTARTED], 4, "pd3", [], id="only the unstarted member"),
+        pytest.param([*THREE_MEMBERS, build_member(3), UNSTARTED], 4, "pd1", [], id="three of five remain"),
+        pytest.param([*THREE_MEMBERS, UNSTARTED_LEARNER], 3, "pd1", [], id="unstarted learner is ignored"),
+        pytest.param(TWO_VOTERS_AND_LEARNER, 3, "pd1", ["it holds 1 of 2 PD members"], id="one of two voters"),
+        pytest.param(TWO_VOTERS_AND_LEARNER, 3, "pd2", [], id="only the learner"),
     ],
-)  # fmt: skip
+)
 def test_pd_members_are_counted_as_etcd_counts_them(members: list, containers: int, lost: str, reasons: list) -> None:
-    assert explain_losses(build_quorums(observe_members(members, containers=containers), Placement()), lost) == reasons
+    quorums = build_quorums(observe_members(members, containers=containers), Placement())
+    assert explain_losses(quorums, lost) == reasons
+
+
+@pytest.mark.parametrize(
+    ("member", "containers", "detail"),
+    [
+        pytest.param(UNSTARTED, 3, "member-4104 is listed but never started", id="no name or container"),
+        pytest.param(UNSTARTED, 4, "pd3 is listed but never started", id="named after its container"),
+        pytest.param(
+            {**UNSTARTED, "peer_urls": ["http://pd1:2390"]},
+            3,
+            "member-4104 is listed but never started",
+            id="on the host of another member",
+        ),
+        pytest.param({**UNSTARTED, "name": "pd3"}, 3, "pd3 is listed but never started", id="named by PD"),
+        pytest.param(build_member(3), 3, "pd3 is in an unknown state", id="started but has no container"),
+    ],
+)
+def test_absent_fourth_member_makes_one_failure_lose_the_quorum(member: dict, containers: int, detail: str) -> None:
+    quorums = build_quorums(observe_members([*THREE_MEMBERS, member], containers=containers), Placement())
+    assert explain_losses(quorums, "pd1") == [f"it holds 1 of 4 PD members; {detail}"]
 
 
 @pytest.mark.parametrize(
@@ -85,21 +94,25 @@ def test_pd_members_are_counted_as_etcd_counts_them(members: list, containers: i
         (THREE_MEMBERS, ("pd1",), False),
         ([*THREE_MEMBERS, UNSTARTED], (), False),
         ([*THREE_MEMBERS, UNSTARTED], ("pd1",), True),
-        ([*THREE_MEMBERS, {**UNSTARTED, "is_learner": True}], ("pd1",), False),
+        ([*THREE_MEMBERS, UNSTARTED_LEARNER], ("pd1",), False),
         (THREE_MEMBERS[:2], ("pd1",), True),
     ],
 )
 def test_health_level_agrees_with_the_prediction(members: list, down: tuple[str, ...], is_lost: bool) -> None:
-    assert bool(build_quorums(observe_members(members), Placement()).find_losses(down)) == is_lost
-    assert (find_lost_majority(observe_members(members, down=down)) is Role.PD) == is_lost
+    predicted_losses = build_quorums(observe_members(members), Placement()).find_losses(down)
+    lost_role = find_lost_majority(observe_members(members, down=down))
+    assert bool(predicted_losses) == is_lost
+    assert (lost_role is Role.PD) == is_lost
 
 
 def test_unstarted_member_degrades_the_cluster_until_it_is_removed() -> None:
     degraded = observe_members([*THREE_MEMBERS, UNSTARTED])
     assert evaluate_level(degraded, ()) is Level.YELLOW
     assert list_reasons(degraded, ()) == ["member-4104 is down: it was added to PD but never started"]
+
     repaired = observe_members([*THREE_MEMBERS, UNSTARTED], THREE_MEMBERS)
-    assert (evaluate_level(repaired, ()), sorted(repaired.members)) == (Level.GREEN, ["pd0", "pd1", "pd2"])
+    assert evaluate_level(repaired, ()) == Level.GREEN
+    assert sorted(repaired.members) == ["pd0", "pd1", "pd2"]
 
 
 def test_learner_is_noted() -> None:
@@ -124,44 +137,59 @@ def restrict_to(stores: Mapping[str, PlacedStore], allowed: str) -> frozenset[st
     return frozenset(stores.keys() - allowed.split())
 
 
-SIX = build_stores(a1="a", a2="a", b1="b", b2="b", c1="c", c2="c")  # two stores in each of three zones
-BY_ZONE = VoterRule(3, location_labels=("zone",))
+SIX_STORES = build_stores(a1="a", a2="a", b1="b", b2="b", c1="c", c2="c")  # two stores in each of three zones
+BY_ZONE = VoterRule(count=3, location_labels=("zone",))
 ISOLATED = replace(BY_ZONE, isolation_level="zone")
-ONE_DOWN = {**SIX, "a2": replace(SIX["a2"], is_up=False)}
+ONE_DOWN = {**SIX_STORES, "a2": replace(SIX_STORES["a2"], is_up=False)}
+TWO_OF_THREE = "it may hold 2 of 3 voters of a region"
 
 
 @pytest.mark.parametrize(
     ("rules", "stores", "lost", "reason"),
     [
-        ([VoterRule(3)], SIX, "a1", None),
-        ([VoterRule(3)], SIX, "a1 a2", "it may hold 2 of 3 voters of a region"),
-        ([BY_ZONE], SIX, "a1 a2", None),
-        ([BY_ZONE], SIX, "a1 b1", "it may hold 2 of 3 voters of a region"),
-        ([replace(BY_ZONE, count=4)], SIX, "a1 a2", "it may hold 2 of 4 voters of a region"),
-        ([replace(BY_ZONE, count=5)], SIX, "a1 a2", None),
-        ([BY_ZONE], build_stores(a1="a", a2="A", b1="b", b2="b"), "a1 a2", "it may hold 2 of 3 voters of a region"),
-        ([BY_ZONE], build_stores(a1="a", a2="a", b1="b", x=""), "a1 a2", "it may hold 2 of 3 voters of a region"),
+        # Without location labels, any two stores may share a region.
+        ([VoterRule(count=3)], SIX_STORES, "a1", None),
+        ([VoterRule(count=3)], SIX_STORES, "a1 a2", TWO_OF_THREE),
+        # With them, voters are spread evenly over the zones.
+        ([BY_ZONE], SIX_STORES, "a1 a2", None),
+        ([BY_ZONE], SIX_STORES, "a1 b1", TWO_OF_THREE),
+        ([replace(BY_ZONE, count=4)], SIX_STORES, "a1 a2", "it may hold 2 of 4 voters of a region"),
+        ([replace(BY_ZONE, count=5)], SIX_STORES, "a1 a2", None),
+        # Neither a different case nor a missing label makes a third zone.
+        ([BY_ZONE], build_stores(a1="a", a2="A", b1="b", b2="b"), "a1 a2", TWO_OF_THREE),
+        ([BY_ZONE], build_stores(a1="a", a2="a", b1="b", x=""), "a1 a2", TWO_OF_THREE),
         # PD's spread is best effort, so it is not assumed while a store is down or still empty.
         ([BY_ZONE], ONE_DOWN, "a1", "it may hold 1 of 3 voters of a region; a2 is already down"),
         ([ISOLATED], ONE_DOWN, "a1", None),
-        ([BY_ZONE], {**SIX, "c1": replace(SIX["c1"], is_empty=True)}, "a1 a2", "it may hold 2 of 3 voters of a region"),
-        ([VoterRule(3)], {**SIX, "a2": PlacedStore(is_up=False, is_empty=True)}, "a1", None),
+        ([BY_ZONE], {**SIX_STORES, "c1": replace(SIX_STORES["c1"], is_empty=True)}, "a1 a2", TWO_OF_THREE),
+        ([VoterRule(count=3)], {**SIX_STORES, "a2": PlacedStore(is_up=False, is_empty=True)}, "a1", None),
+        # Isolation levels and label constraints limit where voters can be.
         ([ISOLATED], build_stores(a1="a", a2="a", b1="b"), "a1", "it may hold 1 of 2 voters of a region"),
-        ([VoterRule(3, restrict_to(SIX, "a1 a2 b1"))], SIX, "b2 c1 c2", None),
+        ([VoterRule(count=3, excluded=restrict_to(SIX_STORES, "a1 a2 b1"))], SIX_STORES, "b2 c1 c2", None),
         # Two rules compete for two stores, so regions have three voters instead of five.
         (
-            [VoterRule(2, restrict_to(SIX, "a1 a2")), VoterRule(2, restrict_to(SIX, "a1 a2")),
-             VoterRule(1, restrict_to(SIX, "b1 b2"))],
-            SIX, "a1 b1", "it may hold 2 of 3 voters of a region",
+            [
+                VoterRule(count=2, excluded=restrict_to(SIX_STORES, "a1 a2")),
+                VoterRule(count=2, excluded=restrict_to(SIX_STORES, "a1 a2")),
+                VoterRule(count=1, excluded=restrict_to(SIX_STORES, "b1 b2")),
+            ],
+            SIX_STORES,
+            "a1 b1",
+            "it may hold 2 of 3 voters of a region",
         ),
-        ([VoterRule(2), VoterRule(1, is_witness=True)], SIX, "a1", None),
-        ([VoterRule(1), VoterRule(2, is_witness=True)], SIX, "a1", "it may hold 1 of 1 full replicas of a region"),
+        # A witness votes, but holds no data.
+        ([VoterRule(count=2), VoterRule(count=1, is_witness=True)], SIX_STORES, "a1", None),
+        (
+            [VoterRule(count=1), VoterRule(count=2, is_witness=True)],
+            SIX_STORES,
+            "a1",
+            "it may hold 1 of 1 full replicas of a region",
+        ),
     ],
-)  # fmt: skip
+)
 def test_rules_give_the_worst_case(rules: list[VoterRule], stores: dict, lost: str, reason: str | None) -> None:
-    assert explain_losses(build_quorums(Cluster(), Placement((tuple(rules),), stores)), lost) == (
-        [reason] if reason else []
-    )
+    quorums = build_quorums(Cluster(), Placement((tuple(rules),), stores))
+    assert explain_losses(quorums, lost) == ([reason] if reason else [])
 
 
 def build_region(number: int, voters: str, lagging: str = "", witnesses: str = "") -> RegionVoters:
@@ -174,22 +202,23 @@ def build_region(number: int, voters: str, lagging: str = "", witnesses: str = "
         (build_region(7, "a1 a2 b1"), "a1 a2", "it holds 2 of 3 voters of region 7"),  # against the rule
         (build_region(7, "a1 b1 c1"), "a1 b2 c2", None),  # although the rule allows worse
         (build_region(7, "a1 b1"), "a1", "it holds 1 of 2 voters of region 7"),
-        (build_region(7, "a1 b1 c1", "b1"), "a1", "it holds 1 of 3 voters of region 7; b1 is not up to date"),
-        (build_region(7, "a1 b1 c1", "b1"), "b1", None),
+        (build_region(7, "a1 b1 c1", lagging="b1"), "a1", "it holds 1 of 3 voters of region 7; b1 is not up to date"),
+        (build_region(7, "a1 b1 c1", lagging="b1"), "b1", None),
         (build_region(7, "a1 b1 store-9"), "a1", "it holds 1 of 3 voters of region 7; store-9 is already down"),
-        (build_region(7, "a1 b1 c1", "b1 c1"), "a2", None),
+        (build_region(7, "a1 b1 c1", lagging="b1 c1"), "a2", None),
         (build_region(7, "a1 b1 c1", witnesses="c1"), "a1", None),
         (build_region(7, "a1 b1 c1", witnesses="b1 c1"), "a1", "it holds 1 of 1 full replicas of region 7"),
     ],
 )
 def test_actual_voters_take_precedence_over_rules(region: RegionVoters, lost: str, reason: str | None) -> None:
-    placement = Placement(((BY_ZONE,),), SIX, doubt="failed to read the rules")
+    placement = Placement(((BY_ZONE,),), SIX_STORES, doubt="failed to read the rules")
     quorums = build_quorums(Cluster(), placement, RegionPeers((region,), is_complete=True))
-    assert (explain_losses(quorums, lost), quorums.doubt) == ([reason] if reason else [], "")
+    assert explain_losses(quorums, lost) == ([reason] if reason else [])
+    assert quorums.doubt == ""
 
 
 def test_one_fault_can_lose_both_quorums() -> None:
-    quorums = build_quorums(observe_members(THREE_MEMBERS), Placement(stores=SIX))
+    quorums = build_quorums(observe_members(THREE_MEMBERS), Placement(stores=SIX_STORES))
     assert [loss.describe("zone a") for loss in quorums.find_losses({"pd0", "pd1", "a1", "a2", "tidb0"})] == [
         "zone a holds 2 of 3 PD members",
         "zone a may hold 2 of 3 voters of a region",
@@ -201,6 +230,7 @@ def test_instance_that_pd_lists_under_another_address_still_votes() -> None:
     placement = Placement(stores=build_stores(x="", y="", z=""))
     peers = RegionPeers((build_region(7, "x y z"),), is_complete=True)
     quorums = build_quorums(Cluster(instances=instances), placement, peers)
+
     assert explain_losses(quorums, "tikv0") == []
     assert explain_losses(quorums, "tikv0 tikv1") == ["it holds 2 of 3 voters of region 7"]
     assert quorums.count_remaining(Role.STORE, ["tikv0"]) == 2
@@ -248,12 +278,20 @@ def test_worst_case_never_misses_a_placement_that_pd_could_choose(labels: tuple[
         count = rng.randint(2, 8)
         paths = {f"s{n}": f"{rng.choice([*'abcd', *missing])}/{rng.choice([*'xyz', *missing])}" for n in range(count)}
         stores = build_stores(**paths)
-        rule = VoterRule(rng.randint(1, 5), frozenset(), labels, rng.choice(("", "", *labels)))
+        rule = VoterRule(
+            count=rng.randint(1, 5),
+            excluded=frozenset(),
+            location_labels=labels,
+            isolation_level=rng.choice(("", "", *labels)),
+        )
         lost = set(rng.sample(sorted(stores), rng.randint(1, min(3, count))))
+
         can_lose = any(2 * len(voters - lost) <= len(voters) for voters in list_best_placements(rule, stores))
         is_predicted = bool(build_planned_quorums(Placement(((rule,),), stores)).find_losses(lost))
+
         assert is_predicted or not can_lose, (paths, rule, lost)
         if len(labels) == 1 and not has_unlabeled:
             assert is_predicted == can_lose, (paths, rule, lost)
         outcomes[is_predicted] += 1
+
     assert min(outcomes[True], outcomes[False]) > 200  # both outcomes are well covered

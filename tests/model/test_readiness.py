@@ -12,7 +12,7 @@ from ..detect.builders import Stream
 LATENCY_FIELDS = "OPS: 1.0, Avg(us): 900, Min(us): 1, Max(us): 1, 99th(us): 1, 99.9th(us): 1, 99.99th(us): 1"
 
 
-def add_ycsb_reports(cluster: Cluster, operation: str, *counts: int) -> Cluster:
+def add_ycsb_reports(cluster: Cluster, operation: str, counts: list[int]) -> Cluster:
     lines = (f"{operation} - Takes(s): {n}.0, Count: {count}, {LATENCY_FIELDS}" for n, count in enumerate(counts, 1))
     return fold_all((Observation(cluster.t + n, "ycsb", "line", line) for n, line in enumerate(lines)), cluster)
 
@@ -24,18 +24,21 @@ def set_region_count(cluster: Cluster, count: int) -> Cluster:
 
 def test_readiness_names_the_pending_step() -> None:
     assert find_wait(Cluster()).stage is LabStage.PD_LEADER
+
     stream = Stream()
     stream.broken["ycsb", "line"] = None  # the client prints nothing
     started = fold_all(stream.run(0, 12))
     assert find_wait(started).stage is LabStage.CLIENT
-    assert find_wait(add_ycsb_reports(started, "INSERT", 900, 1800, 2700)) == (
-        LabStage.LOADING,
-        "Loading data: 2,700 records",
-        2700,
-    )
-    assert find_wait(add_ycsb_reports(started, "READ", 50, 50, 50)).stage is LabStage.WARM_UP
-    working = add_ycsb_reports(started, "READ", 50, 100, 150, 200)
+
+    loading = add_ycsb_reports(started, "INSERT", counts=[900, 1800, 2700])
+    assert find_wait(loading) == (LabStage.LOADING, "Loading data: 2,700 records", 2700)
+
+    stalled = add_ycsb_reports(started, "READ", counts=[50, 50, 50])
+    assert find_wait(stalled).stage is LabStage.WARM_UP
+
+    working = add_ycsb_reports(started, "READ", counts=[50, 100, 150, 200])
     assert find_wait(working).text == "Waiting for region heartbeats"
+
     # The stores hold 36 replicas, which is enough for 12 regions but not for 14.
     assert find_wait(set_region_count(working, 14)) == (LabStage.REPLICAS, "Waiting for replicas: 36/42", 36)
     assert find_wait(set_region_count(working, 12)) is None

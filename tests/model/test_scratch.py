@@ -15,9 +15,12 @@ def test_server_settings_override_role_settings() -> None:
     )
     spec.check()
     configs = {name: tomllib.loads(spec.format_config(name)) for name in spec.server_names}
-    assert [configs[name]["raftstore"]["a"] for name in spec.store_names] == ["50s", 7]
-    assert [configs[name].get("lease") for name in ("pd0", "pd1")] == [None, True]
-    assert (configs["pd2"]["x"]["y"], configs["pd2"]["replication"]["max-replicas"]) == (["a", 1], 2)
+
+    assert [configs[name]["raftstore"]["a"] for name in spec.store_names] == ["50s", 7]  # tikv0, tikv1
+    assert "lease" not in configs["pd0"]
+    assert configs["pd1"]["lease"] is True
+    assert configs["pd2"]["x"]["y"] == ["a", 1]
+    assert configs["pd2"]["replication"]["max-replicas"] == 2  # one per store
 
 
 @pytest.mark.parametrize(
@@ -51,11 +54,20 @@ def test_zones_are_assigned_in_turn_unless_a_setting_overrides_them() -> None:
     spec = parse_lab_block({"stores": 4, "tidb": 2, "zones": 3, "set": ["pd1:labels.zone=a"]})
     configs = {name: tomllib.loads(spec.format_config(name)) for name in spec.server_names}
     zones = [config.get("server", config)["labels"]["zone"] for config in configs.values()]
-    assert zones == list(map(spec.find_zone, spec.server_names)) == [*"aac", *"abca", *"ab"]  # PD, TiKV, TiDB
+
+    assert zones == [*"aac", *"abca", *"ab"]  # PD, TiKV, TiDB
+    assert zones == [spec.find_zone(name) for name in spec.server_names]
     assert configs["pd1"]["replication"]["location-labels"] == ["zone"]
     assert configs["tidb0"]["enable-telemetry"] is False
+
+
+def test_default_store_count_covers_every_zone() -> None:
     assert parse_lab_block({"zones": 5}).stores == 5
-    assert "zone" not in "".join(map(ScratchSpec(tidb=1).format_config, ("pd0", "tikv0", "tidb0")))
+
+
+@pytest.mark.parametrize("server", ["pd0", "tikv0", "tidb0"])
+def test_servers_have_no_zone_by_default(server: str) -> None:
+    assert "zone" not in ScratchSpec(tidb=1).format_config(server)
 
 
 def test_label_may_look_like_a_path() -> None:

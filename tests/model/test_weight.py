@@ -23,12 +23,12 @@ def test_load_summary_describes_leadership() -> None:
 
 def test_unknown_load_is_not_described() -> None:
     assert describe_load(LED_CLUSTER, ["pd1", "ycsb", "nobody"]) == ""
-    unknown = replace(LED_CLUSTER, stores={"tikv0": build_store(0, None)})
+    unknown = replace(LED_CLUSTER, stores={"tikv0": build_store(0, leaders=None)})
     assert describe_load(unknown, ["tikv0"]) == ""
 
 
 def test_no_store_leads_the_most_in_a_tie() -> None:
-    balanced = replace(LED_CLUSTER, stores={f"tikv{n}": build_store(n, 4) for n in range(3)})
+    balanced = replace(LED_CLUSTER, stores={f"tikv{n}": build_store(n, leaders=4) for n in range(3)})
     assert describe_load(balanced, ["tikv1"]) == "tikv1 leads 4 of 12 regions (33%)"
 
 

@@ -51,7 +51,7 @@ class _Reader:
     def note(self, name: str, t: float) -> None:
         self.out.setdefault(self.phase + name, round(t - self.t0, 3))
 
-    def take(self, line: dict[str, Any]) -> None:
+    def read_line(self, line: dict[str, Any]) -> None:
         src, kind, data, t = line["src"], line["kind"], line["data"], line["t"]
         if src == "lab":
             self._read_injection(kind, data, t)
@@ -62,7 +62,7 @@ class _Reader:
 
     def _read_injection(self, kind: str, data: Any, t: float) -> None:
         if kind in ("inject", "revert"):
-            self.phase, self.t0 = ("" if kind == "inject" else "back:"), t
+            self.t0 = t
             self.phase = "in:" if kind == "inject" else "back:"
         if kind == "inject":
             self.target = re.findall(r"_((?:pd|tikv)\d+)_1", data)[0]
@@ -86,12 +86,12 @@ class _Reader:
             self.note("workload back", t)
 
     def _note_complaint(self, text: str, t: float) -> None:
-        ours = self.target in text or "pd0" in text
-        if ours and "Unimplemented" not in text and any(c in text for c in _COMPLAINTS):
+        mentions_target = self.target in text or "pd0" in text
+        if mentions_target and "Unimplemented" not in text and any(c in text for c in _COMPLAINTS):
             self.note("client complains", t)
-        if ours and "keepalive ping failed" in text:
+        if mentions_target and "keepalive ping failed" in text:
             self.note("client keepalive failed", t)
-        if ours and "re-create streaming success" in text:
+        if mentions_target and "re-create streaming success" in text:
             self.note("client connected", t)
         if "switch leader" in text:
             self.note("client switched PD leader", t)
@@ -100,9 +100,9 @@ class _Reader:
         if src == "docker":
             self._note_docker_event(kind, data, t)
         elif src == self.target and kind == "status":
-            wrong = "error" in data
-            silence = 2.0 if wrong and "Timeout" in data["error"] else 0.0
-            self.note("probe fails" if wrong else "probe answers", t - silence)
+            has_failed = "error" in data
+            silence = 2.0 if has_failed and "Timeout" in data["error"] else 0.0
+            self.note("probe fails" if has_failed else "probe answers", t - silence)
         elif kind == "stores":
             self._note_stores(data, t)
         elif kind == "health" and isinstance(data.get("body"), dict) and src != self.target:
@@ -146,7 +146,7 @@ def read_signals(path: Path) -> Signals:
     """Return the time at which each signal first appears in a recording."""
     reader = _Reader()
     for line in read_lines(path):
-        reader.take(line)
+        reader.read_line(line)
     return reader.out
 
 
@@ -211,8 +211,8 @@ class SimFlight:
         world, stores = self.world, self.world.pd.stores
         container = world.find_container(self.target)
         port = 20180 if self.node else 2379
-        gate, _ = find_port_state(world, container, port, published=True)
-        self.note("probe answers" if gate is PortState.OPEN else "probe fails")
+        port_state, _ = find_port_state(world, container, port, published=True)
+        self.note("probe answers" if port_state is PortState.OPEN else "probe fails")
         if stores.find_regions("pending-peer"):
             self.note("pending peers")
         leading = world.pd.serving_leader
@@ -272,12 +272,12 @@ class SimFlight:
             self._note_line(line.text, t)
 
     def _note_line(self, text: str, t: float) -> None:
-        ours = self.target in text
-        if ours and any(c in text for c in _COMPLAINTS):
+        mentions_target = self.target in text
+        if mentions_target and any(c in text for c in _COMPLAINTS):
             self.note("client complains", t)
-        if ours and "keepalive ping failed" in text:
+        if mentions_target and "keepalive ping failed" in text:
             self.note("client keepalive failed", t)
-        if ours and "re-create streaming success" in text:
+        if mentions_target and "re-create streaming success" in text:
             self.note("client connected", t)
         if "switch leader" in text:
             self.note("client switched PD leader", t)

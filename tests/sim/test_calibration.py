@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 from statistics import fmean
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -126,17 +126,24 @@ def _do_nothing(_world: World, _name: str) -> None:
     return None
 
 
-# Each value is (target, inject, revert, seconds of the fault, seconds observed after the revert).
-FLIGHTS: dict[str, tuple[str, Callable[..., Any], Callable[..., Any], float, float]] = {
-    "kill_store_leader": ("tikv1", _kill, _start, 60, 35),
-    "pause_store_leader": ("tikv1", _pause, _unpause, 45, 40),
-    "partition_store_leader": ("tikv1", _disconnect, _reconnect, 50, 45),
-    "kill_pd_leader": ("pd leader", _kill, _start, 30, 30),
-    "lose_pd_leader": ("pd leader", _kill, _start, 45, 5),
-    "pause_pd_leader": ("pd leader", _pause, _unpause, 30, 15),
-    "stop_store": ("tikv1", _stop, _start, 40, 20),
-    "stop_pd_leader": ("pd leader", _stop, _start, 30, 15),
-    "restart_store": ("tikv1", _restart, _do_nothing, 40, 5),
+class Flight(NamedTuple):
+    target: str
+    inject: Callable[..., Any]
+    revert: Callable[..., Any]
+    fault_s: float
+    recovery_s: float  # observation time after the revert
+
+
+FLIGHTS = {
+    "kill_store_leader": Flight("tikv1", _kill, _start, fault_s=60, recovery_s=35),
+    "pause_store_leader": Flight("tikv1", _pause, _unpause, fault_s=45, recovery_s=40),
+    "partition_store_leader": Flight("tikv1", _disconnect, _reconnect, fault_s=50, recovery_s=45),
+    "kill_pd_leader": Flight("pd leader", _kill, _start, fault_s=30, recovery_s=30),
+    "lose_pd_leader": Flight("pd leader", _kill, _start, fault_s=45, recovery_s=5),
+    "pause_pd_leader": Flight("pd leader", _pause, _unpause, fault_s=30, recovery_s=15),
+    "stop_store": Flight("tikv1", _stop, _start, fault_s=40, recovery_s=20),
+    "stop_pd_leader": Flight("pd leader", _stop, _start, fault_s=30, recovery_s=15),
+    "restart_store": Flight("tikv1", _restart, _do_nothing, fault_s=40, recovery_s=5),
 }
 _signal_cache: dict[tuple[str, str], list[Signals]] = {}
 

@@ -14,18 +14,18 @@ from console.sim.server import SimServer
 from .wires import read_state, wait_until
 
 DOCKER_PATH = shutil.which("docker")
-pytestmark = pytest.mark.skipif(DOCKER_PATH is None, reason="no docker command line here, and it alone is tested")
+pytestmark = pytest.mark.skipif(DOCKER_PATH is None, reason="the docker CLI is not installed")
 STORE_CONTAINER = "tikvlab-tikv1-1"
 
 
 def run_docker(sim: SimServer, *arguments: str, code: int = 0) -> str:
     """Return the output of `docker ...`; fails on another exit code."""
     assert DOCKER_PATH
-    done = subprocess.run(
+    result = subprocess.run(
         [DOCKER_PATH, *arguments], env=_build_env(sim), capture_output=True, text=True, timeout=60, check=False
     )
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout + done.stderr
+    assert result.returncode == code, result.stdout + result.stderr
+    return result.stdout + result.stderr
 
 
 def _build_env(sim: SimServer) -> dict[str, str]:
@@ -55,17 +55,22 @@ def test_lifecycle_commands_change_state_or_are_refused(sim: SimServer) -> None:
     run_docker(sim, "kill", STORE_CONTAINER)
     assert "Exited (137)" in run_docker(sim, "ps", "-a", "--filter", f"name={STORE_CONTAINER}")
     assert "is not running" in run_docker(sim, "kill", STORE_CONTAINER, code=1)
+
     run_docker(sim, "start", STORE_CONTAINER)
     run_docker(sim, "pause", STORE_CONTAINER)
     assert "(Paused)" in run_docker(sim, "ps")
     assert "is paused" in run_docker(sim, "exec", STORE_CONTAINER, "true", code=1)
+
     run_docker(sim, "unpause", STORE_CONTAINER)
     run_docker(sim, "update", "--cpu-quota", "20000", STORE_CONTAINER)
     assert "20000" in run_docker(sim, "inspect", "-f", "{{.HostConfig.CpuQuota}}", STORE_CONTAINER)
+
     run_docker(sim, "stop", "-t", "5", STORE_CONTAINER)
     assert read_state(sim, "tikv1") == "exited"
+
     run_docker(sim, "restart", STORE_CONTAINER)
     assert read_state(sim, "tikv1") == "running"
+
     assert "No such container" in run_docker(sim, "kill", "nobody", code=1)
 
 
@@ -83,12 +88,12 @@ def test_exec_and_run_carry_output_and_exit_codes(sim: SimServer) -> None:
     assert run_docker(sim, "exec", STORE_CONTAINER, "echo", "hi") == "hi\n"
     run_docker(sim, "exec", STORE_CONTAINER, "sh", "-c", "exit 3", code=3)
     assert "executable file not found" in run_docker(sim, "exec", STORE_CONTAINER, "nosuch", code=126)
-    assert (
-        run_docker(sim, "run", "--rm", "--network", f"container:{STORE_CONTAINER}", "busybox:1", "echo", "x") == "x\n"
-    )
+
+    store_network = ("--network", f"container:{STORE_CONTAINER}")
+    assert run_docker(sim, "run", "--rm", *store_network, "busybox:1", "echo", "x") == "x\n"
     assert "executable file not found" in run_docker(sim, "run", "--rm", "busybox:1", "nosuch", code=127)
-    run_docker(sim, "run", "-d", "--name", "hx", "--cap-add", "NET_ADMIN", "--network", f"container:{STORE_CONTAINER}",
-        "busybox:1", "sleep", "600")  # fmt: skip
+
+    run_docker(sim, "run", "-d", "--name", "hx", "--cap-add", "NET_ADMIN", *store_network, "busybox:1", "sleep", "600")
     run_docker(sim, "rm", "-f", "hx")
 
 
@@ -108,6 +113,7 @@ def test_events_and_logs_are_followed(sim: SimServer) -> None:
         wait_until(lambda: sim.call(lambda w: len(w.engine.bus.listeners)) > 0, "the listener")
         assert logs.stdout
         assert " - Takes(s): " in logs.stdout.readline()
+
         run_docker(sim, "kill", STORE_CONTAINER)
         assert events.stdout
         assert [events.stdout.readline().strip() for _ in range(3)] == ["kill", "die", "disconnect"]

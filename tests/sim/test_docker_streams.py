@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import threading
 import time
@@ -31,6 +32,10 @@ STATS_KEYS = [
 ]
 
 
+def _read_wall_time(sim: SimServer) -> float:
+    return sim.call(lambda world: world.kernel.get_wall_time())
+
+
 def _follow_events(sim: SimServer, **query: str) -> tuple[list[dict[str, Any]], threading.Thread]:
     """Return a list that fills with events, and the thread that reads them (`until` ends it, in world time)."""
     events: list[dict[str, Any]] = []
@@ -57,8 +62,10 @@ def _follow_events(sim: SimServer, **query: str) -> tuple[list[dict[str, Any]], 
 def test_events_stream_in_docker_format(sim: SimServer) -> None:
     """Container events include the legacy fields, labels, exit code and signal. Network events do not."""
     events, _ = _follow_events(sim)
+
     call_engine(sim, "kill", "tikv1")
     wait_until(lambda: len(events) == 3, "three events")
+
     kill, die, disconnect = events
     assert list(kill) == ["status", "id", "from", "Type", "Action", "Actor", "scope", "time", "timeNano"]
     assert list(disconnect) == ["Type", "Action", "Actor", "scope", "time", "timeNano"]
@@ -72,11 +79,11 @@ def test_events_stream_in_docker_format(sim: SimServer) -> None:
 
 def test_events_support_filters_since_and_until(sim: SimServer) -> None:
     """Filters are type, action, container and label; `since` adds past events, and `until` ends the stream."""
-    began = sim.call(lambda w: w.kernel.get_wall_time())
+    began = _read_wall_time(sim)
     call_engine(sim, "pause", "tikv1")
     call_engine(sim, "unpause", "tikv1")
     call_engine(sim, "kill", "tikv2")
-    now = sim.call(lambda w: w.kernel.get_wall_time())
+    now = _read_wall_time(sim)
 
     def list_past_events(**filters: list[str]) -> list[str]:
         query = {"since": f"{began:.6f}", "until": f"{now:.6f}", "filters": json.dumps(filters)}
@@ -90,16 +97,22 @@ def test_events_support_filters_since_and_until(sim: SimServer) -> None:
     assert list_past_events(event=["die", "pause"]) == ["pause", "die"]
     assert list_past_events(container=["tikvlab-tikv1-1"]) == ["pause", "unpause"]
     assert list_past_events(label=["com.docker.compose.service=tikv2"]) == ["kill", "die"]
+
     with create_engine_client(sim) as http:
         assert http.get("/events", params={"since": "abc"}).status_code == 500
 
 
 @pytest.mark.thorough
 def test_closed_event_streams_release_listeners(sim: SimServer) -> None:
-    before = sim.call(lambda w: len(w.engine.bus.listeners))
-    streams = [_follow_events(sim, until=f"{sim.call(lambda w: w.kernel.get_wall_time()) + 3:.3f}") for _ in range(30)]
-    wait_until(lambda: not any(t.is_alive() for _, t in streams), "their end")
-    wait_until(lambda: sim.call(lambda w: len(w.engine.bus.listeners)) == before, "forgetting them")
+    def count_listeners() -> int:
+        return sim.call(lambda world: len(world.engine.bus.listeners))
+
+    before = count_listeners()
+
+    streams = [_follow_events(sim, until=f"{_read_wall_time(sim) + 3:.3f}") for _ in range(30)]
+
+    wait_until(lambda: not any(reader.is_alive() for _, reader in streams), "the streams to end")
+    wait_until(lambda: count_listeners() == before, "the listeners to be released")
 
 
 def test_logs_support_tail_since_and_timestamps(engine: Any, sim: SimServer) -> None:
@@ -108,16 +121,17 @@ def test_logs_support_tail_since_and_timestamps(engine: Any, sim: SimServer) -> 
     all_lines = load.logs().decode().splitlines()
     assert all_lines[0].startswith("Using request distribution")
     assert load.logs(tail=2).decode().count("\n") == 2
-    stamped = load.logs(tail=1, timestamps=True).decode().split(" ", 1)[0]
-    assert len(stamped) == len("2026-11-20T14:35:10.757753186Z")
-    recent = load.logs(since=int(sim.call(lambda w: w.kernel.get_wall_time())) - 3).decode().splitlines()
+
+    timestamp = load.logs(tail=1, timestamps=True).decode().split(" ", 1)[0]
+    assert len(timestamp) == len("2026-11-20T14:35:10.757753186Z")
+
+    recent = load.logs(since=int(_read_wall_time(sim)) - 3).decode().splitlines()
     assert 0 < len(recent) < 40
+
     with create_engine_client(sim) as http:
         no_stream = http.get("/containers/tikvlab-ycsb-1/logs")
-    assert (no_stream.status_code, no_stream.json()["message"]) == (
-        400,
-        "Bad parameters: you must choose at least one stream",
-    )
+    assert no_stream.status_code == 400
+    assert no_stream.json()["message"] == "Bad parameters: you must choose at least one stream"
 
 
 def test_logs_are_followed_to_the_end_of_the_container(engine: Any) -> None:
@@ -128,12 +142,15 @@ def test_logs_are_followed_to_the_end_of_the_container(engine: Any) -> None:
     reader = threading.Thread(target=lambda: lines.extend(stream), daemon=True)
     reader.start()
     wait_until(lambda: len(lines) > 5, "new lines")
+
     load.pause()
     count = len(lines)
     time.sleep(0.3)
     assert len(lines) <= count + 1
+
     load.unpause()
     wait_until(lambda: len(lines) > count + 3, "more lines")
+
     load.stop()
     reader.join(10)
     assert not reader.is_alive()
@@ -149,10 +166,12 @@ def test_statistics_are_shaped_as_cgroup_v1(engine: Any, sim: SimServer) -> None
     assert sample["memory_stats"]["limit"] == 1 << 30  # 1 GiB
     assert sample["memory_stats"]["usage"] > sample["memory_stats"]["stats"]["rss"] > 100 << 20  # 100 MiB
     assert sample["networks"]["eth0"]["rx_bytes"] > 0
-    samples = [s for s, _ in zip(store.stats(stream=True, decode=True), range(3), strict=False)]
-    totals = [s["cpu_stats"]["cpu_usage"]["total_usage"] for s in samples]
+
+    samples = list(itertools.islice(store.stats(stream=True, decode=True), 3))
+    totals = [streamed["cpu_stats"]["cpu_usage"]["total_usage"] for streamed in samples]
     assert totals == sorted(totals)
     assert samples[1]["precpu_stats"] == samples[0]["cpu_stats"]
+
     call_engine(sim, "kill", "tikv0")
     with create_engine_client(sim) as http:
         dead = http.get("/containers/tikvlab-tikv0-1/stats?stream=0").json()

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
+import stat
 import threading
 import time
-from typing import Any
+from typing import Any, NamedTuple
 
 import docker.errors
 import pytest
@@ -56,6 +58,25 @@ LIST_KEYS = [
     "NetworkSettings",
     "Mounts",
 ]
+STATE_KEYS = [
+    "Status",
+    "Running",
+    "Paused",
+    "Restarting",
+    "OOMKilled",
+    "Dead",
+    "Pid",
+    "ExitCode",
+    "Error",
+    "StartedAt",
+    "FinishedAt",
+]
+
+
+class Reply(NamedTuple):
+    status: int
+    message: str
+
 
 # -- the engine -----------------------------------------------------------------------------------------------------
 
@@ -65,18 +86,16 @@ def test_ping_version_and_info_answer(sim: SimServer) -> None:
     with create_engine_client(sim) as http:
         for method in ("GET", "HEAD"):
             response = http.request(method, "http://docker/_ping")
-            assert (response.status_code, response.headers["api-version"], response.headers["ostype"]) == (
-                200,
-                "1.41",
-                "linux",
-            )
+            assert response.status_code == 200
+            assert response.headers["api-version"] == "1.41"
+            assert response.headers["ostype"] == "linux"
         assert http.get("/version").json()["ApiVersion"] == "1.41"
+
         info = http.get("/info").json()
-        assert (info["Containers"], info["ContainersRunning"], info["CgroupVersion"]) == (
-            CONTAINER_COUNT,
-            CONTAINER_COUNT,
-            "1",
-        )
+        assert info["Containers"] == info["ContainersRunning"] == CONTAINER_COUNT
+        assert info["CgroupVersion"] == "1"
+
+        # Unsupported API versions and unknown paths are rejected.
         assert http.get("http://docker/v1.99/info").status_code == 400
         assert "too old" in http.get("http://docker/v1.10/info").text
         missing = http.get("/nothing")
@@ -85,9 +104,6 @@ def test_ping_version_and_info_answer(sim: SimServer) -> None:
 
 def test_the_socket_is_for_this_user_only(sim: SimServer) -> None:
     """The mode is 0600, in a directory of 0700."""
-    import os
-    import stat
-
     path = sim.addresses.docker_host.removeprefix("unix://")
     assert stat.S_IMODE(os.stat(path).st_mode) == 0o600
     assert stat.S_IMODE(os.stat(os.path.dirname(path)).st_mode) == 0o700
@@ -100,32 +116,21 @@ def test_list_and_inspect_match_docker_format(sim: SimServer) -> None:
     """Keys are in Docker's order, and containers have the Compose and allow labels."""
     with create_engine_client(sim) as http:
         rows = http.get("/containers/json").json()
-        assert {r["Names"][0] for r in rows} == {
-            f"/tikvlab-{s}-1" for s in ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")
-        }
-        assert list(rows[0]) == LIST_KEYS
         inspected = http.get("/containers/tikvlab-tikv0-1/json").json()
+
+    services = ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")
+    assert {row["Names"][0] for row in rows} == {f"/tikvlab-{service}-1" for service in services}
+    assert list(rows[0]) == LIST_KEYS
     assert list(inspected) == INSPECT_KEYS
+
     labels = inspected["Config"]["Labels"]
     assert labels["com.docker.compose.service"] == "tikv0"
     assert labels["com.docker.compose.project"] == "tikvlab"
     assert labels["chaos-console.allow"] == "true"
-    assert list(inspected["State"]) == (
-        [
-            "Status",
-            "Running",
-            "Paused",
-            "Restarting",
-            "OOMKilled",
-            "Dead",
-            "Pid",
-            "ExitCode",
-            "Error",
-            "StartedAt",
-            "FinishedAt",
-        ]
-    )
+
+    assert list(inspected["State"]) == STATE_KEYS
     assert inspected["State"]["FinishedAt"] == "0001-01-01T00:00:00Z"
+
     network = inspected["NetworkSettings"]["Networks"]["tikvlab_chaos"]
     assert "tikv0" in network["Aliases"]
     published = inspected["NetworkSettings"]["Ports"]["20180/tcp"][0]
@@ -175,38 +180,45 @@ def test_invalid_filter_errors_match_docker(sim: SimServer, filters: str, status
 def test_error_responses_match_docker(sim: SimServer) -> None:
     """Codes and messages were measured on a real engine 20.10.24."""
     name = "tikvlab-tikv1-1"
+    container = f"/containers/{name}"
     with create_engine_client(sim) as http:
-        id_ = http.get(f"/containers/{name}/json").json()["Id"]
+        container_id = http.get(f"{container}/json").json()["Id"]
 
-        def post(path: str, **more: Any) -> tuple[int, str]:
-            response = http.post(path, **more)
-            return response.status_code, response.json()["message"] if response.content else ""
+        def post(path: str, **options: Any) -> Reply:
+            response = http.post(path, **options)
+            return Reply(response.status_code, response.json()["message"] if response.content else "")
 
+        # Lifecycle calls on a missing or running container
         assert post("/containers/nope/stop") == (404, "No such container: nope")
-        assert post(f"/containers/{name}/unpause") == (500, f"Container {id_} is not paused")
-        assert post(f"/containers/{name}/start") == (304, "")
-        assert post(f"/containers/{name}/kill?signal=FOO") == (400, "Invalid signal: FOO")
-        assert post(f"/containers/{name}/stop?t=abc")[0] == 500
-        assert post(f"/containers/{name}/update", json={"Memory": 1000}) == (
-            400, "Minimum memory limit allowed is 6MB",
-        )  # fmt: skip
-        assert post(f"/containers/{name}/update", json={"CpuQuota": "x"}) == (
-            500, "json: cannot unmarshal string into Go struct field UpdateConfig.CpuQuota of type int64",
-        )  # fmt: skip
+        assert post(f"{container}/unpause") == (500, f"Container {container_id} is not paused")
+        assert post(f"{container}/start") == (304, "")
+        assert post(f"{container}/kill?signal=FOO") == (400, "Invalid signal: FOO")
+        assert post(f"{container}/stop?t=abc").status == 500
+
+        # Invalid limits
+        assert post(f"{container}/update", json={"Memory": 1000}) == (400, "Minimum memory limit allowed is 6MB")
+        type_error = "json: cannot unmarshal string into Go struct field UpdateConfig.CpuQuota of type int64"
+        assert post(f"{container}/update", json={"CpuQuota": "x"}) == (500, type_error)
+
+        # Invalid network calls
         assert post("/networks/nope/connect", json={"Container": name}) == (404, "network nope not found")
-        assert post("/networks/tikvlab_chaos/connect", json={"Container": "nope"})[0] == 404
-        assert post("/networks/tikvlab_chaos/connect", json={"Container": name})[0] == 403
-        assert post("/networks/bridge/disconnect", json={"Container": name})[0] == 500
-        assert post(f"/containers/{name}/pause")[0] == 204
-        assert post(f"/containers/{name}/pause") == (409, f"Container {id_} is already paused")
-        assert post(f"/containers/{name}/exec", json={"Cmd": ["ls"]}) == (
-            409, f"Container {name} is paused, unpause the container before exec",
-        )  # fmt: skip
-        assert post(f"/containers/{name}/kill")[0] == 204
-        assert post(f"/containers/{name}/kill") == (
-            409, f"Cannot kill container: {name}: Container {id_} is not running",
-        )  # fmt: skip
-        assert post(f"/containers/{name}/stop") == (304, "")
+        assert post("/networks/tikvlab_chaos/connect", json={"Container": "nope"}).status == 404
+        assert post("/networks/tikvlab_chaos/connect", json={"Container": name}).status == 403  # already connected
+        assert post("/networks/bridge/disconnect", json={"Container": name}).status == 500  # not connected
+
+        # A paused container
+        assert post(f"{container}/pause").status == 204
+        assert post(f"{container}/pause") == (409, f"Container {container_id} is already paused")
+        paused_error = f"Container {name} is paused, unpause the container before exec"
+        assert post(f"{container}/exec", json={"Cmd": ["ls"]}) == (409, paused_error)
+
+        # A killed container
+        assert post(f"{container}/kill").status == 204
+        not_running_error = f"Cannot kill container: {name}: Container {container_id} is not running"
+        assert post(f"{container}/kill") == (409, not_running_error)
+        assert post(f"{container}/stop") == (304, "")
+
+        # A running container cannot be removed.
         assert http.delete("/containers/tikvlab-pd0-1").status_code == 409
 
 
@@ -223,24 +235,32 @@ def test_malformed_body_returns_error_response(sim: SimServer, body: bytes) -> N
 def test_the_sdk_kills_starts_pauses_and_limits(engine: Any) -> None:
     """The console uses these calls itself."""
     store = engine.containers.get("tikvlab-tikv1-1")
+
     store.kill()
     store.reload()
-    assert (store.status, store.attrs["State"]["ExitCode"]) == ("exited", SIGKILL_EXIT_CODE)
+    assert store.status == "exited"
+    assert store.attrs["State"]["ExitCode"] == SIGKILL_EXIT_CODE
     assert store.attrs["NetworkSettings"]["Ports"] == {}
+
     store.start()
     store.reload()
     assert store.status == "running"
+
     store.pause()
     store.reload()
-    assert (store.status, store.attrs["State"]["Paused"]) == ("paused", True)
+    assert store.status == "paused"
+    assert store.attrs["State"]["Paused"] is True
+
     store.unpause()
     store.update(cpu_quota=20_000, cpu_period=100_000)
     store.reload()
     assert store.attrs["HostConfig"]["CpuQuota"] == 20_000
+
     store.restart(timeout=5)
     store.stop(timeout=5)
     assert store.wait()["StatusCode"] == 0
     assert [c.name for c in engine.containers.list(filters={"status": "exited"})] == ["tikvlab-tikv1-1"]
+
     with pytest.raises(docker.errors.NotFound, match="No such container"):
         engine.containers.get("nobody")
 
@@ -250,18 +270,22 @@ def test_sdk_disconnects_and_connects(engine: Any) -> None:
     network = engine.networks.get("tikvlab_chaos")
     store = engine.containers.get("tikvlab-tikv1-1")
     before = store.attrs["NetworkSettings"]["Networks"]["tikvlab_chaos"]
+
     network.disconnect(store)
     store.reload()
     assert store.attrs["NetworkSettings"]["Networks"] == {}
+
     network.connect(store)
     store.reload()
     assert "tikv1" not in store.attrs["NetworkSettings"]["Networks"]["tikvlab_chaos"]["Aliases"]
+
     network.disconnect(store)
     network.connect(store, aliases=["tikv1"], ipv4_address=before["IPAddress"])
     store.reload()
     after = store.attrs["NetworkSettings"]["Networks"]["tikvlab_chaos"]
     assert after["IPAddress"] == before["IPAddress"]
     assert "tikv1" in after["Aliases"]
+
     with pytest.raises(docker.errors.APIError, match="already exists"):
         network.connect(store)
     network.reload()
@@ -288,13 +312,16 @@ def test_helper_runs_in_the_target_namespace_and_is_removed(engine: Any) -> None
     assert helper.attrs["HostConfig"]["NetworkMode"] == f"container:{target.id}"
     assert helper.attrs["HostConfig"]["CapAdd"] == ["NET_ADMIN"]
     assert helper.attrs["NetworkSettings"]["Networks"] == {}
+
     code, output = helper.exec_run(["echo", "inside"])
-    assert (code, output) == (0, b"inside\n")
+    assert code == 0
+    assert output == b"inside\n"
     code, output = helper.exec_run(["sh", "-c", "exit 7"])
     assert code == 7
     code, output = helper.exec_run(["nosuch"])
     assert code == 126
     assert b"executable file not found" in output
+
     helper.stop(timeout=0)
     assert helper.wait()["StatusCode"] == SIGKILL_EXIT_CODE
     helper.remove()
@@ -320,11 +347,15 @@ def test_container_names_must_be_unique_and_valid(sim: SimServer) -> None:
     body = {"Image": "busybox:1", "Cmd": ["sleep", "1"]}
     with create_engine_client(sim) as http:
         assert http.post("/containers/create?name=one", json=body).status_code == 201
-        again = http.post("/containers/create?name=one", json=body)
-        assert (again.status_code, "is already in use by container" in again.text) == (409, True)
+        duplicate = http.post("/containers/create?name=one", json=body)
+        assert duplicate.status_code == 409
+        assert "is already in use by container" in duplicate.text
+
         assert http.post("/containers/create?name=bad%20name", json=body).status_code == 400
-        gone = {**body, "HostConfig": {"NetworkMode": "container:nope"}}
-        assert http.post("/containers/create?name=two", json=gone).status_code == 201
+
+        # A missing network namespace fails at start, not at creation.
+        missing_namespace = {**body, "HostConfig": {"NetworkMode": "container:nope"}}
+        assert http.post("/containers/create?name=two", json=missing_namespace).status_code == 201
         assert http.post("/containers/two/start").json()["message"] == "No such container: nope"
         assert http.delete("/containers/two").status_code == 204
 
@@ -335,7 +366,9 @@ def test_wait_returns_the_exit_code(engine: Any, sim: SimServer) -> None:
     waiter = threading.Thread(target=lambda: codes.append(store.wait()["StatusCode"]), daemon=True)
     waiter.start()
     time.sleep(0.1)
+
     call_engine(sim, "kill", "tikv1")
     waiter.join(10)
+
     assert codes == [SIGKILL_EXIT_CODE]
     assert read_state(sim, "tikv1") == "exited"

@@ -19,9 +19,14 @@ def test_kill_emits_kill_die_and_disconnect() -> None:
     world = simulate_world()
     events = record_events(world)
     store = world.find_container("tikv1")
+
     finish_call(world, world.calls.kill(store))
+
     assert list_actions(events) == ["container kill 9", "container die 137", "network disconnect"]
-    assert (store.status, store.exit_code, store.pid, store.oom_killed) == ("exited", 137, 0, False)
+    assert store.status == "exited"
+    assert store.exit_code == 137
+    assert store.pid == 0
+    assert not store.oom_killed
     assert store.address == ""
     assert world.fabric.resolve_name(world.find_container("pd0"), "tikv1") is None
 
@@ -40,7 +45,9 @@ def test_stop_kills_after_the_grace_period() -> None:
     # Without this scheduler, the store keeps its leaders and never finishes its shutdown.
     world.pd.schedule.pause_scheduler("evict-stopping-store-scheduler", seconds=600)
     events = record_events(world)
+
     elapsed_s = finish_call(world, world.calls.stop(node.container, grace=3))
+
     assert list_actions(events) == [
         "container kill 15",
         "container kill 9",
@@ -57,7 +64,9 @@ def test_restart_emits_stop_start_and_restart() -> None:
     events = record_events(world)
     store = world.find_container("tikv1")
     before = store.started_at
+
     finish_call(world, world.calls.restart(store))
+
     assert list_actions(events) == [
         "container kill 15",
         "container die 0",
@@ -87,15 +96,18 @@ def test_pause_and_unpause_emit_one_event_each() -> None:
     world = simulate_world()
     store = world.find_container("tikv1")
     events = record_events(world)
+
     finish_call(world, world.calls.pause(store))
     assert store.status == "paused"
     with pytest.raises(EngineRefusalError, match="already paused") as refused:
         world.calls.pause(store)
     assert refused.value.status == 409
+
     finish_call(world, world.calls.unpause(store))
     with pytest.raises(EngineRefusalError, match="is not paused") as refused:
         world.calls.unpause(store)
     assert refused.value.status == 500
+
     assert list_actions(events) == ["container pause", "container unpause"]
 
 
@@ -103,10 +115,12 @@ def test_stop_unpauses_container_but_kill_does_not() -> None:
     """Events are kill, unpause, die for a stop, and kill, die for a kill."""
     world = simulate_world()
     store = world.find_container("tikv1")
+
     finish_call(world, world.calls.pause(store))
     events = record_events(world)
     finish_call(world, world.calls.stop(store))
     assert list_actions(events)[:3] == ["container kill 15", "container unpause", "container die 0"]
+
     finish_call(world, world.calls.start(store))
     advance(world, 5)
     finish_call(world, world.calls.pause(store))
@@ -122,15 +136,18 @@ def test_disconnect_of_a_running_container_emits_two_events() -> None:
     store = world.find_container("tikv1")
     address = store.address
     events = record_events(world)
+
     finish_call(world, world.network_calls.disconnect(network, store))
     assert list_actions(events) == ["network disconnect"] * 2
     with pytest.raises(EngineRefusalError, match="is not connected to network"):
         world.network_calls.disconnect(network, store)
+
     finish_call(world, world.network_calls.connect(network, store))
     assert store.address == address
     resolver = world.find_container("pd0")
     assert world.fabric.resolve_name(resolver, "tikv1") is None
     assert world.fabric.resolve_name(resolver, store.name) is store
+
     with pytest.raises(EngineRefusalError, match="already exists in network") as refused:
         world.network_calls.connect(network, store)
     assert refused.value.status == 403
@@ -180,10 +197,13 @@ def test_restart_policy_restarts_crashed_process() -> None:
     world = simulate_world()
     store = world.find_container("tikv1")
     finish_call(world, world.calls.update(store, {"restart_policy": "always"}))
+
     world.crash(store)
     assert store.status == "exited"
     advance(world, 2)
-    assert (store.status, store.restart_count) == ("running", 1)
+    assert store.status == "running"
+    assert store.restart_count == 1
+
     finish_call(world, world.calls.kill(store))
     advance(world, 30)
     assert store.status == "exited"
@@ -194,11 +214,15 @@ def test_on_failure_policy_stops_at_max_retries() -> None:
     world = simulate_world()
     store = world.find_container("tikv1")
     finish_call(world, world.calls.update(store, {"restart_policy": "on-failure", "restart_max": 2}))
+
     for _ in range(4):
         if store.alive:
             world.crash(store, code=1)
         advance(world, 3)
-    assert (store.status, store.restart_count, store.exit_code) == ("exited", 2, 1)
+
+    assert store.status == "exited"
+    assert store.restart_count == 2
+    assert store.exit_code == 1
 
 
 def test_container_is_found_by_name_id_or_prefix() -> None:
@@ -213,8 +237,11 @@ def test_container_is_found_by_name_id_or_prefix() -> None:
     assert refused.value.status == 404
 
 
-def test_parse_signal() -> None:
-    """Signals are numbers, or names with or without SIG."""
-    assert [parse_signal(x) for x in ("", "9", "KILL", "SIGTERM", "usr1")] == [9, 9, 9, 15, 10]
+@pytest.mark.parametrize(("text", "number"), [("", 9), ("9", 9), ("KILL", 9), ("SIGTERM", 15), ("usr1", 10)])
+def test_parse_signal(text: str, number: int) -> None:
+    assert parse_signal(text) == number
+
+
+def test_unknown_signal_is_refused() -> None:
     with pytest.raises(EngineRefusalError, match="Invalid signal: FOO"):
         parse_signal("FOO")

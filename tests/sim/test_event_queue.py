@@ -15,12 +15,12 @@ from console.sim.physics.kernel.event_queue import Meter, SimOperation, SimTimel
 def test_events_run_in_time_order(moments: list[float]) -> None:
     """Events with the same time run in scheduling order."""
     timeline = SimTimeline()
-    seen: list[tuple[float, int]] = []
+    calls: list[tuple[float, int]] = []
     for i, moment in enumerate(moments):
-        timeline.call_at(moment, partial(seen.append, (moment, i)))
+        timeline.call_at(moment, partial(calls.append, (moment, i)))
     timeline.advance(100)
-    assert seen == sorted(seen)
-    assert len(seen) == len(moments)
+    assert calls == sorted(calls)
+    assert len(calls) == len(moments)
 
 
 @given(st.lists(st.floats(0.01, 30), min_size=1, max_size=20))
@@ -29,16 +29,16 @@ def test_step_size_does_not_change_the_events(steps: list[float]) -> None:
 
     def run_in_steps(stop_times: list[float]) -> list[float]:
         timeline = SimTimeline()
-        seen = []
+        calls = []
 
         def repeat() -> None:
-            seen.append(round(timeline.now, 6))
+            calls.append(round(timeline.now, 6))
             timeline.call_later(0.7, repeat)
 
         timeline.call_later(0.3, repeat)
         for stop_time in stop_times:
             timeline.advance(stop_time)
-        return seen
+        return calls
 
     total = sum(steps)
     pieces = [sum(steps[: i + 1]) for i in range(len(steps))]
@@ -48,23 +48,27 @@ def test_step_size_does_not_change_the_events(steps: list[float]) -> None:
 def test_a_cancelled_event_never_happens() -> None:
     """Advancing to a past time also has no effect."""
     timeline = SimTimeline()
-    seen = []
-    timer = timeline.call_later(1, lambda: seen.append(1))
+    calls = []
+    timer = timeline.call_later(1, lambda: calls.append(1))
     timer.cancel()
     timeline.advance(5)
     timeline.advance(2)
-    assert (seen, timeline.now, timeline.get_next_time()) == ([], 5, None)
+
+    assert calls == []
+    assert timeline.now == 5
+    assert timeline.get_next_time() is None
 
 
 def test_operation_finishes_only_once() -> None:
     """A listener added after completion is called immediately."""
     op = SimOperation()
-    seen = []
-    op.on_done(lambda: seen.append("early"))
+    calls = []
+    op.on_done(lambda: calls.append("early"))
     op.finish(3)
     op.finish(4)
-    op.on_done(lambda: seen.append("late"))
-    assert (seen, op.value) == (["early", "late"], 3)
+    op.on_done(lambda: calls.append("late"))
+    assert calls == ["early", "late"]
+    assert op.value == 3
 
 
 @pytest.mark.thorough

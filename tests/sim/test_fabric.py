@@ -21,6 +21,11 @@ def _check_connection(world: World, source: str, destination: str, port: int = G
     return world.fabric.check_connection(world.find_container(source), world.find_container(destination), port)
 
 
+def _find_status_port_state(world: World, service: str, *, published: bool) -> PortState:
+    state, _ = find_port_state(world, world.find_container(service), STATUS_PORT, published=published)
+    return state
+
+
 def test_all_links_work_in_a_healthy_cluster() -> None:
     """Clients reach stores, and stores reach PD."""
     world = simulate_world(seconds=1)
@@ -45,6 +50,7 @@ def test_connection_states_match_measurements(
     """Results match docs/facts/diagnosis.md 3.2, except that a killed container's address refuses immediately."""
     world = simulate_world(seconds=1)
     store = world.find_container("tikv1")
+
     if fault == "kill":
         finish_call(world, world.calls.kill(store))
     elif fault == "pause":
@@ -53,9 +59,10 @@ def test_connection_states_match_measurements(
         finish_call(world, world.network_calls.disconnect(world.find_network("tikvlab_chaos"), store))
     else:
         store.netns.add(Rule("in", "drop" if fault == "drop" else "reject"))
+
     assert _check_connection(world, "ycsb", "tikv1") is from_client
-    assert find_port_state(world, store, STATUS_PORT, published=True)[0] is published
-    assert find_port_state(world, store, STATUS_PORT, published=False)[0] is direct
+    assert _find_status_port_state(world, "tikv1", published=True) is published
+    assert _find_status_port_state(world, "tikv1", published=False) is direct
 
 
 def test_rule_can_block_one_peer_and_port() -> None:
@@ -64,16 +71,18 @@ def test_rule_can_block_one_peer_and_port() -> None:
     store = world.find_container("tikv1")
     for name in world.pd.members:
         store.netns.add(Rule("out", "drop", peer=world.find_container(name).address, port=PD_PORT))
+
     assert _check_connection(world, "tikv1", "pd0", PD_PORT) is ConnectionState.LOST
     assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.OK
     assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
-    assert find_port_state(world, store, STATUS_PORT, published=True)[0] is PortState.OPEN
+    assert _find_status_port_state(world, "tikv1", published=True) is PortState.OPEN
 
 
 def test_one_way_loss_breaks_both_directions() -> None:
     """TCP needs acknowledgements (docs/facts/tikv.md 5.1 row 14)."""
     world = simulate_world(seconds=1)
-    source, destination = world.find_container("tikv0"), world.find_container("tikv1")
+    source = world.find_container("tikv0")
+    destination = world.find_container("tikv1")
     destination.netns.add(Rule("in", "drop", peer=source.address))
     assert not world.fabric.is_connected_both_ways(source, destination, GRPC_PORT)
     assert world.fabric.is_connected_both_ways(destination, world.find_container("tikv2"), GRPC_PORT)
@@ -97,10 +106,13 @@ def test_broken_dns_affects_only_new_connections() -> None:
     client.netns.add(Rule("out", "drop", peer="127.0.0.11", port=53))  # Docker's DNS server
     advance(world, 5)
     assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.OK
+
+    # The restart forces a new connection to tikv1 only.
     finish_call(world, world.calls.restart(world.find_container("tikv1")))
     advance(world, 10)
     assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.NO_NAME
     assert _check_connection(world, "ycsb", "tikv0") is ConnectionState.OK
+
     client.netns.clear()
     assert _check_connection(world, "ycsb", "tikv1") is ConnectionState.OK
 
@@ -118,15 +130,19 @@ def test_helper_shares_target_network_namespace() -> None:
 def test_rules_combine_along_path() -> None:
     """Delays add up, losses multiply, and the lowest rate counts."""
     world = simulate_world(seconds=1)
-    client, store = world.find_container("ycsb"), world.find_container("tikv1")
+    client = world.find_container("ycsb")
+    store = world.find_container("tikv1")
     client.netns.add(Rule("out", "delay", delay_s=0.01))
     store.netns.add(Rule("out", "delay", delay_s=0.02, jitter_s=0.005))
     store.netns.add(Rule("in", "drop", probability=0.5))
     store.netns.add(Rule("out", "drop", probability=0.2))
     store.netns.add(Rule("out", "limit", rate=1000.0))
     store.netns.add(Rule("out", "limit", rate=500.0))
+
     path = world.fabric.find_path(client, store, GRPC_PORT)
+
     assert path.up
     assert path.delay == pytest.approx(0.03)
     assert path.loss == pytest.approx(0.6)  # 1 - 0.5 * 0.8
-    assert (path.rate_in, path.rate_out) == (500.0, float("inf"))
+    assert path.rate_in == 500.0
+    assert path.rate_out == float("inf")

@@ -15,7 +15,7 @@ from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.world import World
 
-from .worlds import advance, list_intervals
+from .worlds import advance, get_store_states, list_op_counts
 
 TIKV1_STORE_ID = 4
 SERVICES = ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")
@@ -31,20 +31,22 @@ def _connect(world: World, name: str) -> None:
 
 
 WORLD_ACTIONS: dict[str, Callable[[World, str], object]] = {
-    "kill": lambda w, s: w.calls.kill(w.find_container(s)),
-    "stop": lambda w, s: w.calls.stop(w.find_container(s), grace=5),
-    "start": lambda w, s: w.calls.start(w.find_container(s)),
-    "restart": lambda w, s: w.calls.restart(w.find_container(s)),
-    "pause": lambda w, s: w.calls.pause(w.find_container(s)),
-    "unpause": lambda w, s: w.calls.unpause(w.find_container(s)),
-    "cut": lambda w, s: w.network_calls.disconnect(w.find_network(NETWORK_NAME), w.find_container(s)),
+    "kill": lambda world, service: world.calls.kill(world.find_container(service)),
+    "stop": lambda world, service: world.calls.stop(world.find_container(service), grace=5),
+    "start": lambda world, service: world.calls.start(world.find_container(service)),
+    "restart": lambda world, service: world.calls.restart(world.find_container(service)),
+    "pause": lambda world, service: world.calls.pause(world.find_container(service)),
+    "unpause": lambda world, service: world.calls.unpause(world.find_container(service)),
+    "cut": lambda world, service: world.network_calls.disconnect(
+        world.find_network(NETWORK_NAME), world.find_container(service)
+    ),
     "join": _connect,
     "drop": _drop,
-    "undrop": lambda w, s: w.find_container(s).netns.clear(),
-    "crash": lambda w, s: w.crash(w.find_container(s), code=1),
-    "quota": lambda w, s: w.calls.update(w.find_container(s), {"cpu_quota": 20_000}),
-    "resign": lambda w, _s: w.pd.elections.transfer_leadership(),
-    "evict": lambda w, _s: w.pd.schedule.evict_leaders(TIKV1_STORE_ID),
+    "undrop": lambda world, service: world.find_container(service).netns.clear(),
+    "crash": lambda world, service: world.crash(world.find_container(service), code=1),
+    "quota": lambda world, service: world.calls.update(world.find_container(service), {"cpu_quota": 20_000}),
+    "resign": lambda world, _service: world.pd.elections.transfer_leadership(),
+    "evict": lambda world, _service: world.pd.schedule.evict_leaders(TIKV1_STORE_ID),
 }
 ACTION_LISTS = st.lists(
     st.tuples(st.sampled_from(sorted(WORLD_ACTIONS)), st.sampled_from(SERVICES), st.floats(0.0, 15.0)), max_size=14
@@ -75,21 +77,23 @@ def check_invariants(world: World) -> None:
         assert not region.healthy or world.raft.can_commit(region, region.leader)
         assert region.healthy == (region.id not in world.raft.unhealthy)
         assert region.reported_leader == 0 or region.reported_leader in region.peers
-    led = [r.leader for r in world.raft.regions.values() if r.leader]
+
+    leaders = [region.leader for region in world.raft.regions.values()]
+    reported_leaders = [region.reported_leader for region in world.raft.regions.values()]
     for store in world.stores:
-        assert world.raft.leaders[store] == led.count(store)
-        assert world.pd.stores.leader_counts[store] == sum(
-            r.reported_leader == store for r in world.raft.regions.values()
-        )
+        assert world.raft.leaders[store] == leaders.count(store)
+        assert world.pd.stores.leader_counts[store] == reported_leaders.count(store)
+
     for container in world.engine.containers.values():
         assert (container.pid > 0) == container.alive
         # a container that is about to start already has its address
         assert bool(container.address) == bool(container.endpoints) or not container.alive
         assert container.status in ("running", "paused", "exited", "restarting")
-    leading = world.pd.serving_leader
-    assert leading is None or leading.container.running
+
+    pd_leader = world.pd.serving_leader
+    assert pd_leader is None or pd_leader.container.running
     assert 0 <= world.routes.unusable_share <= 1.000001
-    for _, count in list_intervals(world)[-3:]:
+    for count in list_op_counts(world)[-3:]:
         assert count <= 40_000
 
 
@@ -117,18 +121,21 @@ def test_every_cluster_heals_when_all_is_reverted(
     """The invariants hold after every action, and the cluster is healthy 150s after the last revert."""
     world = World(ClusterSpec(seed=seed, target=target))
     world.advance(20)
+
     apply_actions(world, actions, check_invariants)
     revert_all(world)
     advance(world, 150)
+
     check_invariants(world)
     assert not world.raft.unhealthy
     assert not world.routes.lost_regions
     assert world.pd.serving_leader is not None
-    assert {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()} == {"Up"}
+    assert get_store_states(world) == {"Up"}
     assert sorted(world.raft.leaders[s] for s in world.stores) in ([4, 4, 4], [3, 4, 5])  # 12 regions, balanced
     assert not world.pd.stores.find_regions("pending-peer")
-    assert min(n for _, n in list_intervals(world)[-5:]) > 500
-    assert all(not t.region for t in (world.workload.threads.threads if world.workload.threads else []))
+    assert min(list_op_counts(world)[-5:]) > 500
+    client_threads = world.workload.threads.threads if world.workload.threads else []
+    assert not any(thread.region for thread in client_threads), "a client thread still waits for a region"
 
 
 @pytest.mark.thorough
@@ -144,7 +151,7 @@ def test_same_seed_and_actions_give_the_same_world(actions: list[tuple[str, str,
         advance(world, 20)
         events = [f"{e.at_ns} {e.kind} {e.action} {dict(e.attributes)}" for e in world.engine.bus.list_past_events()]
         # a read splits sums of floats, so that only the last digit of a rate may differ
-        text = [re.sub(r"(OPS|Avg\(us\)|\d+th\(us\)): [\d.]+", "", x.text) for x in world.load.container.log]
+        text = [re.sub(r"(OPS|Avg\(us\)|\d+th\(us\)): [\d.]+", "", line.text) for line in world.load.container.log]
         return events + text
 
     baseline = describe_run(with_reads=False)
@@ -154,24 +161,32 @@ def test_same_seed_and_actions_give_the_same_world(actions: list[tuple[str, str,
 
 def test_another_seed_gives_another_world() -> None:
     """Noise, phases and ids differ."""
-    a, b = World(ClusterSpec(seed=1)), World(ClusterSpec(seed=2))
-    a.advance(60)
-    b.advance(60)
-    assert [n for _, n in list_intervals(a)] != [n for _, n in list_intervals(b)]
-    assert a.pd.id != b.pd.id
-    assert set(a.engine.containers) != set(b.engine.containers)
+    first = World(ClusterSpec(seed=1))
+    second = World(ClusterSpec(seed=2))
+    first.advance(60)
+    second.advance(60)
+
+    assert list_op_counts(first) != list_op_counts(second)
+    assert first.pd.id != second.pd.id
+    assert set(first.engine.containers) != set(second.engine.containers)
 
 
 @pytest.mark.parametrize(
-    ("bad", "named"),
-    [({"members": 0}, "members"), ({"stores": 0}, "stores"), ({"regions": 0}, "regions"), ({"threads": 0}, "threads"),
-     ({"target": -1}, "target"), ({"read_share": 2.0}, "read_share"), ({"noise": -1.0}, "noise"),
-     ({"replicas": 0}, "replicas")],
-)  # fmt: skip
-def test_an_impossible_cluster_is_refused_by_name(bad: dict[str, float], named: str) -> None:
-    """The error names the impossible value."""
-    with pytest.raises(ValueError, match=named):
-        ClusterSpec(**bad)  # type: ignore[arg-type]
+    ("option", "value"),
+    [
+        ("members", 0),
+        ("stores", 0),
+        ("regions", 0),
+        ("threads", 0),
+        ("target", -1),
+        ("read_share", 2.0),
+        ("noise", -1.0),
+        ("replicas", 0),
+    ],
+)
+def test_an_impossible_cluster_is_refused_by_name(option: str, value: float) -> None:
+    with pytest.raises(ValueError, match=option):
+        ClusterSpec(**{option: value})  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(("members", "stores", "regions"), [(1, 1, 1), (5, 7, 40), (3, 60, 600)])
@@ -179,5 +194,5 @@ def test_clusters_of_other_sizes_work(members: int, stores: int, regions: int) -
     world = World(ClusterSpec(members=members, stores=stores, regions=regions))
     world.advance(40)
     check_invariants(world)
-    assert {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()} == {"Up"}
-    assert min(n for _, n in list_intervals(world)[5:]) > 1500
+    assert get_store_states(world) == {"Up"}
+    assert min(list_op_counts(world)[5:]) > 1500

@@ -7,6 +7,7 @@ import os
 import socket
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -49,17 +50,19 @@ def test_each_fault_affects_both_addresses_and_is_reverted(
 ) -> None:
     """New connections behave as measured, except that a killed container's own address refuses here."""
     addresses = _find_addresses(sim)
-    assert [probe_port(*f) for f in addresses] == ["ok", "ok"]
+    assert [probe_port(*address) for address in addresses] == ["ok", "ok"]
+
     if fault in ("drop", "reject"):
         _set_rule(sim, Rule("in", "drop" if fault == "drop" else "reject"))
     else:
         call_engine(sim, fault, "tikv1")
-    assert [probe_port(*f) for f in addresses] == [published, direct]
+    assert [probe_port(*address) for address in addresses] == [published, direct]
+
     if fault in ("drop", "reject"):
         _set_rule(sim, None)
     else:
         call_engine(sim, {"kill": "start", "stop": "start", "pause": "unpause", "cut": "join"}[fault], "tikv1")
-    wait_until(lambda: [probe_port(*f) for f in addresses] == ["ok", "ok"], "recovery")
+    wait_until(lambda: [probe_port(*address) for address in addresses] == ["ok", "ok"], "recovery")
 
 
 @linux_only
@@ -70,19 +73,20 @@ def test_idle_connections_distinguish_kill_from_partition(
     sim: SimServer, fault: str, published: str, direct: str
 ) -> None:
     """A killed process sends FIN. A paused or partitioned one is silent, but a partition closes the published port."""
-    held = [socket.create_connection(f, timeout=5) for f in _find_addresses(sim)]
+    connections = [socket.create_connection(address, timeout=5) for address in _find_addresses(sim)]
+
     call_engine(sim, fault, "tikv1")
-    seen = []
-    for connection, expected in zip(held, (published, direct), strict=True):
+    outcomes = []
+    for connection, expected in zip(connections, (published, direct), strict=True):
         connection.settimeout(5.0 if expected == "ended" else 0.4)
         try:
-            seen.append("ended" if connection.recv(10) == b"" else "data")
+            outcomes.append("ended" if connection.recv(10) == b"" else "data")
         except TimeoutError:
-            seen.append("held")
+            outcomes.append("held")
         except ConnectionError:
-            seen.append("ended")
+            outcomes.append("ended")
         connection.close()
-    assert seen == [published, direct]
+    assert outcomes == [published, direct]
 
 
 @linux_only
@@ -92,10 +96,12 @@ def test_grpc_port_accepts_connections_until_paused(sim: SimServer) -> None:
     with socket.create_connection((address, GRPC_PORT), timeout=5) as held:
         held.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         assert held.recv(10)[3] == 4  # a SETTINGS frame of HTTP/2
+
     host, port = split_url(sim.addresses.status["tikv1"])
     with socket.create_connection((host, port), timeout=5) as status:
         status.sendall(b"PUT /pause_grpc HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
         assert status.recv(64).startswith(b"HTTP/1.1 200")
+
     assert probe_port(address, GRPC_PORT) == "refused"
     assert probe_port(host, port) == "ok"
 
@@ -110,6 +116,7 @@ def test_paused_process_responds_after_unpause(sim: SimServer) -> None:
         connection.sendall(b"GET /status HTTP/1.1\r\nHost: x\r\n\r\n")
         connection.settimeout(10)
         waiting.append(connection)
+
     call_engine(sim, "unpause", "tikv1")
     for connection in waiting:
         assert connection.recv(64).startswith(b"HTTP/1.1 200")
@@ -120,20 +127,18 @@ def test_booting_store_does_not_answer_yet(sim: SimServer) -> None:
     """The proxy of the published port accepts and closes; later the store answers."""
     address = split_url(sim.addresses.status["tikv1"])
     call_engine(sim, "restart", "tikv1")
-    seen = set()
+    outcomes = set()
 
     def is_answering() -> bool:
-        seen.add(probe_port(*address))
-        return "ok" in seen
+        outcomes.add(probe_port(*address))
+        return "ok" in outcomes
 
     wait_until(is_answering, "the status port")
-    assert "closed" in seen
+    assert "closed" in outcomes
 
 
 def test_shaped_link_delays_responses(sim: SimServer) -> None:
     """At 10x speed, a simulated 2s delay takes at least 0.2s."""
-    import time
-
     _set_rule(sim, Rule("out", "delay", delay_s=2.0))
     began = time.monotonic()
     assert probe_port(*split_url(sim.addresses.status["tikv1"]), wait=10) == "ok"
@@ -167,6 +172,7 @@ with socket.create_connection(('127.0.0.1', {listener.port}), 5) as orders, cont
     orders.sendall(b'kill')
     {waits_for_reply} and orders.recv(1)
 """
+
     # If the client does not wait, the call blocks, so that the loop accepts only after the other process has ended.
     command = [sys.executable, "-c", client_script]
     if waits_for_reply:
@@ -176,4 +182,5 @@ with socket.create_connection(('127.0.0.1', {listener.port}), 5) as orders, cont
         subprocess.run(command, check=True)  # noqa: ASYNC221
         await asyncio.sleep(0.05)  # time for data that would wrongly be accepted
     listener.close()
+
     assert received == ([b"kill"] if is_accepted else [])

@@ -42,7 +42,7 @@ MODEL_REQUEST: dict[str, Any] = {
 
 
 @pytest.fixture
-def model(simulator: Callable[..., SimServer]) -> SimServer:
+def model_sim(simulator: Callable[..., SimServer]) -> SimServer:
     """A simulator whose model answers without delay."""
     return simulator(model=ScriptedEndpoint(ModelBehaviour(pace_s=0.0, stall_s=30.0)))
 
@@ -61,55 +61,57 @@ async def _ask_model(server: SimServer, scenario: str, wait_s: float = 10.0) -> 
 
 
 @pytest.mark.thorough
-async def test_response_streams_in_chunks_with_narrative_first(model: SimServer) -> None:
+async def test_response_streams_in_chunks_with_narrative_first(model_sim: SimServer) -> None:
     """The response follows the schema and uses values from the prompt."""
-    texts, message = await _ask_model(model, "good")
+
+    texts, message = await _ask_model(model_sim, "good")
     assert len(texts) > 8
     answer = json.loads("".join(texts))
     assert list(answer) == ANSWER_SCHEMA["required"]
-    assert (answer["fault"], answer["component"]) == ("pause", "tikv2")
+    assert answer["fault"] == "pause"
+    assert answer["component"] == "tikv2"
     assert message.stop_reason == "end_turn"
     assert message.usage.input_tokens > 10
 
 
-async def test_thinking_comes_before_the_text(model: SimServer) -> None:
-    texts, message = await _ask_model(model, "thinking")
+async def test_thinking_comes_before_the_text(model_sim: SimServer) -> None:
+    texts, message = await _ask_model(model_sim, "thinking")
     assert [b.type for b in message.content] == ["thinking", "text"]
     assert json.loads("".join(texts))
 
 
 @pytest.mark.parametrize(("scenario", "reason"), [("max-tokens", "max_tokens"), ("refusal", "refusal")])
-async def test_early_stop_sets_stop_reason(model: SimServer, scenario: str, reason: str) -> None:
+async def test_early_stop_sets_stop_reason(model_sim: SimServer, scenario: str, reason: str) -> None:
     """The SDK raises no exception."""
-    texts, message = await _ask_model(model, scenario)
+    texts, message = await _ask_model(model_sim, scenario)
     assert message.stop_reason == reason
     with pytest.raises(json.JSONDecodeError):
         json.loads("".join(texts))
 
 
-async def test_truncated_stream_has_no_stop_reason(model: SimServer) -> None:
+async def test_truncated_stream_has_no_stop_reason(model_sim: SimServer) -> None:
     """The SDK raises no exception."""
-    texts, message = await _ask_model(model, "cut")
+    texts, message = await _ask_model(model_sim, "cut")
     assert texts
     assert message.stop_reason is None
 
 
-async def test_error_event_in_mid_stream_raises_a_status_error(model: SimServer) -> None:
+async def test_error_event_in_mid_stream_raises_a_status_error(model_sim: SimServer) -> None:
     import anthropic
 
     with pytest.raises(anthropic.APIStatusError, match="Overloaded"):
-        await _ask_model(model, "error")
+        await _ask_model(model_sim, "error")
 
 
 @pytest.mark.parametrize("scenario", ["reset", "stall", "hang"])
-async def test_broken_or_silent_connection_raises(model: SimServer, scenario: str) -> None:
+async def test_broken_or_silent_connection_raises(model_sim: SimServer, scenario: str) -> None:
     """The SDK raises some error, and the server notes that the client hung up."""
     import anthropic
 
     with pytest.raises((anthropic.APIError, httpx2.HTTPError)):
-        await _ask_model(model, scenario, wait_s=1.0)
+        await _ask_model(model_sim, scenario, wait_s=1.0)
     if scenario != "reset":
-        wait_until(lambda: model.model.requests[-1].hung_up, "the hang-up")
+        wait_until(lambda: model_sim.model.requests[-1].hung_up, "the hang-up")
 
 
 @pytest.mark.parametrize(
@@ -122,28 +124,30 @@ async def test_broken_or_silent_connection_raises(model: SimServer, scenario: st
     ],
 )
 async def test_refusal_before_the_stream_raises_its_error_type(
-    model: SimServer, scenario: str, error_type: str
+    model_sim: SimServer, scenario: str, error_type: str
 ) -> None:
     import anthropic
 
     with pytest.raises(getattr(anthropic, error_type)):
-        await _ask_model(model, scenario)
+        await _ask_model(model_sim, scenario)
 
 
 @pytest.mark.thorough
-async def test_queued_scenarios_run_in_order(model: SimServer) -> None:
+async def test_queued_scenarios_run_in_order(model_sim: SimServer) -> None:
     """Each request gets the next scenario, then the default; requests are kept."""
     import anthropic
 
-    model.model.queue_scenarios(["429", "529"])
+    model_sim.model.queue_scenarios(["429", "529"])
     for error_type in (anthropic.RateLimitError, anthropic.APIStatusError):
         with pytest.raises(error_type):
-            await _ask_model(model, "no-such-scenario")
-    await _ask_model(model, "")
-    assert [r.scenario for r in model.model.requests] == ["429", "529", "good"]
-    assert model.model.requests[-1].body["messages"] == MODEL_REQUEST["messages"]
+            await _ask_model(model_sim, "no-such-scenario")
+    await _ask_model(model_sim, "")
+
+    assert [r.scenario for r in model_sim.model.requests] == ["429", "529", "good"]
+    assert model_sim.model.requests[-1].body["messages"] == MODEL_REQUEST["messages"]
+
     with pytest.raises(ValueError, match="unknown scenario"):
-        model.model.queue_scenarios(["nonsense"])
+        model_sim.model.queue_scenarios(["nonsense"])
 
 
 async def test_a_cancelled_request_is_noticed(simulator: Callable[..., SimServer]) -> None:
@@ -157,8 +161,8 @@ async def test_a_cancelled_request_is_noticed(simulator: Callable[..., SimServer
     await asyncio.to_thread(wait_until, lambda: server.model.requests[-1].hung_up, "the hang-up")
 
 
-def test_non_streaming_token_count_and_invalid_requests(model: SimServer) -> None:
-    url = model.addresses.anthropic
+def test_non_streaming_token_count_and_invalid_requests(model_sim: SimServer) -> None:
+    url = model_sim.addresses.anthropic
     with create_client(base_url=url) as http:
         message = http.post("/v1/messages", json={**MODEL_REQUEST}).json()
         assert json.loads(message["content"][0]["text"])["component"] == "tikv2"

@@ -14,7 +14,7 @@ from console.sim.physics.pd.member import PdMember
 from console.sim.physics.pd.stores import NodeState, StoreState
 from console.sim.physics.world import World
 
-from .worlds import advance, finish_call, simulate_world
+from .worlds import advance, finish_call, get_store_state, get_store_states, simulate_world
 
 LEADERS_PER_STORE = 4  # 12 regions on 3 stores
 TIKV1_STORE_ID = 4
@@ -42,24 +42,32 @@ def test_etcd_election_precedes_pd_election(call: str, earliest_s: float, latest
     world = simulate_world()
     old_leader = _get_leader(world)
     term = world.pd.elections.term
+
     finish_call(world, getattr(world.calls, call)(world.find_container(old_leader)))
     fault_at = world.now - 0.25
     while world.pd.elections.term == term:
         advance(world, 0.05)
     assert earliest_s - 0.3 <= world.now - fault_at <= latest_s + 0.3
-    survivors = [world.pd.members[n] for n in world.pd.members if n != old_leader]
-    assert {m.leader for m in survivors} == {old_leader}
+
+    # etcd has a new term, but the survivors still name the old PD leader.
+    survivors = [member for name, member in world.pd.members.items() if name != old_leader]
+    assert {member.leader for member in survivors} == {old_leader}
+
     advance(world, 10)
-    assert {m.leader for m in survivors} == {_get_leader(world)} != {old_leader}
+    new_leader = _get_leader(world)
+    assert new_leader != old_leader
+    assert {member.leader for member in survivors} == {new_leader}
 
 
 def test_unpaused_leader_learns_of_its_successor() -> None:
     """Two members claim leadership for at most 0.2s (docs/facts/tikv.md 2.3)."""
     world = simulate_world()
     old_leader = world.pd.members[_get_leader(world)]
+
     finish_call(world, world.calls.pause(old_leader.container))
     advance(world, 20)
     assert _get_leader(world) != old_leader.name
+
     finish_call(world, world.calls.unpause(old_leader.container))
     advance(world, 0.25)
     assert old_leader.leader == _get_leader(world) != old_leader.name
@@ -70,24 +78,33 @@ def test_a_short_pause_changes_nothing() -> None:
     world = simulate_world()
     old_leader = _get_leader(world)
     term = world.pd.elections.term
+
     finish_call(world, world.calls.pause(world.find_container(old_leader)))
     advance(world, 2)
     finish_call(world, world.calls.unpause(world.find_container(old_leader)))
     advance(world, 15)
-    assert (_get_leader(world), world.pd.elections.term) == (old_leader, term)
+
+    assert _get_leader(world) == old_leader
+    assert world.pd.elections.term == term
 
 
 def test_resign_and_transfer_move_the_leader() -> None:
     """Both take half a second; a transfer goes to the named member, and is refused if no other member lives."""
     world = simulate_world()
     old_leader = _get_leader(world)
+
+    # Resign.
     assert world.pd.elections.transfer_leadership()
     assert world.pd.serving_leader is None
     advance(world, 0.7)
     assert _get_leader(world) != old_leader
+
+    # Transfer leadership back.
     assert world.pd.elections.transfer_leadership(old_leader)
     advance(world, 0.7)
     assert _get_leader(world) == old_leader
+
+    # No member is left to take over.
     for name in _list_followers(world):
         finish_call(world, world.calls.kill(world.find_container(name)))
     assert not world.pd.elections.transfer_leadership()
@@ -97,30 +114,36 @@ def test_quorum_loss_stops_leadership_and_heartbeats() -> None:
     """The survivor forgets its leader and stores turn Disconnected, until another member returns."""
     world = simulate_world(seconds=30)
     survivor = world.pd.members[_get_leader(world)]
+
     for name in _list_followers(world):
         world.calls.kill(world.find_container(name))
     advance(world, 6)
     assert survivor.leader is None
+
     advance(world, 25)
     assert _get_leading_member(world) is None
-    assert {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()} == {"Disconnected"}
-    restarted = next(n for n in world.pd.members if not world.find_container(n).alive)
+    assert get_store_states(world) == {"Disconnected"}
+
+    restarted = next(name for name in world.pd.members if not world.find_container(name).alive)
     finish_call(world, world.calls.start(world.find_container(restarted)))
     advance(world, 20)
     assert world.pd.serving_leader is not None
-    assert {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()} == {"Up"}
+    assert get_store_states(world) == {"Up"}
 
 
 def test_partitioned_leader_steps_down_and_is_replaced() -> None:
     """Only etcd's peer port, 2380, is blocked (docs/facts/tikv.md 5.2 row 37)."""
     world = simulate_world(seconds=30)
     old_leader = world.pd.members[_get_leader(world)]
+
     for name in _list_followers(world):
         old_leader.container.netns.add(Rule("in", "drop", peer=world.find_container(name).address, port=2380))
     advance(world, 6)
     assert old_leader.leader is None
+
     advance(world, 8)
     assert _get_leader(world) != old_leader.name
+
     old_leader.container.netns.clear()
     advance(world, 1)
     assert old_leader.leader == _get_leader(world)
@@ -132,28 +155,31 @@ def test_partitioned_leader_steps_down_and_is_replaced() -> None:
 def test_heartbeats_are_staggered_and_ten_seconds_apart() -> None:
     """The age of a heartbeat never exceeds ten seconds."""
     world = simulate_world(seconds=60)
-    beats: dict[int, set[float]] = {s: set() for s in world.stores}
+    heartbeat_times: dict[int, set[float]] = {store_id: set() for store_id in world.stores}
+
     for _ in range(400):
         advance(world, 0.1)
         for meta in world.pd.stores.metas.values():
             assert meta.last_heartbeat is not None
-            beats[meta.id].add(round(meta.last_heartbeat, 2))
+            heartbeat_times[meta.id].add(round(meta.last_heartbeat, 2))
             assert world.pd.stores.get_heartbeat_age(meta) <= 10.01
-    for times in beats.values():
+
+    for times in heartbeat_times.values():
         ordered = sorted(times)
-        assert {round(b - a, 1) for a, b in itertools.pairwise(ordered)} == {10.0}
-    assert len({round(min(t) % 10, 1) for t in beats.values()}) == 3
+        assert {round(later - earlier, 1) for earlier, later in itertools.pairwise(ordered)} == {10.0}
+    phases = {round(min(times) % 10, 1) for times in heartbeat_times.values()}
+    assert len(phases) == 3  # one per store
 
 
 def test_small_down_time_makes_healthy_stores_flap() -> None:
     """With max-store-down-time 5 s they are Up and Down, never Disconnected (docs/facts/tikv.md 5.3 row 44)."""
     world = simulate_world(seconds=30)
     world.pd.config.update_values({"schedule.max-store-down-time": "5s"})
-    seen = set()
+    states = set()
     for _ in range(100):
         advance(world, 0.2)
-        seen |= {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()}
-    assert seen == {"Up", "Down"}
+        states |= get_store_states(world)
+    assert states == {"Up", "Down"}
 
 
 @pytest.mark.thorough
@@ -163,11 +189,13 @@ def test_a_dead_store_is_down_only_after_thirty_minutes() -> None:
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 590)
     assert not world.pd.stores.find_regions("down-peer")
-    advance(world, 30)
+
+    advance(world, 30)  # just past 10 minutes
     assert len(world.pd.stores.find_regions("down-peer") or []) == 12
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Disconnected"
-    advance(world, 1200)
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Down"
+    assert get_store_state(world, TIKV1_STORE_ID) == "Disconnected"
+
+    advance(world, 1200)  # just past 30 minutes
+    assert get_store_state(world, TIKV1_STORE_ID) == "Down"
     assert not world.pd.stores.find_regions("miss-peer")
     assert world.pd.repair.unplaced_count > 0
 
@@ -181,6 +209,7 @@ def test_eviction_moves_leaders_away_until_removed() -> None:
     world.pd.schedule.evict_leaders(TIKV1_STORE_ID)
     advance(world, 5)
     assert world.raft.leaders[TIKV1_STORE_ID] == 0
+
     assert world.pd.schedule.stop_eviction(TIKV1_STORE_ID)
     assert "evict-leader-scheduler" not in world.pd.schedule.schedulers
     advance(world, 15)
@@ -197,26 +226,45 @@ def test_leaders_rebalance_to_restarted_store() -> None:
     assert [world.raft.leaders[s] for s in world.stores] == [LEADERS_PER_STORE] * 3
 
 
-@pytest.mark.parametrize("how", ["limit", "ttl", "pause", "halt"])
-def test_scheduling_can_be_stopped(how: str) -> None:
-    """Covers a permanent or temporary limit of 0, a scheduler pause and `halt-scheduling`."""
+@pytest.mark.parametrize(
+    "setting", [{"schedule.leader-schedule-limit": 0}, {"schedule.halt-scheduling": True}], ids=["limit", "halt"]
+)
+def test_scheduling_can_be_stopped(setting: dict[str, object]) -> None:
     world = simulate_world(seconds=30)
-    if how == "limit":
-        world.pd.config.update_values({"schedule.leader-schedule-limit": 0})
-    elif how == "ttl":
-        world.pd.config.update_temporarily({"schedule.leader-schedule-limit": 0}, seconds=60, now=world.now)
-        assert world.pd.config.parts["schedule"]["leader-schedule-limit"] == 4
-    elif how == "pause":
-        world.pd.schedule.pause_scheduler("all", seconds=60)
-    else:
-        world.pd.config.update_values({"schedule.halt-scheduling": True})
+    world.pd.config.update_values(setting)
+
     world.pd.schedule.evict_leaders(TIKV1_STORE_ID)
-    if how == "pause":
-        world.pd.schedule.pause_scheduler("evict-leader-scheduler", seconds=60)
+
     advance(world, 20)
     assert world.raft.leaders[TIKV1_STORE_ID] == LEADERS_PER_STORE
     advance(world, 60)
-    assert world.raft.leaders[TIKV1_STORE_ID] == (0 if how in ("ttl", "pause") else LEADERS_PER_STORE)
+    assert world.raft.leaders[TIKV1_STORE_ID] == LEADERS_PER_STORE
+
+
+def test_temporary_limit_delays_eviction_until_it_expires() -> None:
+    world = simulate_world(seconds=30)
+    world.pd.config.update_temporarily({"schedule.leader-schedule-limit": 0}, seconds=60, now=world.now)
+    assert world.pd.config.parts["schedule"]["leader-schedule-limit"] == 4  # The stored value is unchanged.
+
+    world.pd.schedule.evict_leaders(TIKV1_STORE_ID)
+
+    advance(world, 20)
+    assert world.raft.leaders[TIKV1_STORE_ID] == LEADERS_PER_STORE
+    advance(world, 60)
+    assert world.raft.leaders[TIKV1_STORE_ID] == 0
+
+
+def test_scheduler_pause_delays_eviction_until_it_expires() -> None:
+    world = simulate_world(seconds=30)
+    world.pd.schedule.pause_scheduler("all", seconds=60)
+
+    world.pd.schedule.evict_leaders(TIKV1_STORE_ID)
+    world.pd.schedule.pause_scheduler("evict-leader-scheduler", seconds=60)
+
+    advance(world, 20)
+    assert world.raft.leaders[TIKV1_STORE_ID] == LEADERS_PER_STORE
+    advance(world, 60)
+    assert world.raft.leaders[TIKV1_STORE_ID] == 0
 
 
 @pytest.mark.thorough
@@ -224,14 +272,17 @@ def test_a_slow_disk_is_scored_reported_and_evicted() -> None:
     """The score exceeds 80 after 21 s of slowness; at 100 exactly one store is evicted (docs/facts/tikv.md 2.5)."""
     world = simulate_world(seconds=30)
     node = world.stores[TIKV1_STORE_ID]
+
     node.set_disk(delay_s=0.4)
     advance(world, 17)
     assert node.slow_score.value < 80
     advance(world, 6)
     assert node.slow_score.value >= 80
+
     advance(world, 15)
     assert world.pd.stores.metas[TIKV1_STORE_ID].slow_score == 100
     assert world.raft.leaders[TIKV1_STORE_ID] == 0
+
     node.set_disk(delay_s=0.0)
     advance(world, 400)
     assert node.slow_score.value == 1
@@ -242,12 +293,14 @@ def test_lost_replicas_are_repaired_with_four_stores() -> None:
     """Once peers are down and max-store-down-time is over, every region has its three peers on other stores."""
     world = simulate_world(seconds=30, stores=4, regions=8)
     world.pd.config.update_values({"schedule.max-store-down-time": "1m"})
+
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
-    advance(world, 590)
+    advance(world, 590)  # Peers count as down after 600s.
     assert world.pd.stores.region_counts[TIKV1_STORE_ID] > 0
+
     advance(world, 120)
     assert world.pd.stores.region_counts[TIKV1_STORE_ID] == 0
-    assert all(len(r.peers) == 3 and TIKV1_STORE_ID not in r.peers for r in world.raft.regions.values())
+    assert all(len(region.peers) == 3 and TIKV1_STORE_ID not in region.peers for region in world.raft.regions.values())
 
 
 def test_offline_store_becomes_tombstone() -> None:
@@ -255,8 +308,10 @@ def test_offline_store_becomes_tombstone() -> None:
     world = simulate_world(seconds=30, stores=4, regions=8)
     meta = world.pd.stores.metas[TIKV1_STORE_ID]
     with world.kernel.change():
-        meta.state, meta.node_state = StoreState.OFFLINE, NodeState.REMOVING
+        meta.state = StoreState.OFFLINE
+        meta.node_state = NodeState.REMOVING
     assert world.pd.stores.find_regions("offline-peer")
+
     advance(world, 60)
     assert meta.state is StoreState.TOMBSTONE
     assert world.pd.stores.get_state_name(meta) == "Tombstone"
@@ -268,11 +323,14 @@ def test_offline_store_becomes_tombstone() -> None:
 def test_config_accepts_all_key_styles_and_keeps_types() -> None:
     """Keys may be dotted, bare or nested; switches are strings, and durations are printed as Go does."""
     config = PdConfig(replicas=3)
+
     config.update_values({"schedule.max-store-down-time": "1m", "leader-schedule-limit": 8})
     config.update_values({"schedule": {"enable-make-up-replica": False}, "replication.max-replicas": 5})
-    part = config.parts["schedule"]
-    assert (part["max-store-down-time"], part["leader-schedule-limit"]) == ("1m0s", 8)
-    assert part["enable-make-up-replica"] == "false"
+
+    schedule = config.parts["schedule"]
+    assert schedule["max-store-down-time"] == "1m0s"
+    assert schedule["leader-schedule-limit"] == 8
+    assert schedule["enable-make-up-replica"] == "false"
     assert config.down_after_s == 60
     assert config.parts["replication"]["max-replicas"] == 5
 

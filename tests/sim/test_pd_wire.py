@@ -6,8 +6,10 @@ The simulated cluster has 12 regions and runs at 10x speed. tikv0, tikv1 and tik
 from __future__ import annotations
 
 import json
+import re
 import threading
 import time
+from collections import Counter
 from typing import Any
 
 import httpx
@@ -21,6 +23,7 @@ from .wires import call_engine, create_client, read_samples, wait_until
 
 API_PREFIX = "/pd/api/v1"
 RECORDED_ANSWERS = read_samples()
+HANDLE_LOCALLY = {"PD-Allow-follower-handle": "true"}
 _UNCOMPARED = {"GET /pd/api/v1/operators"}  # the simulated cluster has none in progress
 
 
@@ -35,6 +38,10 @@ def _find_leader(sim: SimServer) -> str:
 
 def _find_follower(sim: SimServer) -> str:
     return next(n for n in sim.addresses.pd if n != _find_leader(sim))
+
+
+def _read_health(http: httpx.Client, api_url: str) -> dict[str, bool]:
+    return {member["name"]: member["health"] for member in http.get(f"{api_url}/health").json()}
 
 
 def reduce_to_shape(value: Any) -> Any:
@@ -58,6 +65,11 @@ def _decode_whole(body: str) -> Any:
         return None
 
 
+def _list_unique_keys(json_text: str) -> list[str]:
+    """Return the keys at any depth, in order of first appearance."""
+    return list(dict.fromkeys(re.findall(r'"([a-z_]+)":', json_text)))
+
+
 @pytest.fixture(scope="module")
 def shared_sim() -> Any:
     """A fault-free simulator for the whole module. Its stores have no labels, like the recorded ones."""
@@ -74,10 +86,13 @@ def test_response_shapes_match_real_pd(shared_sim: SimServer, endpoint: str) -> 
     """Status, content type, keys with their order, and types of values are equal."""
     status, content_type, body = RECORDED_ANSWERS[endpoint]
     path = endpoint.split(" ", 1)[1]
+
     response = create_client().get(_find_url(shared_sim) + path)
+
     assert response.status_code == status
     if content_type:
         assert response.headers["content-type"].lower() == content_type.lower()
+
     real = _decode_whole(body)
     if real is None or endpoint in _UNCOMPARED:
         return
@@ -85,9 +100,8 @@ def test_response_shapes_match_real_pd(shared_sim: SimServer, endpoint: str) -> 
     if isinstance(real, str):
         assert simulated == real
     elif "/config" in endpoint and not endpoint.endswith("rules"):
-        assert {k: v for k, v in reduce_to_shape(simulated).items() if k in real and k != "log"} == {
-            k: v for k, v in reduce_to_shape(real).items() if k in simulated and k != "log"
-        }
+        for key in (simulated.keys() & real.keys()) - {"log"}:
+            assert reduce_to_shape(simulated[key]) == reduce_to_shape(real[key]), key
     elif "/regions" in endpoint and isinstance(simulated, dict):
         assert set(simulated) == set(real)
     else:
@@ -99,24 +113,29 @@ def test_response_shapes_match_real_pd(shared_sim: SimServer, endpoint: str) -> 
 )
 def test_long_responses_match_real_key_order(shared_sim: SimServer, endpoint: str) -> None:
     """The recorded responses are truncated, so only their keys are compared."""
-    import re
-
     path = f"{API_PREFIX}{endpoint}"
-    _, _, body = RECORDED_ANSWERS[f"GET {path}"]
-    real = re.findall(r'"([a-z_]+)":', body)
-    simulated = re.findall(r'"([a-z_]+)":', create_client().get(_find_url(shared_sim) + path).text)
-    first = list(dict.fromkeys(real))
-    assert [k for k in dict.fromkeys(simulated) if k in first] == [k for k in first if k in simulated]
-    missing = set(first) - set(simulated)
-    assert not missing
+    _, _, real_body = RECORDED_ANSWERS[f"GET {path}"]
+    real_keys = _list_unique_keys(real_body)
+
+    response = create_client().get(_find_url(shared_sim) + path)
+
+    assert [key for key in _list_unique_keys(response.text) if key in real_keys] == real_keys
 
 
 def test_response_sizes_match_real_pd(shared_sim: SimServer) -> None:
     """Indentation and line breaks match Go's JSON encoder."""
     url = _find_url(shared_sim)
-    for path, size in (("/stores/check?state=disconnected", 33), ("/regions/count", 37), ("/schedulers", 165),
-                       ("/region/id/5", 182), ("/regions/check/miss-peer", 24), ("/config/replicate", 188),
-                       ("/checker/rule", 22), ("/store/99", 47)):  # fmt: skip
+    real_size_by_path = {
+        "/stores/check?state=disconnected": 33,
+        "/regions/count": 37,
+        "/schedulers": 165,
+        "/region/id/5": 182,
+        "/regions/check/miss-peer": 24,
+        "/config/replicate": 188,
+        "/checker/rule": 22,
+        "/store/99": 47,
+    }
+    for path, size in real_size_by_path.items():
         assert len(create_client().get(f"{url}{API_PREFIX}{path}").content) == size, path
 
 
@@ -124,64 +143,73 @@ def test_store_order_varies_between_requests(shared_sim: SimServer) -> None:
     """PD iterates over a Go map."""
     url = f"{_find_url(shared_sim)}{API_PREFIX}/stores"
     with create_client() as http:
-        orders = {tuple(s["store"]["id"] for s in http.get(url).json()["stores"]) for _ in range(40)}
+        responses = [http.get(url).json() for _ in range(40)]
+
+    orders = {tuple(row["store"]["id"] for row in response["stores"]) for response in responses}
     assert len(orders) > 1
 
 
 def test_store_and_region_statistics_are_consistent(shared_sim: SimServer) -> None:
     """The heartbeat is in nanoseconds, the uptime that of the last heartbeat, and the counts add up."""
     with create_client(base_url=_find_url(shared_sim) + API_PREFIX) as http:
-        stores = {s["store"]["id"]: s for s in http.get("/stores").json()["stores"]}
+        stores = http.get("/stores").json()["stores"]
         stats = http.get("/stats/region").json()
         count = http.get("/regions/count").json()["count"]
         listed = http.get("/regions").json()
+
     assert count == listed["count"] == len(listed["regions"]) == 12
-    assert {int(k): v for k, v in stats["store_leader_count"].items()} == {
-        i: s["status"]["leader_count"] for i, s in stores.items()
-    }
-    for s in stores.values():
-        beat, start = s["store"]["last_heartbeat"], s["store"]["start_timestamp"]
-        assert parse_go_duration(s["status"]["uptime"]) == pytest.approx(beat / 1e9 - start, abs=0.001)
-        assert 0 <= beat / 1e9 - start < 1e7
-        assert s["status"]["capacity"] == "100GiB"
-    by_leader = [r["leader"]["store_id"] for r in listed["regions"]]
-    assert {s: by_leader.count(s) for s in stores} == {s: v["status"]["leader_count"] for s, v in stores.items()}
+
+    # All three endpoints report the same number of leaders per store.
+    leader_counts = {row["store"]["id"]: row["status"]["leader_count"] for row in stores}
+    assert {int(store_id): leaders for store_id, leaders in stats["store_leader_count"].items()} == leader_counts
+    assert Counter(region["leader"]["store_id"] for region in listed["regions"]) == Counter(leader_counts)
+
+    for row in stores:
+        uptime_s = row["store"]["last_heartbeat"] / 1e9 - row["store"]["start_timestamp"]
+        assert parse_go_duration(row["status"]["uptime"]) == pytest.approx(uptime_s, abs=0.001)
+        assert 0 <= uptime_s < 1e7
+        assert row["status"]["capacity"] == "100GiB"
 
 
 def test_regions_are_found_by_key_and_paged(shared_sim: SimServer) -> None:
     """Keys are hexadecimal and ranges half-open; the last end_key begins the next page."""
     with create_client(base_url=_find_url(shared_sim) + API_PREFIX) as http:
-        seen, key = [], ""
+        region_ids = []
+        key = ""
         while True:
             page = http.get("/regions/key", params={"key": key, "limit": 5, "format": "hex"}).json()
-            seen += [r["id"] for r in page["regions"]]
+            region_ids += [region["id"] for region in page["regions"]]
             key = page["regions"][-1]["end_key"]
             if not key:
                 break
-        assert seen == sorted(seen)
-        assert len(seen) == 12
-        second = http.get(f"/region/id/{seen[1]}").json()
-        assert http.get(f"/region/key/{second['start_key']}", params={"format": "hex"}).json()["id"] == seen[1]
-        of_store = http.get("/regions/store/1", params={"type": "leader"}).json()
-        assert {r["leader"]["store_id"] for r in of_store["regions"]} == {1}
+        assert region_ids == sorted(region_ids)
+        assert len(region_ids) == 12
+
+        second = http.get(f"/region/id/{region_ids[1]}").json()
+        by_key = http.get(f"/region/key/{second['start_key']}", params={"format": "hex"}).json()
+        assert by_key["id"] == region_ids[1]
+
+        led_by_store_1 = http.get("/regions/store/1", params={"type": "leader"}).json()
+        assert {region["leader"]["store_id"] for region in led_by_store_1["regions"]} == {1}
 
 
 def test_every_member_serves_etcd_status(shared_sim: SimServer) -> None:
     """Numbers are text, and the leader is a member id."""
-    ids = {
-        m["member_id"] for m in create_client().get(f"{_find_url(shared_sim)}{API_PREFIX}/members").json()["members"]
-    }
+    members = create_client().get(f"{_find_url(shared_sim)}{API_PREFIX}/members").json()["members"]
+    member_ids = {member["member_id"] for member in members}
+
     for url in shared_sim.addresses.pd.values():
         response = create_client().post(f"{url}/v3/maintenance/status", json={}).json()
-        assert int(response["leader"]) in ids
+        assert int(response["leader"]) in member_ids
         assert int(response["raftTerm"]) >= 2
-        assert int(response["header"]["member_id"]) in ids
+        assert int(response["header"]["member_id"]) in member_ids
 
 
 def test_metrics_have_documented_names(shared_sim: SimServer) -> None:
     """Only the leader has the leader's series."""
     leader = create_client().get(f"{_find_url(shared_sim)}/metrics").text
     follower = create_client().get(f"{_find_url(shared_sim, _find_follower(shared_sim))}/metrics").text
+
     for name in ("pd_cluster_status{", "pd_scheduler_store_status{", "pd_regions_status{", "service_member_role{",
                  "etcd_server_has_leader 1", 'pd_server_etcd_state{type="term"}', "pd_config_status{",
                  'pd_cluster_status{type="store_up_count",engine="tikv",store=""} 3'):  # fmt: skip
@@ -194,23 +222,30 @@ def test_metrics_have_documented_names(shared_sim: SimServer) -> None:
 
 
 def test_scheduler_and_checker_commands_work(sim: SimServer) -> None:
-    """Eviction, pause and removal; DELETE answers null."""
     with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
+        # Evict the leaders of store 4.
         added = http.post("/schedulers", json={"name": "evict-leader-scheduler", "store_id": 4})
         assert added.status_code == 200
         assert "evict-leader-scheduler" in http.get("/schedulers").json()
         ranges = http.get("/scheduler-config/evict-leader-scheduler/list").json()
         assert list(ranges["store-id-ranges"]) == ["4"]
         wait_until(lambda: http.get("/store/4").json()["status"]["leader_count"] == 0, "eviction")
-        gone = http.delete("/schedulers/evict-leader-scheduler-4")
-        assert (gone.status_code, gone.json()) == (200, None)
+
+        # Remove the scheduler. A second removal fails.
+        removed = http.delete("/schedulers/evict-leader-scheduler-4")
+        assert (removed.status_code, removed.json()) == (200, None)
         assert http.delete("/schedulers/evict-leader-scheduler-4").status_code == 404
+
+        # Pause a scheduler. A delay of 0 resumes it.
         assert http.post("/schedulers/balance-leader-scheduler", json={"delay": 300}).status_code == 200
         assert http.get("/schedulers?status=paused").json() == ["balance-leader-scheduler"]
         assert http.post("/schedulers/balance-leader-scheduler", json={"delay": 0}).status_code == 200
         assert http.get("/schedulers?status=paused").json() == []
+
+        # Pause the rule checker.
         assert http.post("/checker/rule", json={"delay": 300}).status_code == 200
         assert http.get("/checker/rule").json() == {"paused": True}
+
         assert http.post("/schedulers", json={"name": "no-such-scheduler"}).status_code == 400
 
 
@@ -219,9 +254,11 @@ def test_configuration_commands_apply_or_are_refused(sim: SimServer) -> None:
     with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
         assert http.post("/config", json={"schedule.max-store-down-time": "1m"}).status_code == 200
         assert http.get("/config/schedule").json()["max-store-down-time"] == "1m0s"
+
         ttl = http.post("/config", params={"ttlSecond": 60}, json={"schedule.leader-schedule-limit": 0})
         assert ttl.json() == "The ttl config is updated."
         assert http.get("/config/schedule").json()["leader-schedule-limit"] == 4
+
         for bad in ({"nothing.such": 1}, {"schedule.leader-schedule-limit": "x"}):
             assert http.post("/config", json=bad).status_code == 400
         for broken in (b"", b"{", b"[1]", b'"x"', b"\xff"):
@@ -229,30 +266,31 @@ def test_configuration_commands_apply_or_are_refused(sim: SimServer) -> None:
 
 
 def test_operators_are_listed_and_recorded(sim: SimServer) -> None:
-    """`transfer-leader` has its own name for the store; an operator is listed while it runs, and recorded later."""
+    """`transfer-leader` takes `to_store_id`, not `store_id`. A finished operator appears in the records."""
     with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
-        region = http.get("/regions/store/1?type=leader").json()["regions"][0]["id"]
-        wrong = http.post("/operators", json={"name": "transfer-leader", "region_id": region, "store_id": 4})
-        assert (wrong.status_code, wrong.json()) == (400, "missing store id to transfer leader to")
-        right = http.post("/operators", json={"name": "transfer-leader", "region_id": region, "to_store_id": 4})
-        assert right.status_code == 200
+        region_id = http.get("/regions/store/1?type=leader").json()["regions"][0]["id"]
+
+        rejected = http.post("/operators", json={"name": "transfer-leader", "region_id": region_id, "store_id": 4})
+        assert (rejected.status_code, rejected.json()) == (400, "missing store id to transfer leader to")
+
+        accepted = http.post("/operators", json={"name": "transfer-leader", "region_id": region_id, "to_store_id": 4})
+        assert accepted.status_code == 200
         wait_until(lambda: http.get("/operators/records").status_code == 200, "a record")
         assert "transfer leader from store 1 to store 4" in http.get("/operators/records").json()[0]
 
 
 def test_leader_resigns_and_transfers(sim: SimServer) -> None:
-    old_leader, successor = _find_leader(sim), _find_follower(sim)
+    old_leader = _find_leader(sim)
+    follower = _find_follower(sim)
     with create_client() as http:
         assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/resign").status_code == 200
         wait_until(lambda: _find_leader(sim) not in ("", old_leader), "a new leader")
-        current_leader = _find_leader(sim)
-        successor = (
-            next(n for n in sim.addresses.pd if n not in (current_leader, old_leader))
-            if current_leader != successor
-            else old_leader
-        )
+
+        # Transfer to a member that is not the current leader.
+        successor = old_leader if _find_leader(sim) == follower else follower
         assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/transfer/{successor}").status_code == 200
         wait_until(lambda: _find_leader(sim) == successor, "the transfer")
+
         assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/transfer/nobody").status_code == 500
 
 
@@ -296,29 +334,33 @@ def test_followers_forward_requests_to_the_leader(sim: SimServer) -> None:
     """Every member returns the same response. A follower told to handle the request locally has no cluster data."""
     urls = list(sim.addresses.pd.values())
     with create_client(headers={}) as http:
-        assert len({json.dumps(sorted(http.get(f"{u}{API_PREFIX}/stats/region").json().items())) for u in urls}) == 1
+        stats = [http.get(f"{url}{API_PREFIX}/stats/region").json() for url in urls]
+        assert len({json.dumps(sorted(body.items())) for body in stats}) == 1
+
         follower = sim.addresses.pd[_find_follower(sim)]
-        handle_locally = {"PD-Allow-follower-handle": "true"}
-        assert http.get(f"{follower}{API_PREFIX}/leader", headers=handle_locally).json()["name"] == _find_leader(sim)
-        local = http.get(f"{follower}{API_PREFIX}/stores", headers=handle_locally)
-        assert (local.status_code, local.json()) == (
-            500,
-            "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped, please start TiKV first",
-        )
-        panic = http.get(f"{follower}{API_PREFIX}/hotspot/stores", headers=handle_locally)
+        assert http.get(f"{follower}{API_PREFIX}/leader", headers=HANDLE_LOCALLY).json()["name"] == _find_leader(sim)
+
+        local = http.get(f"{follower}{API_PREFIX}/stores", headers=HANDLE_LOCALLY)
+        assert local.status_code == 500
+        assert local.json() == "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped, please start TiKV first"
+
+        panic = http.get(f"{follower}{API_PREFIX}/hotspot/stores", headers=HANDLE_LOCALLY)
         assert panic.status_code == 500
         assert "nil pointer" in panic.text
 
 
 def test_killed_leader_causes_500_until_election(sim: SimServer) -> None:
     """Followers say `redirect failed`, /health names the dead member, and members keep it in their list."""
-    old_leader, follower = _find_leader(sim), _find_follower(sim)
+    old_leader = _find_leader(sim)
+    follower = _find_follower(sim)
     url = sim.addresses.pd[follower] + API_PREFIX
+
     call_engine(sim, "kill", old_leader)
     with create_client() as http:
         failed = http.get(f"{url}/stores")
         assert (failed.status_code, failed.text) == (500, "[PD:apiutil:ErrRedirect]redirect failed\n")
-        assert {m["name"]: m["health"] for m in http.get(f"{url}/health").json()}[old_leader] is False
+        assert _read_health(http, url)[old_leader] is False
+
         wait_until(lambda: http.get(f"{url}/stores").status_code == 200, "a new leader")
         members = http.get(f"{url}/members").json()
         assert members["leader"]["name"] != old_leader
@@ -330,21 +372,28 @@ def test_killed_leader_causes_500_until_election(sim: SimServer) -> None:
 @pytest.mark.thorough
 def test_paused_leader_makes_forwarded_requests_hang(sim: SimServer) -> None:
     """Forwarding has no timeout and /health takes 3s. Followers still serve local requests."""
-    old_leader, follower = _find_leader(sim), _find_follower(sim)
+    old_leader = _find_leader(sim)
+    follower = _find_follower(sim)
     url = sim.addresses.pd[follower] + API_PREFIX
+
     call_engine(sim, "pause", old_leader)
     with create_client() as http:
+
+        def read_local_leader() -> str:
+            return http.get(f"{url}/leader", headers={"PD-Allow-follower-handle": "1"}).json()["name"]
+
+        # The follower still forwards to the paused leader.
         with pytest.raises(httpx.ReadTimeout):
             http.get(f"{url}/stores", timeout=0.3)
         assert http.get(f"{url}/ping", timeout=5).status_code == 200
-        assert http.get(f"{url}/leader", headers={"PD-Allow-follower-handle": "1"}).json()["name"] == old_leader
+        assert read_local_leader() == old_leader
+
         began = time.monotonic()
-        health = {m["name"]: m["health"] for m in http.get(f"{url}/health").json()}
-        assert health[old_leader] is False
-        assert time.monotonic() - began >= 0.25  # three seconds at ten times the speed
-        wait_until(
-            lambda: http.get(f"{url}/leader", headers={"PD-Allow-follower-handle": "1"}).json()["name"] != old_leader
-        )
+        assert _read_health(http, url)[old_leader] is False
+        assert time.monotonic() - began >= 0.25  # 3s at 10x speed
+
+        # After the election, only the paused member hangs.
+        wait_until(lambda: read_local_leader() != old_leader, "a new leader")
         assert http.get(f"{url}/stores").status_code == 200
         with pytest.raises(httpx.ReadTimeout):
             http.get(f"{sim.addresses.pd[old_leader]}{API_PREFIX}/ping", timeout=0.3)
@@ -357,42 +406,59 @@ def test_quorum_loss_returns_503_after_three_seconds(sim: SimServer) -> None:
         if name != survivor:
             call_engine(sim, "kill", name)
     url = sim.addresses.pd[survivor] + API_PREFIX
-    handle_locally = {"PD-Allow-follower-handle": "true"}
+
     with create_client() as http:
-        wait_until(lambda: http.get(f"{url}/leader", headers=handle_locally).json() is None, "the step down")
+        wait_until(lambda: http.get(f"{url}/leader", headers=HANDLE_LOCALLY).json() is None, "the step down")
+
         began = time.monotonic()
         failed = http.get(f"{url}/leader")
         assert (failed.status_code, failed.text) == (503, "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader\n")
-        assert time.monotonic() - began >= 0.25
-        assert sum(m["health"] for m in http.get(f"{url}/health").json()) == 1
+        assert time.monotonic() - began >= 0.25  # 3s at 10x speed
+
+        assert sum(_read_health(http, url).values()) == 1
         assert http.get(url.replace("/v1", "/v2") + "/ready").status_code == 503
 
 
 @pytest.mark.thorough
 def test_concurrent_requests_survive_member_changes(sim: SimServer) -> None:
     """Every answer has a status that PD uses, or the connection ends."""
-    seen: set[Any] = set()
+    outcomes: set[Any] = set()
     stop = threading.Event()
 
     def poll_stores(url: str) -> None:
         with create_client(timeout=1.0) as http:
             while not stop.is_set():
                 try:
-                    seen.add(http.get(f"{url}{API_PREFIX}/stores").status_code)
+                    outcomes.add(http.get(f"{url}{API_PREFIX}/stores").status_code)
                 except httpx.HTTPError as error:
-                    seen.add(type(error).__name__)
+                    outcomes.add(type(error).__name__)
 
-    threads = [threading.Thread(target=poll_stores, args=(u,)) for u in sim.addresses.pd.values() for _ in range(2)]
+    threads = [
+        threading.Thread(target=poll_stores, args=(member_url,))
+        for member_url in sim.addresses.pd.values()
+        for _ in range(2)
+    ]
     for thread in threads:
         thread.start()
+
     for verb in ("pause", "unpause", "kill", "start"):
         call_engine(sim, verb, "pd0")
         time.sleep(0.3)
     stop.set()
     for thread in threads:
         thread.join(5)
-    assert 200 in seen
-    assert seen <= {200, 500, 503, "ReadTimeout", "ConnectError", "ReadError", "RemoteProtocolError", "ConnectTimeout"}
+
+    assert 200 in outcomes
+    assert outcomes <= {
+        200,
+        500,
+        503,
+        "ReadTimeout",
+        "ConnectError",
+        "ReadError",
+        "RemoteProtocolError",
+        "ConnectTimeout",
+    }
 
 
 def test_placement_rule_and_label_api_matches_pd(shared_sim: SimServer) -> None:
@@ -401,15 +467,24 @@ def test_placement_rule_and_label_api_matches_pd(shared_sim: SimServer) -> None:
     with httpx.Client(trust_env=False) as http:
         rule = {"group_id": "mine", "id": "one", "role": "voter", "count": 1}
         ssd_rule = {**rule, "label_constraints": [{"key": "disk", "op": "in", "values": ["ssd"]}]}
+
+        # No store has the label yet.
         refused = http.post(f"{api}/config/rule", json=ssd_rule)
-        assert (refused.status_code, "can not match any store" in refused.text) == (400, True)
+        assert refused.status_code == 400
+        assert "can not match any store" in refused.text
+
+        # Once store 4 has it, the rule is accepted.
         assert http.post(f"{api}/store/4/label", json={"disk": "ssd"}).json() == "The store's label is updated."
         assert http.post(f"{api}/config/rule", json=ssd_rule).status_code == 200
         assert http.get(f"{api}/config/rules/group/mine").json()[0]["id"] == "one"
         assert http.get(f"{api}/regions/check/miss-peer").json()["count"] > 0
+
+        # Deleting the rule clears the missing peers.
         assert http.delete(f"{api}/config/rule/mine/one").json() == "Delete rule successfully."
         assert http.get(f"{api}/config/rule/mine/one").status_code == 404
         assert http.get(f"{api}/regions/check/miss-peer").json()["count"] == 0
+
+        # The label can be deleted only once.
         assert http.request("DELETE", f"{api}/store/4/label", json="disk").status_code == 200
         assert http.request("DELETE", f"{api}/store/4/label", json="disk").status_code == 500
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.sim.physics.network.netns import Rule
 
-from .worlds import advance, finish_call, list_intervals, simulate_world
+from .worlds import advance, finish_call, get_store_state, list_op_counts, simulate_world
 
 GRPC_PORT = 20160
 STATUS_PORT = 20180
@@ -28,11 +28,15 @@ def test_regions_of_a_dead_store_move_one_by_one() -> None:
     move_times: list[float] = []
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     fault_at = world.now
-    world.raft.on_leader.append(
-        lambda region, old: move_times.append(world.now - fault_at) if old == TIKV1_STORE_ID else None
-    )
+
+    def record_move(_region: object, old_leader: int) -> None:
+        if old_leader == TIKV1_STORE_ID:
+            move_times.append(world.now - fault_at)
+
+    world.raft.on_leader.append(record_move)
     advance(world, 25)
-    assert len(move_times) == 10
+
+    assert len(move_times) == 10  # a third of the regions
     assert 7.5 <= min(move_times) < max(move_times) <= 20.0
     assert len({round(t, 2) for t in move_times}) > 5
     assert world.raft.leaders[TIKV1_STORE_ID] == 0
@@ -75,7 +79,8 @@ def test_quorum_loss_leaves_all_regions_leaderless() -> None:
         world.calls.kill(world.find_container(name))
     advance(world, 35)
     assert all(r.leader == NO_LEADER for r in world.raft.regions.values())
-    assert [n for _, n in list_intervals(world)][-5:] == [0] * 5
+    assert list_op_counts(world)[-5:] == [0] * 5
+
     for name in ("tikv0", "tikv2"):
         world.calls.start(world.find_container(name))
     advance(world, 40)
@@ -83,16 +88,15 @@ def test_quorum_loss_leaves_all_regions_leaderless() -> None:
 
 
 def test_a_partitioned_minority_leader_is_replaced() -> None:
-    """It is cut from its peers only: PD hears it, its leaders move, its peers are pending (docs/facts/tikv.md 5.1 row
-    12)."""
+    """The store is partitioned from its peers, but not from PD (docs/facts/tikv.md 5.1 row 12)."""
     world = simulate_world(seconds=30)
     store = world.find_container("tikv1")
     for other in ("tikv0", "tikv2"):
         store.netns.add(Rule("in", "drop", peer=world.find_container(other).address, port=GRPC_PORT))
     advance(world, 25)
-    meta = world.pd.stores.metas[TIKV1_STORE_ID]
+
     assert world.raft.leaders[TIKV1_STORE_ID] == 0
-    assert world.pd.stores.get_state_name(meta) == "Up"
+    assert get_store_state(world, TIKV1_STORE_ID) == "Up"
     assert world.pd.stores.leader_counts[TIKV1_STORE_ID] == 0
     assert len(world.pd.stores.find_regions("pending-peer") or []) == 4
 
@@ -105,37 +109,44 @@ def test_grpc_paused_store_is_up_and_leads_nothing() -> None:
         node.grpc_paused = True
     assert node.is_listening(STATUS_PORT)
     assert not node.is_listening(GRPC_PORT)
+
     advance(world, 30)
     assert world.raft.leaders[TIKV1_STORE_ID] == 0
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Up"
+    assert get_store_state(world, TIKV1_STORE_ID) == "Up"
 
 
 def test_store_isolated_from_pd_keeps_its_leaders() -> None:
     """Its heartbeat ages until Disconnected; leaders and throughput do not change (docs/facts/tikv.md 2.3)."""
     world = simulate_world(seconds=30)
     store = world.find_container("tikv1")
+
     for name in world.pd.members:
         store.netns.add(Rule("out", "drop", peer=world.find_container(name).address))
     partitioned_at = world.now
     advance(world, 21)
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Disconnected"
+    assert get_store_state(world, TIKV1_STORE_ID) == "Disconnected"
     assert world.pd.stores.leader_counts[TIKV1_STORE_ID] == LEADERS_PER_STORE
-    assert min(n for t, n in list_intervals(world) if t > partitioned_at) > 2000
+    assert min(list_op_counts(world, since=partitioned_at)) > 2000
+
     store.netns.clear()
     advance(world, 11)
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV1_STORE_ID]) == "Up"
+    assert get_store_state(world, TIKV1_STORE_ID) == "Up"
 
 
 def test_transfer_requires_live_follower() -> None:
     """No leader is transferred to a store that is down."""
     world = simulate_world(seconds=5)
-    world.pd.schedule.pause_scheduler("all", 600)
+    world.pd.schedule.pause_scheduler("all", seconds=600)
     region = next(r for r in world.raft.regions.values() if r.leader == TIKV1_STORE_ID)
-    outcome: list[bool] = []
-    world.raft.transfer_leader(region, TIKV2_STORE_ID, outcome.append)
+    succeeded: list[bool] = []
+
+    world.raft.transfer_leader(region, TIKV2_STORE_ID, succeeded.append)
     advance(world, 1)
-    assert (region.leader, outcome) == (TIKV2_STORE_ID, [True])
+    assert region.leader == TIKV2_STORE_ID
+    assert succeeded == [True]
+
     finish_call(world, world.calls.kill(world.find_container("tikv0")))
-    world.raft.transfer_leader(region, TIKV0_STORE_ID, outcome.append)
+    world.raft.transfer_leader(region, TIKV0_STORE_ID, succeeded.append)
     advance(world, 1)
-    assert (region.leader, outcome) == (TIKV2_STORE_ID, [True, False])
+    assert region.leader == TIKV2_STORE_ID
+    assert succeeded == [True, False]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -29,6 +30,15 @@ def send(world: World, store: int, value: bytes | None = None, /, **fields: Any)
     return responses
 
 
+def read(world: World, store: int, **fields: Any) -> RawResponse:
+    return send(world, store, **fields)[0]
+
+
+def partition_from_peers(world: World, service: str) -> Callable[[], object]:
+    """Return a function that reverts the partition."""
+    return ACT_BY_NAME["isolate-peers"](world, [world.find_container(service)], FULL_SEVERITY)
+
+
 @pytest.mark.parametrize(
     ("store", "fields", "error"),
     [
@@ -41,41 +51,63 @@ def send(world: World, store: int, value: bytes | None = None, /, **fields: Any)
 )
 def test_a_refused_write_is_not_applied(store: int, fields: dict[str, Any], error: RegionError) -> None:
     world = simulate_world(seconds=1)
+
     (response,) = send(world, store, b"1", **fields)
-    assert (response.error, advance(world, 1).raw.committed) == (error, {})
-    assert (response.leader is not None and response.leader[0] == LEADER) is (error is RegionError.NOT_LEADER)
+    advance(world, 1)
+
+    assert response.error == error
+    assert world.raw.committed == {}
+    has_leader_hint = response.leader is not None and response.leader[0] == LEADER
+    assert has_leader_hint == (error is RegionError.NOT_LEADER)
 
 
-@pytest.mark.parametrize("is_sent_before_the_cut", [True, False])
-def test_a_write_of_a_leader_that_is_replaced_may_or_may_not_be_applied(is_sent_before_the_cut: bool) -> None:
+@pytest.mark.parametrize("is_sent_before_partition", [True, False])
+def test_a_write_of_a_leader_that_is_replaced_may_or_may_not_be_applied(is_sent_before_partition: bool) -> None:
     world = simulate_world(seconds=1)
-    responses = send(world, LEADER, b"1") if is_sent_before_the_cut else []
-    ACT_BY_NAME["isolate-peers"](world, [world.find_container("tikv0")], FULL_SEVERITY)
-    responses = responses if is_sent_before_the_cut else send(world, LEADER, b"1")
+    if is_sent_before_partition:
+        responses = send(world, LEADER, b"1")
+        partition_from_peers(world, "tikv0")
+    else:
+        partition_from_peers(world, "tikv0")
+        responses = send(world, LEADER, b"1")
+
+    # The write hangs until a new leader is elected.
     advance(world, 5)
-    assert (responses, world.raw.committed) == ([], {})
+    assert responses == []
+    assert world.raw.committed == {}
+
+    # The client gets the same error whether or not the write was applied.
     advance(world, 20)
     assert responses == [RawResponse(RegionError.STALE_COMMAND)]
-    assert (KEY in world.raw.committed) is is_sent_before_the_cut
+    assert (KEY in world.raw.committed) is is_sent_before_partition
 
 
 def test_isolated_follower_serves_stale_data() -> None:
     world = simulate_world(seconds=1)
     send(world, LEADER, b"1")
-    revert = ACT_BY_NAME["isolate-peers"](advance(world, 5), [world.find_container("tikv1")], FULL_SEVERITY)
+    advance(world, 5)
+
+    revert = partition_from_peers(world, "tikv1")
     for value in (b"2", b"3"):
-        send(advance(world, 1), LEADER, value)
-    assert send(advance(world, 5), FOLLOWER, is_stale=True)[0].found == {KEY: b"1"}
-    assert send(world, LEADER)[0].found == {KEY: b"3"}
+        advance(world, 1)
+        send(world, LEADER, value)
+    advance(world, 5)
+    assert read(world, FOLLOWER, is_stale=True).found == {KEY: b"1"}
+    assert read(world, LEADER).found == {KEY: b"3"}
+
     revert()
-    assert send(advance(world, 5), FOLLOWER, is_stale=True)[0].found == {KEY: b"3"}
+    advance(world, 5)
+    assert read(world, FOLLOWER, is_stale=True).found == {KEY: b"3"}
 
 
 def test_split_keeps_keys_and_invalidates_routes() -> None:
     world = simulate_world(seconds=1)
     send(world, LEADER, b"1")
-    version = advance(world, 1).raft.regions[FIRST_REGION].version
-    (left,) = world.pd.split_regions([b"l", b"l"])
-    assert send(world, LEADER, version=version)[0].error is RegionError.EPOCH_NOT_MATCH
-    assert send(world, LEADER, region=left)[0].found == {KEY: b"1"}
+    advance(world, 1)
+    old_version = world.raft.regions[FIRST_REGION].version
+
+    (left_region,) = world.pd.split_regions([b"l", b"l"])  # The duplicate split key is ignored.
+
+    assert read(world, LEADER, version=old_version).error is RegionError.EPOCH_NOT_MATCH
+    assert read(world, LEADER, region=left_region).found == {KEY: b"1"}
     assert sum(world.pd.stores.leader_counts.values()) == len(world.raft.regions) == world.spec.regions + 1

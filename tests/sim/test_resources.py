@@ -4,7 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from .worlds import advance, finish_call, list_actions, list_intervals, measure_ops, record_events, simulate_world
+from console.sim.physics.kernel.event_queue import SimOperation
+
+from .worlds import (
+    advance,
+    finish_call,
+    get_store_states,
+    list_actions,
+    list_op_counts,
+    measure_ops,
+    record_events,
+    simulate_world,
+)
 
 TIKV1_STORE_ID = 4
 MIB = 1 << 20
@@ -16,13 +27,16 @@ def test_cpu_counter_tracks_load() -> None:
     world = simulate_world(seconds=30, noise=0.0)
     store = world.find_container("tikv1")
     cpu = world.usages[store.id].meters["cpu"]
+
     before = cpu.get_value(world.now)
     advance(world, 10)
     world.update_counters()
     cores_used = (cpu.get_value(world.now) - before) / 10
     assert 0.05 < cores_used < 0.12
+
     finish_call(world, world.calls.restart(store))
     assert cpu.get_value(world.now) < 0.1
+
     finish_call(world, world.calls.pause(store))
     stopped = cpu.get_value(world.now)
     advance(world, 5)
@@ -36,10 +50,14 @@ def test_memory_limit_below_usage_is_an_oom_kill() -> None:
     store = world.find_container("tikv1")
     events = record_events(world)
     assert world.usages[store.id].measure_memory() > 250 * MIB
+
     finish_call(world, world.calls.update(store, {"memory": 200 * MIB, "memory_swap": 200 * MIB}))
     advance(world, 3)
+
     assert list_actions(events)[:3] == ["container update", "container oom", "container die 137"]
-    assert (store.status, store.oom_killed, store.exit_code) == ("exited", True, 137)
+    assert store.status == "exited"
+    assert store.oom_killed
+    assert store.exit_code == 137
 
 
 @pytest.mark.thorough
@@ -67,29 +85,36 @@ def test_full_disk_stalls_workload_until_space_is_freed() -> None:
     """AlmostFull refuses writes, so the closed loop stops until space is freed (docs/facts/tikv.md 3.4)."""
     world = simulate_world(seconds=30)
     node = world.stores[TIKV1_STORE_ID]
+
     node.set_disk(filler=node.disk.available - GIB)
     advance(world, 61)
     assert node.disk.full
+
     fault_at = world.now
     advance(world, 5)
     assert measure_ops(world, start=fault_at + 2, end=world.now) < 100
     assert world.raft.leaders[TIKV1_STORE_ID] == 4  # It keeps all its leaders.
+
     node.set_disk(filler=0)
     advance(world, 75)
     assert measure_ops(world, start=world.now - 5, end=world.now) > 2000
-    assert any("disk usage Normal->AlmostFull" in x.text for x in node.container.log)
+    assert any("disk usage Normal->AlmostFull" in line.text for line in node.container.log)
 
 
 def test_slow_disk_reduces_throughput_while_stores_stay_up() -> None:
     """Appends take longer (row 23), and heartbeats continue."""
     world = simulate_world(seconds=30, target=None, noise=0.0)
     before = measure_ops(world, start=10, end=30)
+
     world.stores[TIKV1_STORE_ID].set_disk(delay_s=0.05)
     advance(world, 10)
+
     during = measure_ops(world, start=world.now - 5, end=world.now)
     assert during < 0.3 * before
-    assert world.stores[TIKV1_STORE_ID].counters.append.sum / world.stores[TIKV1_STORE_ID].counters.append.total > 0.002
-    assert all(world.pd.stores.get_state_name(m) == "Up" for m in world.pd.stores.metas.values())
+    appends = world.stores[TIKV1_STORE_ID].counters.append
+    mean_append_s = appends.sum / appends.total
+    assert mean_append_s > 0.002
+    assert get_store_states(world) == {"Up"}
 
 
 def test_full_disk_does_not_affect_read_only_workload() -> None:
@@ -98,7 +123,7 @@ def test_full_disk_does_not_affect_read_only_workload() -> None:
     node = world.stores[TIKV1_STORE_ID]
     node.set_disk(filler=node.disk.available)
     advance(world, 70)
-    assert min(n for t, n in list_intervals(world) if t > 95) > 2000
+    assert min(list_op_counts(world, since=95)) > 2000
 
 
 def test_fallocate_in_the_container_fills_its_disk() -> None:
@@ -106,19 +131,21 @@ def test_fallocate_in_the_container_fills_its_disk() -> None:
     world = simulate_world(seconds=5)
     node = world.stores[TIKV1_STORE_ID]
     free = node.disk.available
-    fill = world.execs.create(
-        node.container, ("fallocate", "-l", "10G", "/data/fill"), stdout=True, stderr=True, tty=False
-    )
-    assert finish_call(world, world.execs.start(fill, lambda _s, _t: None)) < 1
-    assert node.disk.available == free - 10 * GIB
-    overfill = world.execs.create(
-        node.container, ("fallocate", "-l", "1T", "/data/more"), stdout=True, stderr=True, tty=False
-    )
     output: list[str] = []
-    op = world.execs.start(overfill, lambda _s, t: output.append(t))
-    finish_call(world, op)
-    assert op.value == 1  # the exit code
+
+    def start_command(command: str) -> SimOperation:
+        output.clear()
+        execution = world.execs.create(node.container, tuple(command.split()), stdout=True, stderr=True, tty=False)
+        return world.execs.start(execution, lambda _stream, text: output.append(text))
+
+    elapsed_s = finish_call(world, start_command("fallocate -l 10G /data/fill"))
+    assert elapsed_s < 1
+    assert node.disk.available == free - 10 * GIB
+
+    overfill = start_command("fallocate -l 1T /data/more")
+    finish_call(world, overfill)
+    assert overfill.value == 1  # the exit code
     assert "No space left" in output[0]
-    remove = world.execs.create(node.container, ("rm", "-f", "/data/fill"), stdout=True, stderr=True, tty=False)
-    finish_call(world, world.execs.start(remove, lambda _s, _t: None))
+
+    finish_call(world, start_command("rm -f /data/fill"))
     assert node.disk.available == free

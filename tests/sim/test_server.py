@@ -19,36 +19,39 @@ from console.sim.physics.world import World
 from console.sim.server import SimServer
 from console.sim.wire.clock import SimClock
 
-from .wires import create_client, probe_port, split_url, wait_until
+from .wires import create_client, probe_port, split_url
 
 
 def test_close_releases_ports_directory_and_thread() -> None:
     """Closing twice is harmless, and later calls are refused."""
     server = SimServer(seed=1, speed=5.0, warmup=5.0)
     addresses = server.start()
-    folder = Path(addresses.docker_host.removeprefix("unix://")).parent
+    socket_dir = Path(addresses.docker_host.removeprefix("unix://")).parent
     open_connection = socket.create_connection(split_url(addresses.status["tikv0"]), timeout=5)
-    assert folder.is_dir()
+    assert socket_dir.is_dir()
+
     server.close()
     server.close()
-    assert not folder.exists()
+
+    assert not socket_dir.exists()
     for url in (*addresses.pd.values(), *addresses.status.values(), addresses.anthropic):
         assert probe_port(*split_url(url)) == "refused"
     open_connection.settimeout(5)
     assert open_connection.recv(1) == b""
     open_connection.close()
-    assert not [t for t in threading.enumerate() if t.name == "simulator" and t.is_alive()]
+    assert not [thread for thread in threading.enumerate() if thread.name == "simulator" and thread.is_alive()]
+
     with pytest.raises(RuntimeError, match="not running"):
         server.call(lambda w: w.now)
 
 
 def test_several_servers_share_no_address(simulator: Callable[..., SimServer]) -> None:
     """They share no port, path or address."""
-    servers = [simulator(seed=i) for i in range(4)]
-    urls = [u for s in servers for u in (*s.addresses.pd.values(), *s.addresses.status.values())]
+    servers = [simulator(seed=seed) for seed in range(4)]
+    urls = [url for server in servers for url in (*server.addresses.pd.values(), *server.addresses.status.values())]
     assert len(set(urls)) == len(urls) == 24  # 4 simulators with 3 PD members and 3 stores each
-    assert len({s.addresses.docker_host for s in servers}) == 4
-    assert len({tuple(s.addresses.direct.values()) for s in servers}) == 4 or not servers[0].addresses.direct
+    assert len({server.addresses.docker_host for server in servers}) == 4
+    assert len({tuple(server.addresses.direct.values()) for server in servers}) == 4 or not servers[0].addresses.direct
 
 
 def test_time_runs_at_the_configured_speed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -57,6 +60,7 @@ def test_time_runs_at_the_configured_speed(monkeypatch: pytest.MonkeyPatch) -> N
     world = World()
     clock = SimClock(world, speed=100.0)
     start = world.now
+
     real_time.monotonic = lambda: 50.03
     assert clock.sync() - start == pytest.approx(3.0)
 
@@ -66,6 +70,7 @@ def test_wall_clock_is_real_unless_an_epoch_is_set(simulator: Callable[..., SimS
     before = time.time()
     wall_time = simulator(speed=1.0, warmup=0.0).call(lambda w: w.kernel.get_wall_time())
     assert before <= wall_time <= time.time()
+
     dated = simulator(speed=1.0, epoch=1_000_000_000.0)
     assert 0 <= dated.call(lambda w: w.kernel.get_wall_time()) - 1_000_000_000 < 60
     answer = create_client().get(next(iter(dated.addresses.pd.values())) + "/pd/api/v1/ping")
@@ -98,7 +103,7 @@ def test_a_big_cluster_is_served(simulator: Callable[..., SimServer]) -> None:
 def test_server_survives_client_disconnects(sim: SimServer) -> None:
     """Connections are opened and dropped in every state of a request."""
     addresses = [
-        split_url(u) for u in (*sim.addresses.pd.values(), *sim.addresses.status.values(), sim.addresses.anthropic)
+        split_url(url) for url in (*sim.addresses.pd.values(), *sim.addresses.status.values(), sim.addresses.anthropic)
     ]
     for data in (
         b"",
@@ -110,7 +115,8 @@ def test_server_survives_client_disconnects(sim: SimServer) -> None:
         for address in addresses:
             with socket.create_connection(address, timeout=5) as connection:
                 connection.sendall(data)
-    assert all(probe_port(*split_url(u)) == "ok" for u in sim.addresses.status.values())
+
+    assert all(probe_port(*split_url(url)) == "ok" for url in sim.addresses.status.values())
 
 
 @pytest.mark.thorough
@@ -129,18 +135,20 @@ def test_command_serves_until_it_is_signalled(signal_number: int) -> None:
         values = {}
         while "SEED" not in values:
             name, _, value = process.stdout.readline().strip().partition("=")
-            assert name, "the command ended"
+            assert name, "the command exited before it printed SEED"
             values[name] = value
+
         assert values["PROJECT"] == "mylab"
         assert values["SEED"] == "5"
         assert len(values["PD_URL"].split(",")) == 3
         assert {"TIKV0_STATUS_URL", "TIKV3_STATUS_URL", "PD2_URL", "ANTHROPIC_BASE_URL"} <= set(values)
         assert probe_port(*split_url(values["TIKV3_STATUS_URL"])) == "ok"
-        folder = Path(values["DOCKER_HOST"].removeprefix("unix://")).parent
-        assert folder.is_dir()
+        socket_dir = Path(values["DOCKER_HOST"].removeprefix("unix://")).parent
+        assert socket_dir.is_dir()
+
         process.send_signal(signal_number)
         assert process.wait(15) == 0
-        assert not folder.exists()
+        assert not socket_dir.exists()
         assert process.stderr
         assert process.stderr.read() == ""
     finally:
@@ -154,13 +162,12 @@ def test_command_serves_until_it_is_signalled(signal_number: int) -> None:
 
 def test_wrong_option_is_a_one_line_error(tmp_path: Path) -> None:
     """The exit code is 2, without a traceback."""
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "console.cli.sim", "--stores", "none"],
         capture_output=True,
         text=True,
         timeout=30,
         check=False,
     )
-    assert done.returncode == 2
-    assert "Traceback" not in done.stderr
-    wait_until(lambda: True)
+    assert result.returncode == 2
+    assert "Traceback" not in result.stderr

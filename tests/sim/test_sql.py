@@ -56,9 +56,11 @@ def world() -> World:
 
 
 def test_servers_share_data_and_connections(world: World) -> None:
-    first, second = Client(world), Client(world)
+    first = Client(world)
+    second = Client(world)
     first.execute(INSERT, 1, "book")
-    assert (first.container.service, second.container.service) == ("tidb0", "tidb1")
+    assert first.container.service == "tidb0"
+    assert second.container.service == "tidb1"
     assert second.execute(SELECT, 1) == [(b"book",)]
 
 
@@ -81,24 +83,29 @@ def test_write_needs_a_timestamp(world: World) -> None:
 
 
 def test_open_transaction_blocks_writers_until_it_commits(world: World) -> None:
-    holder, waiter = Client(world), Client(world)
+    holder = Client(world)
+    waiter = Client(world)
     holder.execute("BEGIN")
     holder.execute(INSERT, 1, "first")
     assert waiter.execute(SELECT, 1) == []
     with pytest.raises(SqlError, match=ER_LOCK_WAIT_TIMEOUT):
         waiter.execute(INSERT, 1, "second")
+
     holder.execute("COMMIT")
     waiter.execute(INSERT, 1, "second")
     assert holder.execute(SELECT, 1) == [(b"second",)]
 
 
 def test_locks_of_a_frozen_server_expire_and_its_commit_fails(world: World) -> None:
-    holder, waiter = Client(world), Client(world)
+    holder = Client(world)
+    waiter = Client(world)
     holder.execute("BEGIN")
     holder.execute(INSERT, 1, "first")
+
     world.calls.pause(holder.container)
     waiter.execute(INSERT, 1, "second")
     assert world.now == pytest.approx(20, abs=1)  # The lock TTL is 20s.
+
     world.calls.unpause(holder.container)
     with pytest.raises(SqlError, match=ER_WRITE_CONFLICT):
         holder.execute("COMMIT")
@@ -131,6 +138,7 @@ async def test_consistency_check_runs_over_sql_in_real_time(tmp_path, stale_read
         assert await session.wait_until(lambda: check.state.analysis.checked > 300, 60)
         async with asyncio.timeout(60):
             await check.stop()
-        assert (check.state.analysis.verdict, check.state.error) == (verdict, "")
+        assert check.state.analysis.verdict == verdict
+        assert check.state.error == ""
     finally:
         await session.close("test finished")

@@ -39,6 +39,7 @@ def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
     impact = scenario["impact"]
     recoveries_s = [float(row["recovery_s"]) for row in runs]
     recovery_s = math.inf if impact["recovery_s"] is None else impact["recovery_s"]
+
     assert {scenario["result"]} == {row["result"] for row in runs}, scenario
     assert min(recoveries_s) - ELECTION_SPREAD_S <= recovery_s <= max(recoveries_s) + ELECTION_SPREAD_S, scenario
     for row in runs:
@@ -51,15 +52,21 @@ def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("health_check", ["tcp", "http"])
 def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) -> None:
-    default, fixed = list_simulator_commands("cluster-test.md")
-    observed = run_with_oracle(*(fixed if health_check == "http" else default))
+    default_command, fixed_command = list_simulator_commands("cluster-test.md")
+    fix = shlex.join(fixed_command[len(default_command) :])
+    is_fixed = health_check == "http"
+
+    observed = run_with_oracle(*(fixed_command if is_fixed else default_command))
 
     scenarios = observed.result["scenarios"]
-    failed = [each for each in scenarios if each["result"] != "PASS"]
-    assert (len(scenarios), observed.result["mode"], observed.list_contradictions()) == (15, "SIMULATED", [])
-    assert [each["name"] for each in failed] == ([] if health_check == "http" else HUNG_TIDB_SCENARIOS)
-    assert all(shlex.join(fixed[len(default) :]) in each["next_step"] for each in failed)
+    assert len(scenarios) == 15
+    assert observed.result["mode"] == "SIMULATED"
+    assert observed.list_contradictions() == []
     assert not observed.result["warnings"]
+
+    failed = [scenario for scenario in scenarios if scenario["result"] != "PASS"]
+    assert [scenario["name"] for scenario in failed] == ([] if is_fixed else HUNG_TIDB_SCENARIOS)
+    assert all(fix in scenario["next_step"] for scenario in failed)
     for scenario in scenarios:
         assert_matches_real_cluster(scenario, health_check)
 
@@ -76,7 +83,10 @@ def test_verdicts_match_the_oracle_on_random_clusters(seed: int) -> None:
         f"--only={rng.choice(HUNG_TIDB_SCENARIOS)},{rng.choice(['store-pause', 'pd-leader-kill', 'host-kill'])}",
         *rng.choice([[], ["--client-timeout=5s"], ["--client-timeout=45s"]]),
     ]
-    assert run_with_oracle("cluster", "test", "--sim", f"--seed={seed}", *options).list_contradictions() == [], options
+
+    observed = run_with_oracle("cluster", "test", "--sim", f"--seed={seed}", *options)
+
+    assert observed.list_contradictions() == [], options
 
 
 @pytest.mark.parametrize(
@@ -109,27 +119,36 @@ def test_same_seed_gives_the_same_result_in_another_process() -> None:
 )
 def test_app_test_tells_the_sql_apps_apart(app: str, results: list[str], capsys) -> None:
     (command,) = list_simulator_commands("app-test.md")
+
     code = run([word.replace("sql-no-timeout", app) for word in command])
+
     output = capsys.readouterr().out
     assert re.findall(r"^tidb-\w+ .* (\w+)$", output, re.MULTILINE) == results
-    assert (code, "on the simulator" in output) == ("FAIL" in results, True)  # A failure exits with 1.
+    assert code == (1 if "FAIL" in results else 0)
+    assert "on the simulator" in output
 
 
 @pytest.mark.thorough
 @pytest.mark.timeout(600)
 def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     (command,) = list_simulator_commands("tuning.md")
+
     code = run([*command, "--json", "--html", str(tmp_path / "tune.html")])
+
     output = capsys.readouterr()
     result = json.loads(output.out)
-    assert (code, result["verdict"], result["simulated"]) == (ExitCode.OK, "improved", True), output.err
+    assert code == ExitCode.OK, output.err
+    assert result["verdict"] == "improved", output.err
+    assert result["simulated"] is True
     assert re.findall(r"run \d of 6 +(\w+)", output.err) == ["candidate", "baseline"] * 3
+
     assert result["candidate"]["settings"] == [
         "raftstore.raft-base-tick-interval=200ms",
         "raftstore.raft-store-max-leader-lease=1800ms",
     ]
-    assert [each["consistency"] for each in result["candidate"]["runs"]] == ["valid"] * 3
-    assert all(pause["lost"] == 0 for each in result["baseline"]["runs"] for pause in each["cost"]["pauses"])
+    assert [trial["consistency"] for trial in result["candidate"]["runs"]] == ["valid"] * 3
+    assert all(pause["lost"] == 0 for trial in result["baseline"]["runs"] for pause in trial["cost"]["pauses"])
+
     page = (tmp_path / "tune.html").read_text()
     assert "Improved on the simulator" in page
     assert "raft-store-max-leader-lease" in page

@@ -57,6 +57,7 @@ def test_histograms_are_cumulative_and_complete(sim: SimServer) -> None:
     counts = [int(n) for _, n in buckets]
     assert counts == sorted(counts)
     assert buckets[-1][0] == "+Inf"
+
     total = re.search(r'^tikv_grpc_msg_duration_seconds_count\{type="raw_get".*?\} (\d+)$', text, re.M)
     assert total
     assert int(total[1]) == counts[-1] > 1000  # The workload ran during the warm-up.
@@ -68,9 +69,11 @@ def test_metrics_update_and_counters_reset_on_restart(sim: SimServer) -> None:
     put_count = 'tikv_grpc_msg_duration_seconds_count{type="raw_put",priority="medium"}'
     before = _read_metrics(sim)
     wait_until(lambda: _read_metrics(sim)[put_count] > before[put_count] + 500, "work")
+
     sim.call(lambda w: w.pd.schedule.evict_leaders(TIKV1_STORE_ID))
     wait_until(lambda: sim.call(lambda w: w.raft.leaders[TIKV1_STORE_ID]) == 0, "eviction")
     wait_until(lambda: _read_metrics(sim)['tikv_raftstore_region_count{type="leader"}'] == 0, "the gauge")
+
     call_engine(sim, "restart", "tikv1")
 
     def has_restarted() -> bool:
@@ -88,14 +91,18 @@ def test_metrics_update_and_counters_reset_on_restart(sim: SimServer) -> None:
 
 def test_partition_appears_in_network_inspection_metrics(sim: SimServer) -> None:
     """Only late inspections are counted, so the count stays 0 between healthy stores."""
-    link_to_tikv1 = 'tikv_raftstore_inspect_network_duration_seconds_{}{{source="1",target="4"}}'
-    count_to_tikv2 = link_to_tikv1.replace('"4"', '"5"').format("count")
+    metric = "tikv_raftstore_inspect_network_duration_seconds"
+    count_to_tikv1 = metric + '_count{source="1",target="4"}'
+    sum_to_tikv1 = metric + '_sum{source="1",target="4"}'
+    count_to_tikv2 = metric + '_count{source="1",target="5"}'
     assert _read_metrics(sim, "tikv0")[count_to_tikv2] == 0
+
     call_engine(sim, "cut", "tikv1")  # Disconnect it from the network.
-    wait_until(lambda: _read_metrics(sim, "tikv0")[link_to_tikv1.format("count")] > 20, "late tests")
+    wait_until(lambda: _read_metrics(sim, "tikv0")[count_to_tikv1] > 20, "late inspections")
+
     metrics = _read_metrics(sim, "tikv0")
-    # The mean duration exceeds 1s.
-    assert metrics[link_to_tikv1.format("sum")] / metrics[link_to_tikv1.format("count")] > 1
+    mean_duration_s = metrics[sum_to_tikv1] / metrics[count_to_tikv1]
+    assert mean_duration_s > 1
     assert metrics[count_to_tikv2] == 0
 
 
@@ -107,9 +114,11 @@ def test_status_port_serves_configuration_and_regions(sim: SimServer) -> None:
         assert http.post("/config?persist=false", json={"raftstore.x": "y"}).status_code == 200
         assert http.get("/config").json()["raftstore"]["x"] == "y"
         assert http.post("/config", content=b"{").status_code == 500
+
         region_id = sim.call(lambda w: next(r for r in w.raft.regions.values() if r.leader == TIKV1_STORE_ID).id)
         region = http.get(f"/region/{region_id}").json()
         assert region["raft_status"]["soft_state"]["raft_state"] == "Leader"
+
         for path in ("/region/99999", "/region/x", "/fail/anything", "/nothing"):
             missing = http.get(path)
             assert (missing.status_code, missing.text) == (404, "path not found\n")

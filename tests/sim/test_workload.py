@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import statistics
+from random import Random
 
 import pytest
 
@@ -12,7 +13,16 @@ from console.sim.physics.client.histogram import Histogram, round_up_to_hdr
 from console.sim.physics.client.ycsb_text import format_summary
 from console.sim.physics.network.netns import Rule
 
-from .worlds import advance, finish_call, list_intervals, measure_ops, read_log, read_p99, simulate_world
+from .worlds import (
+    advance,
+    finish_call,
+    get_store_state,
+    list_op_counts,
+    measure_ops,
+    read_log,
+    read_p99,
+    simulate_world,
+)
 
 TIKV0_STORE_ID = 1
 TIKV1_STORE_ID = 4
@@ -23,17 +33,22 @@ SUMMARY_LINE = re.compile(
 )
 
 
+def _read_column(summary_line: str, name: str) -> str:
+    return re.findall(rf"{re.escape(name)}: ([\d.]+)", summary_line)[0]
+
+
 # -- text ------------------------------------------------------------------------------------------------------------
 
 
 def test_output_matches_go_ycsb_format() -> None:
     """After the header and properties, each second has one sorted, cumulative line per operation."""
     world = simulate_world(seconds=20.5, target=3000)
-    text = read_log(world, "ycsb")
-    assert text[0].startswith("Using request distribution 'uniform' a keyrange of [0 20000]")
-    assert "***************** properties *****************" in text
-    assert '"target"="3000"' in text
-    results = text[text.index("**********************************************") + 1 :]
+    log = read_log(world, "ycsb")
+    assert log[0].startswith("Using request distribution 'uniform' a keyrange of [0 20000]")
+    assert "***************** properties *****************" in log
+    assert '"target"="3000"' in log
+
+    results = log[log.index("**********************************************") + 1 :]
     assert len(results) == 60  # 3 lines per second
     assert all(SUMMARY_LINE.match(line) for line in results), results
     assert [line.split()[0] for line in results[:3]] == ["READ", "TOTAL", "UPDATE"]
@@ -45,11 +60,13 @@ def test_columns_are_cumulative() -> None:
     world = simulate_world(seconds=60)
     finish_call(world, world.calls.pause(world.find_container("tikv1")))
     advance(world, 12)
-    totals = [re.findall(r"[\d.]+", x) for x in read_log(world, "ycsb") if x.startswith("TOTAL")]
-    counts = [int(t[1]) for t in totals]
+
+    totals = [line for line in read_log(world, "ycsb") if line.startswith("TOTAL")]
+    counts = [int(_read_column(line, "Count")) for line in totals]
     assert counts == sorted(counts)
-    assert counts[-1] == counts[-5]
-    rates = [float(t[2]) for t in totals[-9:]]
+    assert counts[-1] == counts[-5]  # The workload is stalled.
+
+    rates = [float(_read_column(line, "OPS")) for line in totals[-9:]]
     assert rates == sorted(rates, reverse=True)
     assert rates[-1] > 2000
 
@@ -57,11 +74,21 @@ def test_columns_are_cumulative() -> None:
 def test_keys_cluster_in_one_region() -> None:
     """FNV-1a hardly changes the top digits: records 0..999 all begin with user628 (docs/facts/tikv.md 0.3)."""
     assert all(build_key(i).startswith("usertable:user628") for i in range(1000))
+
+
+def test_split_keys_are_sorted_unique_and_in_the_key_range() -> None:
     split_keys = find_split_keys(records=20_000, regions=12)
+
     assert len(split_keys) == 11
     assert split_keys == sorted(set(split_keys))
-    assert all(c.startswith(b"usertable:user6") for c in split_keys)
+    assert all(key.startswith(b"usertable:user6") for key in split_keys)
+
+
+def test_regions_can_outnumber_records() -> None:
     assert len(find_split_keys(records=10, regions=400)) == 399
+
+
+def test_single_region_needs_no_split_key() -> None:
     assert find_split_keys(records=100, regions=1) == []
 
 
@@ -75,16 +102,16 @@ def test_percentiles_round_up_to_hdr_buckets(us: int, rounded_us: int) -> None:
 
 def test_histogram_preserves_its_distribution() -> None:
     """Check the median, mean and tails of a log-normal distribution, and one outlier."""
-    from random import Random
-
     histogram = Histogram()
     histogram.add(1_000_000, median_us=700, sigma=0.75, chance=Random(1))
+
     p50, p90, p99, p999 = histogram.get_percentiles([50, 90, 99, 99.9])
     assert p50 == pytest.approx(700, rel=0.03)
     assert p90 == pytest.approx(700 * 2.615, rel=0.04)  # median * exp(z * sigma), with z = 1.28
     assert p99 == pytest.approx(700 * 5.73, rel=0.05)  # z = 2.33
     assert p50 < p90 < p99 < p999 <= histogram.largest * 1.001
     assert histogram.total_us / histogram.count == pytest.approx(700 * 1.325, rel=0.02)  # median * exp(sigma² / 2)
+
     histogram.add_one(40_000_000)
     assert round_up_to_hdr(histogram.largest) >= 40_000_000
     assert histogram.get_percentiles([100])[0] >= 39_000_000
@@ -98,8 +125,9 @@ def test_histogram_preserves_its_distribution() -> None:
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_noise_matches_recordings(seed: int) -> None:
     """The 1 s counts vary by 15-27 % at full speed and by 1-6 % with a target (docs/facts/tikv.md 7.6)."""
-    unthrottled = [n for _, n in list_intervals(simulate_world(seconds=400, seed=seed, target=None))]
-    throttled = [n for _, n in list_intervals(simulate_world(seconds=400, seed=seed, target=300))]
+    unthrottled = list_op_counts(simulate_world(seconds=400, seed=seed, target=None))
+    throttled = list_op_counts(simulate_world(seconds=400, seed=seed, target=300))
+
     assert 0.14 <= statistics.pstdev(unthrottled) / statistics.mean(unthrottled) <= 0.27
     assert 6000 <= statistics.mean(unthrottled) <= 11000
     assert 0.005 <= statistics.pstdev(throttled) / statistics.mean(throttled) <= 0.06
@@ -107,7 +135,7 @@ def test_noise_matches_recordings(seed: int) -> None:
 
 
 def test_throughput_is_constant_without_noise() -> None:
-    counts = [n for _, n in list_intervals(simulate_world(seconds=60, noise=0.0))]
+    counts = list_op_counts(simulate_world(seconds=60, noise=0.0))
     assert max(counts) - min(counts) <= 20  # an interval can end up to 3 ms late
 
 
@@ -136,13 +164,15 @@ def test_one_dead_store_stalls_all_threads() -> None:
 def test_client_catches_up_after_stall() -> None:
     """With a target, throughput exceeds it until the missed operations are done (docs/facts/tikv.md 0.2)."""
     world = simulate_world(seconds=30, target=2000)
-    ops_before = sum(n for _, n in list_intervals(world))
+    ops_before = sum(list_op_counts(world))
+
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 70)
-    counts = [n for _, n in list_intervals(world)]
+
+    counts = list_op_counts(world)
     assert max(counts) > 4000
     assert counts[-5:] == pytest.approx([2000] * 5, rel=0.2)
-    assert sum(counts) - ops_before == pytest.approx(2000 * 70.4, rel=0.02)
+    assert sum(counts) - ops_before == pytest.approx(2000 * 70.4, rel=0.02)  # 70s plus the duration of the kill
 
 
 def test_killing_follower_only_store_has_no_impact() -> None:
@@ -151,7 +181,7 @@ def test_killing_follower_only_store_has_no_impact() -> None:
     fault_at = world.now
     finish_call(world, world.calls.kill(world.find_container("tikv2")))
     advance(world, 20)
-    assert min(n for t, n in list_intervals(world) if t > fault_at) > 2000
+    assert min(list_op_counts(world, since=fault_at)) > 2000
 
 
 def test_reads_fail_after_forty_seconds_and_updates_count_as_done() -> None:
@@ -159,65 +189,81 @@ def test_reads_fail_after_forty_seconds_and_updates_count_as_done() -> None:
     4.4)."""
     world = simulate_world(seconds=30)
     fault_at = world.now
+
     for name in ("tikv0", "tikv2"):
         world.calls.kill(world.find_container(name))
     advance(world, 60)
+
     errors = [line for line in world.load.container.log if line.text.startswith("READ_ERROR")]
     assert errors
-    first = errors[0].at_ns / 1e9 - world.spec.epoch - fault_at
-    assert 40.3 <= first <= 42.3
+    first_error_s = errors[0].at_ns / 1e9 - world.spec.epoch - fault_at
+    assert 40.3 <= first_error_s <= 42.3
     assert "Takes(s): 0." in errors[0].text
-    text = read_log(world, "ycsb", fault_at)
-    assert any("maxSleep 40000ms is exceeded" in x and "region ID" in x for x in text)
-    assert any(x.startswith("operation err:") for x in text)
-    maximum = [int(m[1]) for x in text if x.startswith("UPDATE") and (m := re.search(r"Max\(us\): (\d+)", x))]
-    assert maximum[-1] > 40_000_000
+
+    log = read_log(world, "ycsb", fault_at)
+    assert any("maxSleep 40000ms is exceeded" in line and "region ID" in line for line in log)
+    assert any(line.startswith("operation err:") for line in log)
+
+    updates = [line for line in log if line.startswith("UPDATE")]
+    assert int(_read_column(updates[-1], "Max(us)")) > 40_000_000
 
 
 def test_restarted_client_stops_logging_old_errors() -> None:
     world = simulate_world(seconds=30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 5)
+
     finish_call(world, world.calls.restart(world.find_container("ycsb"), 1))
     advance(world, 5)
     finish_call(world, world.calls.start(world.find_container("tikv1")))
     advance(world, 20)
+
     recovered_at = world.now
     advance(world, 60)
-    assert not [x for x in read_log(world, "ycsb", recovered_at) if "tikv1" in x]
+    assert not [line for line in read_log(world, "ycsb", recovered_at) if "tikv1" in line]
 
 
 def test_client_logs_killed_store_first_and_paused_store_after_14s() -> None:
     """It also reports the return of a store (docs/facts/tikv.md 0.5)."""
     world = simulate_world(seconds=30)
+
+    # A killed store is logged immediately.
     fault_at = world.now
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 10)
-    text = read_log(world, "ycsb", fault_at)
-    assert any("check health error" in x and "[store=tikv1:20160]" in x and "connection refused" in x for x in text)
-    assert any("need be refill" in x and "connection reset by peer" in x for x in text)
-    assert any("no such host" in x for x in text)
+    log = read_log(world, "ycsb", fault_at)
+    assert any(
+        "check health error" in line and "[store=tikv1:20160]" in line and "connection refused" in line for line in log
+    )
+    assert any("need be refill" in line and "connection reset by peer" in line for line in log)
+    assert any("no such host" in line for line in log)
+
+    # So is its return.
     finish_call(world, world.calls.start(world.find_container("tikv1")))
     advance(world, 6)
-    assert any('store became reachable"] [storeID=4]' in x for x in read_log(world, "ycsb", fault_at))
+    assert any('store became reachable"] [storeID=4]' in line for line in read_log(world, "ycsb", fault_at))
+
+    # A paused store is logged only after the 14s keepalive timeout.
     fault_at = world.now
     finish_call(world, world.calls.pause(world.find_container("tikv2")))
     world.advance(fault_at + 13.9)
-    assert not [x for x in read_log(world, "ycsb", fault_at) if "tikv2" in x]
+    assert not [line for line in read_log(world, "ycsb", fault_at) if "tikv2" in line]
     advance(world, 1.5)
-    text = [x for x in read_log(world, "ycsb", fault_at) if "tikv2" in x]
-    assert any("DeadlineExceeded" in x for x in text)
-    assert any("keepalive ping failed" in x for x in text)
+    log = [line for line in read_log(world, "ycsb", fault_at) if "tikv2" in line]
+    assert any("DeadlineExceeded" in line for line in log)
+    assert any("keepalive ping failed" in line for line in log)
 
 
 def test_paused_client_logs_nothing_and_then_resumes() -> None:
     """A missing line differs from one without new operations (docs/facts/tikv.md 5.4 row 50)."""
     world = simulate_world(seconds=30, target=1000)
     client = world.find_container("ycsb")
+
     finish_call(world, world.calls.pause(client))
     fault_at = world.now
     advance(world, 20)
     assert not read_log(world, "ycsb", fault_at + 0.1)
+
     finish_call(world, world.calls.unpause(client))
     advance(world, 1.5)
     assert read_log(world, "ycsb", fault_at + 19)
@@ -229,22 +275,26 @@ def test_a_restarted_client_counts_from_zero() -> None:
     """Without PD, the restarted client logs connection errors until PD returns."""
     world = simulate_world(seconds=30)
     finish_call(world, world.calls.stop(world.find_container("ycsb")))
-    text = read_log(world, "ycsb")
-    assert any(x.startswith("Got signal [terminated]") for x in text)
-    assert any(x.startswith("Run finished, takes 30.") for x in text)
+    log = read_log(world, "ycsb")
+    assert any(line.startswith("Got signal [terminated]") for line in log)
+    assert any(line.startswith("Run finished, takes 30.") for line in log)
     assert world.find_container("ycsb").exit_code == 0
+
+    # Start the client while PD is down.
     for name in world.pd.members:
         world.calls.kill(world.find_container(name))
     advance(world, 2)
     restarted = world.now
     finish_call(world, world.calls.start(world.find_container("ycsb")))
     advance(world, 5)
-    assert any("failed to get cluster id" in x for x in read_log(world, "ycsb", restarted))
+    assert any("failed to get cluster id" in line for line in read_log(world, "ycsb", restarted))
+
+    # Its timer starts when PD returns.
     for name in world.pd.members:
         world.calls.start(world.find_container(name))
     advance(world, 20)
-    totals = [x for x in read_log(world, "ycsb", restarted) if x.startswith("TOTAL")]
-    assert float(re.findall(r"Takes\(s\): ([\d.]+)", totals[-1])[0]) < 20
+    totals = [line for line in read_log(world, "ycsb", restarted) if line.startswith("TOTAL")]
+    assert float(_read_column(totals[-1], "Takes(s)")) < 20
 
 
 def test_cpu_quota_reduces_throughput_as_recorded() -> None:
@@ -252,6 +302,7 @@ def test_cpu_quota_reduces_throughput_as_recorded() -> None:
     world = simulate_world(seconds=30, target=None, noise=0.0, regions=1)
     before = measure_ops(world, start=10, end=30)
     store = world.find_container("tikv0")
+
     finish_call(world, world.calls.update(store, {"cpu_quota": 10_000, "cpu_period": 100_000}))
     advance(world, 30)
     during = measure_ops(world, start=world.now - 20, end=world.now)
@@ -259,6 +310,8 @@ def test_cpu_quota_reduces_throughput_as_recorded() -> None:
     assert during == pytest.approx(2850, rel=0.25)
     meters = world.usages[store.id].meters
     assert meters["throttled"].rate == pytest.approx(10, abs=0.1)
+
+    # Remove the quota.
     finish_call(world, world.calls.update(store, {"cpu_quota": -1}))
     advance(world, 10)
     assert measure_ops(world, start=world.now - 5, end=world.now) == pytest.approx(before, rel=0.05)
@@ -268,21 +321,23 @@ def test_cpu_quota_reduces_throughput_as_recorded() -> None:
 @pytest.mark.parametrize(
     ("rule", "min_ratio", "max_ratio"),
     [
-        (Rule("in", "drop", probability=0.3), 0.01, 0.06),  # docs/facts/tikv.md 4.4: -98 %
-        (Rule("out", "limit", rate=125_000), 0.2, 0.6),  # 1 Mbit/s: -50 %
-        (Rule("out", "delay", delay_s=0.01), 0.03, 0.2),
-        (Rule("in", "drop", probability=0.01), 0.3, 0.9),
+        pytest.param(Rule("in", "drop", probability=0.3), 0.01, 0.06, id="30% loss"),  # docs/facts/tikv.md 4.4: -98%
+        pytest.param(Rule("out", "limit", rate=125_000), 0.2, 0.6, id="1 Mbit/s"),  # measured: -50%
+        pytest.param(Rule("out", "delay", delay_s=0.01), 0.03, 0.2, id="10ms delay"),
+        pytest.param(Rule("in", "drop", probability=0.01), 0.3, 0.9, id="1% loss"),
     ],
 )
 def test_network_faults_reduce_throughput_as_measured(rule: Rule, min_ratio: float, max_ratio: float) -> None:
     """Packet loss, a bandwidth cap or latency is applied to the store with all leaders. It stays Up."""
     world = simulate_world(seconds=30, target=None, noise=0.0, regions=1)
     before = measure_ops(world, start=10, end=30)
+
     world.find_container("tikv0").netns.add(rule)
     advance(world, 20)
+
     assert min_ratio <= measure_ops(world, start=world.now - 10, end=world.now) / before <= max_ratio
     assert not world.raft.unhealthy
-    assert world.pd.stores.get_state_name(world.pd.stores.metas[TIKV0_STORE_ID]) == "Up"
+    assert get_store_state(world, TIKV0_STORE_ID) == "Up"
 
 
 def test_hot_region_concentrates_load_on_one_store() -> None:
@@ -291,9 +346,11 @@ def test_hot_region_concentrates_load_on_one_store() -> None:
     hot = next(r for r in world.raft.regions.values() if r.leader == TIKV1_STORE_ID)
     for region in world.raft.regions.values():
         region.weight = 0.9 if region is hot else 0.1 / 11
+
     world.routes._store_by_region.clear()  # makes the next refresh count all weights again
     world.routes.refresh()
     advance(world, 5)
+
     served = world.workload.served_ops
     assert served[TIKV1_STORE_ID] > 0.9 * sum(served.values())
 
@@ -303,22 +360,26 @@ def test_second_client_competes_for_capacity_until_stopped() -> None:
     world = simulate_world(seconds=30, noise=0.0)
     image = world.engine.find_image("pingcap/go-ycsb")
 
-    def start_guest(*arguments: str) -> object:
+    def start_second_client(*arguments: str) -> object:
         container = world.create_container("guest", image, {}, type(world.find_container("tikv0").limits)())
         container.command = ("run", "tikv", *arguments)
         finish_call(world, world.calls.start(container))
         return container
 
-    heavy_client = start_guest("-p", "threadcount=128")
+    heavy_client = start_second_client("-p", "threadcount=128")
     advance(world, 10)
     assert measure_ops(world, start=world.now - 5, end=world.now) < 1500
     assert read_p99(world) > 0
+
+    # Stopping it restores the first client's 3000 ops/s.
     finish_call(world, world.calls.stop(heavy_client))  # type: ignore[arg-type]
     assert heavy_client.exit_code == 0  # type: ignore[attr-defined]
     advance(world, 30)
     assert measure_ops(world, start=world.now - 3, end=world.now) == pytest.approx(3000, rel=0.05)
+
+    # A client with one key loads one store.
     world.engine.remove_container(heavy_client)  # type: ignore[arg-type]
-    start_guest("--threads", "8", "--target", "4000", "-p", "recordcount=1")
+    start_second_client("--threads", "8", "--target", "4000", "-p", "recordcount=1")
     advance(world, 5)
     served = world.workload.served_ops
     assert max(served.values()) > 3 * min(served.values())

@@ -19,7 +19,7 @@ DEADLINE_S = 15.0
 SAMPLES_FILE = Path(__file__).parent.parent / "records" / "pd-api-samples-v8.5.5.txt"
 
 
-def wait_until(ready: Callable[[], Any], what: str = "it", seconds: float = DEADLINE_S) -> Any:
+def wait_until(ready: Callable[[], Any], what: str = "the condition", seconds: float = DEADLINE_S) -> Any:
     """Poll `ready` until it returns a truthy value, and return that value. Raises AssertionError on timeout."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
@@ -27,7 +27,7 @@ def wait_until(ready: Callable[[], Any], what: str = "it", seconds: float = DEAD
         if found:
             return found
         time.sleep(0.01)
-    raise AssertionError(f"{what} did not come")
+    raise AssertionError(f"timed out waiting for {what}")
 
 
 def call_engine(sim: SimServer, verb: str, service: str, *arguments: Any) -> None:

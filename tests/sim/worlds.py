@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from typing import Any
 
@@ -66,10 +67,25 @@ def list_intervals(world: World, op: str = "TOTAL") -> list[tuple[float, int]]:
     return out
 
 
+def list_op_counts(world: World, since: float = -math.inf) -> list[int]:
+    """Return the operation count of each 1s interval that ends after the simulated time `since`."""
+    return [count for ended_at, count in list_intervals(world) if ended_at > since]
+
+
+def get_store_state(world: World, store_id: int) -> str:
+    """Return the state that PD reports for a store, such as `Up`."""
+    return world.pd.stores.get_state_name(world.pd.stores.metas[store_id])
+
+
+def get_store_states(world: World) -> set[str]:
+    """Return the distinct states that PD reports for all stores."""
+    return {get_store_state(world, store_id) for store_id in world.pd.stores.metas}
+
+
 def measure_ops(world: World, start: float, end: float) -> float:
     """Return the mean ops/s of the intervals that end between the simulated times `start` and `end`."""
     found = [n for t, n in list_intervals(world) if start < t <= end]
-    assert found, "no lines in that stretch"
+    assert found, f"go-ycsb logged no summary between {start} and {end}"
     return sum(found) / len(found)
 
 

@@ -56,8 +56,11 @@ def build_client(*command: str, pd: tuple[str, ...] = ("pd0:2379",)) -> LoadClie
 async def test_canary_is_written_read_and_removed() -> None:
     access = FakeClientAccess(build_client("-p", "tikv.pd=pd0:2379,pd1:2379", "-p", "tikv.type=txn"))
     canary = Canary()
+
     await canary.write(access)
-    assert (await canary.read(access))[0] is True  # `read` returns (intact, message).
+    intact, _ = await canary.read(access)
+    assert intact is True
+
     await canary.remove(access)
     assert access.stored == {}
     assert "-p tikv.pd=pd0:2379 -p tikv.type=txn" in access.commands[0]
@@ -67,6 +70,7 @@ async def test_lost_record_is_reported() -> None:
     access = FakeClientAccess(build_client())
     canary = Canary()
     await canary.write(access)
+
     access.lost = 2
     intact, reason = await canary.read(access)
     assert intact is False
@@ -100,10 +104,15 @@ async def test_corrupt_record_is_detected_and_can_be_rewritten() -> None:
     access = FakeClientAccess(build_client())
     canary = Canary("r1")
     await canary.write(access)
+
     await canary.overwrite_record(access)
-    assert (await canary.read(access))[0] is False
+    intact, _ = await canary.read(access)
+    assert intact is False
     assert await canary.count_records(access) == RECORD_COUNT
+
     await canary.write(access)
-    assert (await canary.read(access))[0] is True
+    intact, _ = await canary.read(access)
+    assert intact is True
+
     await canary.remove(access)
     assert await canary.count_records(access) == 0

@@ -20,9 +20,9 @@ SHELL_COMMAND = (
 
 
 def test_container_variables_are_expanded() -> None:
-    found = split_command(["/bin/sh", "-c", SHELL_COMMAND], {"NAME": "tikv7"})
-    assert list_advertised_addresses(found) == ("tikv7:20160", "tikv7:20180")
-    assert find_program_role("somebody/image", found) is Role.STORE
+    command = split_command(["/bin/sh", "-c", SHELL_COMMAND], {"NAME": "tikv7"})
+    assert list_advertised_addresses(command) == ("tikv7:20160", "tikv7:20180")
+    assert find_program_role("somebody/image", command) is Role.STORE
 
 
 def test_unexpanded_address_is_ignored() -> None:
@@ -66,8 +66,10 @@ def test_flags_are_read_with_and_without_an_equals_sign() -> None:
 def test_go_ycsb_properties_are_read() -> None:
     script = "go-ycsb load tikv $COMMON && exec go-ycsb run tikv -P workloads/workloada $COMMON -p threadcount=8"
     command = split_command(["sh", "-c", script], {"COMMON": "-p tikv.pd=pd0:2379,pd1:2379 -p tikv.type=raw"})
-    found = read_ycsb_properties(command)
-    assert (found["tikv.pd"], found["tikv.type"], found["threadcount"]) == ("pd0:2379,pd1:2379", "raw", "8")
+    properties = read_ycsb_properties(command)
+    assert properties["tikv.pd"] == "pd0:2379,pd1:2379"
+    assert properties["tikv.type"] == "raw"
+    assert properties["threadcount"] == "8"
 
 
 def test_malformed_command_lines_are_parsed_safely() -> None:

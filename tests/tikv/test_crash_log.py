@@ -92,13 +92,20 @@ def test_survived_error_is_no_crash(output: str) -> None:
     assert summarize(output) is None
 
 
-def test_crashes_of_earlier_processes_are_ignored() -> None:
-    for earlier in (
-        SNAPSHOT_PANIC + log_line("19:32:07", "INFO", '["Welcome to TiKV"]'),
-        GO_PANIC + "a later warning\n",
-    ):
-        assert find_final_crash(earlier.split("\n")) is None
-    assert find_final_crash((GO_PANIC.replace("nil map", "old") + GO_PANIC).split("\n")).summary == GO_WORDS
+@pytest.mark.parametrize(
+    "output",
+    [
+        pytest.param(SNAPSHOT_PANIC + log_line("19:32:07", "INFO", '["Welcome to TiKV"]'), id="restarted"),
+        pytest.param(GO_PANIC + "a later warning\n", id="output continues"),
+    ],
+)
+def test_crashes_of_earlier_processes_are_ignored(output: str) -> None:
+    assert find_final_crash(output.split("\n")) is None
+
+
+def test_last_of_two_go_panics_is_the_final_crash() -> None:
+    output = GO_PANIC.replace("nil map", "old") + GO_PANIC
+    assert find_final_crash(output.split("\n")).summary == GO_WORDS
 
 
 def test_the_excerpt_is_short_printable_and_without_secrets() -> None:
@@ -107,7 +114,9 @@ def test_the_excerpt_is_short_printable_and_without_secrets() -> None:
         + f"panic: \x1b[2Jtoken=hunter2 {'x' * 99_999}\n"
         + "\ta\n" * 999
     )
+
     crash = find_crash_log(output.split("\n"))
+
     text = "".join((crash.summary, *crash.excerpt))
     assert "hunter2" not in text
     assert text.isprintable()

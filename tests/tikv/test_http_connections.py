@@ -60,7 +60,11 @@ async def fetch(connections: HttpConnections, url: str) -> tuple[int, bytes]:
 
 async def test_request_sends_url_credentials_and_disables_compression(start_server: StartServer) -> None:
     connections = HttpConnections(NO_TLS)
-    assert await fetch(connections, f"http://me:p%40ss@{await start_server(COMPLETE_RESPONSE)}/") == (200, b"{}")
+    address = await start_server(COMPLETE_RESPONSE)
+
+    response = await fetch(connections, f"http://me:p%40ss@{address}/")
+
+    assert response == (200, b"{}")
     assert b"authorization: basic bwu6cebzcw==" in request_heads[0].lower()  # me:p@ss in Base64
     assert b"accept-encoding: identity" in request_heads[0].lower()
     await connections.close()
@@ -70,11 +74,13 @@ async def test_cancelled_requests_leak_no_connection(start_server: StartServer) 
     """A busy host cancels many requests with a deadline, more often than there are connections."""
     connections = HttpConnections(NO_TLS, at_once=1)
     url = f"http://{await start_server(COMPLETE_RESPONSE)}/"
+
     for _ in range(4):
         task = asyncio.create_task(fetch(connections, url))
         await asyncio.sleep(0)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+
     assert await fetch(connections, url) == (200, b"{}")
     await connections.close()
 
@@ -94,6 +100,7 @@ async def test_request_error_has_its_recorded_name(start_server: StartServer, re
     with pytest.raises(HttpError) as error:
         await fetch(connections, f"http://{await start_server(response)}/")
     assert error.value.name == name
+
     with pytest.raises(HttpError, match="Connection refused") as error:
         await fetch(connections, "http://127.0.0.1:1/")
     assert error.value.name == "ConnectError"

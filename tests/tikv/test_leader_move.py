@@ -16,9 +16,14 @@ REGION = SimpleNamespace(id=7, leader=0, peers={0: 10, 1: 11, 2: 12})  # `peers`
 @pytest.mark.parametrize("store", [3, 4, 5])
 def test_store_replaces_the_replica_in_its_own_zone(store: int) -> None:
     step = build_leader_step(REGION, store, LABELS)
-    assert (step["name"], step["from_store_id"], step["to_store_id"]) == ("transfer-peer", store - 3, store)
+    assert step["name"] == "transfer-peer"
+    assert step["from_store_id"] == store - 3
+    assert step["to_store_id"] == store
 
 
 def test_without_labels_a_follower_is_replaced() -> None:
     assert build_leader_step(REGION, store=3, labels={})["from_store_id"] == 1
+
+
+def test_store_with_a_replica_gets_a_leader_transfer() -> None:
     assert build_leader_step(REGION, store=2, labels={})["name"] == "transfer-leader"

@@ -30,14 +30,12 @@ def test_the_project_part_is_never_a_store() -> None:
     assert guess_role(extract_service_name("tikv-prometheus-1")) is Role.OTHER
 
 
-def test_role_is_guessed_from_the_service() -> None:
-    assert [guess_role(s) for s in ("pd0", "tikv9", "ycsb", "go-ycsb", "grafana")] == [
-        Role.PD,
-        Role.STORE,
-        Role.LOAD,
-        Role.LOAD,
-        Role.OTHER,
-    ]
+@pytest.mark.parametrize(
+    ("service", "role"),
+    [("pd0", Role.PD), ("tikv9", Role.STORE), ("ycsb", Role.LOAD), ("go-ycsb", Role.LOAD), ("grafana", Role.OTHER)],
+)
+def test_role_is_guessed_from_the_service(service: str, role: Role) -> None:
+    assert guess_role(service) is role
 
 
 def test_names_sort_in_natural_order() -> None:

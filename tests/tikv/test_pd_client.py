@@ -15,11 +15,11 @@ from .http_server import Handler, build_http_response, serve_handler
 CLOSED_PORT_URL = "http://127.0.0.1:9"
 
 
-def answer_always(answer: bytes | None) -> Handler:
+def answer_always(response: bytes | None) -> Handler:
     """Return a handler that always sends these bytes, or never responds if they are None."""
 
     async def answer_request(method: str, path: str) -> bytes | None:
-        return answer
+        return response
 
     return answer_request
 
@@ -41,9 +41,12 @@ def answer_always(answer: bytes | None) -> Handler:
 async def test_errors_are_returned_instead_of_raised(raw: bytes, status: int, body: object, error: str) -> None:
     async with serve_handler(answer_always(raw)) as url:
         client = PdClient(use_fixed_members({"pd0": url}))
-        answer = await client.request_member("pd0", url, "GET", "/x")
+        response = await client.request_member("pd0", url, "GET", "/x")
         await client.close()
-    assert (answer.status, answer.body, answer.error) == (status, body, error)
+
+    assert response.status == status
+    assert response.body == body
+    assert response.error == error
 
 
 async def test_timeout_and_refusal_are_distinguished() -> None:
@@ -51,6 +54,7 @@ async def test_timeout_and_refusal_are_distinguished() -> None:
         client = PdClient(use_fixed_members({"pd0": url}), deadline_s=0.2)
         assert (await client.request_member("pd0", url, "GET", "/x")).error == "ReadTimeout"
         await client.close()
+
     client = PdClient(use_fixed_members({}))
     assert (await client.request_member("pd0", CLOSED_PORT_URL, "GET", "/x")).error == "ConnectError"
     assert (await client.request_member("pd0", "http://a\x01b", "GET", "/x")).error == "InvalidURL"
@@ -63,10 +67,11 @@ async def test_count_is_read_from_a_list_of_any_length(regions: int, space: str)
     body = f'{{{space}"count": {regions},{space}"regions": ['.encode() + listed + b"]}"
     async with serve_handler(answer_always(build_http_response(200, body))) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
-        answer = await client.request_member("pd0", url, "GET", "/x", count_only=True)
+        response = await client.request_member("pd0", url, "GET", "/x", count_only=True)
         await client.close()
-    assert answer.ok
-    assert answer.body["count"] == regions
+
+    assert response.ok
+    assert response.body["count"] == regions
 
 
 async def test_oversized_response_is_rejected() -> None:
@@ -75,10 +80,11 @@ async def test_oversized_response_is_rejected() -> None:
 
     async with serve_handler(answer_oversized) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
-        answer = await client.request_member("pd0", url, "GET", "/x")
+        response = await client.request_member("pd0", url, "GET", "/x")
         await client.close()
-    assert answer.error == "BadAnswer"
-    assert "more than 8 MB" in answer.message
+
+    assert response.error == "BadAnswer"
+    assert "more than 8 MB" in response.message
 
 
 async def test_last_successful_member_is_tried_first() -> None:
@@ -99,21 +105,23 @@ async def test_last_successful_member_is_tried_first() -> None:
         assert (await client.request_any("GET", "/stores")).member == "pd1"
         assert (await client.request_any("GET", "/stores")).ok
         await client.close()
+
     assert requests == ["pd0", "pd1", "pd1"]
 
 
 async def test_client_error_is_not_retried_on_other_members() -> None:
     async with serve_handler(answer_always(build_http_response(404, b"no such store"))) as url:
         client = PdClient(use_fixed_members({"pd0": url, "pd1": CLOSED_PORT_URL}))
-        answer = await client.request_any("GET", "/store/9")
+        response = await client.request_any("GET", "/store/9")
         await client.close()
-    assert (answer.member, answer.status) == ("pd0", 404)
+    assert response.member == "pd0"
+    assert response.status == 404
 
 
 async def test_request_without_a_running_member_fails() -> None:
-    answer = await PdClient(use_fixed_members({})).request_any("GET", "/stores")
-    assert not answer.ok
-    assert "no running PD member" in answer.failure
+    response = await PdClient(use_fixed_members({})).request_any("GET", "/stores")
+    assert not response.ok
+    assert "no running PD member" in response.failure
 
 
 async def test_proxy_environment_variables_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -140,6 +148,8 @@ async def test_members_are_discovered_by_reported_id() -> None:
 
 @pytest.mark.parametrize("is_reachable", [True, False])
 async def test_discovery_handles_proxy_and_unreachable_url(is_reachable: bool) -> None:
+    """Members are used at their own URLs if those respond. Otherwise, the proxy stands in for the leader, pd2."""
+
     async def answer_ping(method: str, path: str) -> bytes:
         return build_http_response(200, b"")
 
@@ -153,10 +163,11 @@ async def test_discovery_handles_proxy_and_unreachable_url(is_reachable: bool) -
 
         async with serve_handler(forward_only_pd_api) as proxy:
             client = PdClient(use_fixed_members({}))
-            found = await discover_members(client, [proxy, "http://127.0.0.1:7"])
+            discovered = await discover_members(client, [proxy, "http://127.0.0.1:7"])
             await client.close()
+
     reachable = {"pd1": member_url, "pd2": member_url} if is_reachable else {"pd2": proxy}
-    assert found == reachable | {"127.0.0.1:7": "http://127.0.0.1:7"}
+    assert discovered == reachable | {"127.0.0.1:7": "http://127.0.0.1:7"}
 
 
 async def test_discovery_retries_and_matches_dead_member_by_localhost() -> None:
@@ -171,6 +182,7 @@ async def test_discovery_retries_and_matches_dead_member_by_localhost() -> None:
 
     async with serve_handler(answer_late_once) as url:
         client = PdClient(use_fixed_members({}), deadline_s=1.0)
-        found = await discover_members(client, [url, "http://localhost:9"])
+        discovered = await discover_members(client, [url, "http://localhost:9"])
         await client.close()
-    assert found == {"b": url, "pd-a": "http://localhost:9"}
+
+    assert discovered == {"b": url, "pd-a": "http://localhost:9"}

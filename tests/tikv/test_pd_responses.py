@@ -26,23 +26,34 @@ def read_sample(request: str) -> Any:
 
 def test_stores_are_reduced() -> None:
     (row,) = pd.reduce_stores({"count": 1, "stores": [read_sample("GET /pd/api/v1/store/1")]})
-    assert (row["id"], row["addr"], row["state"]) == (1, "127.0.0.1:21161", "Up")
-    assert (row["last_heartbeat"], row["leaders"], row["regions"]) == (1795176846871033098, 4, 12)
+    assert row["id"] == 1
+    assert row["addr"] == "127.0.0.1:21161"
+    assert row["state"] == "Up"
+    assert row["last_heartbeat"] == 1795176846871033098
+    assert row["leaders"] == 4
+    assert row["regions"] == 12
 
 
 def test_omitted_counts_default_to_zero() -> None:
     body = {"stores": [{"store": {"id": 1, "address": "a:1", "state_name": "Up"}, "status": {}}]}
     (row,) = pd.reduce_stores(body)
-    assert (row["leaders"], row["regions"]) == (0, 0)
+    assert row["leaders"] == 0
+    assert row["regions"] == 0
 
 
-def test_members_health_and_leader_are_reduced() -> None:
+def test_members_are_reduced() -> None:
     members = pd.reduce_members(read_sample("GET /pd/api/v1/members"))
     urls = members.pop("members")
     assert members == {"leader": "pd3", "etcd_leader": "pd3", "n": 3}
     assert set(urls) == {"pd1", "pd2", "pd3"}
-    assert all(u.startswith("http://127.0.0.1:") for u in urls.values())
+    assert all(url.startswith("http://127.0.0.1:") for url in urls.values())
+
+
+def test_health_is_reduced() -> None:
     assert pd.reduce_health(read_sample("GET /pd/api/v1/health")) == {"pd1": True, "pd2": True, "pd3": True}
+
+
+def test_leader_is_reduced() -> None:
     assert pd.reduce_leader(read_sample("GET /pd/api/v1/leader")) == {"name": "pd3"}
 
 
@@ -89,10 +100,16 @@ def test_unexpected_shape_is_rejected(reduce: Any, body: Any) -> None:
 
 def test_a_replica_counts_only_while_it_keeps_up() -> None:
     peers = [{"id": n, "store_id": n} for n in (1, 2, 3)] + [{"id": 9, "store_id": 9, "is_learner": True}]
-    region = {"id": 7, "peers": peers, "down_peers": [{"peer": peers[0], "down_seconds": 700}], "pending_peers": []}
-    behind = {"id": 8, "peers": peers, "pending_peers": [peers[2]]}
-    regions = parse_region_voters({"count": 2, "regions": [region, behind]}, {1: "a", 2: "b", 3: "c"})
-    assert {r.id: r.voters - r.lagging for r in regions} == {7: {"b", "c"}, 8: {"a", "b"}}
+    a_is_down = {"id": 7, "peers": peers, "down_peers": [{"peer": peers[0], "down_seconds": 700}], "pending_peers": []}
+    c_is_pending = {"id": 8, "peers": peers, "pending_peers": [peers[2]]}
+    store_names = {1: "a", 2: "b", 3: "c"}
+
+    regions = parse_region_voters({"count": 2, "regions": [a_is_down, c_is_pending]}, store_names)
+
+    assert {region.id: region.voters - region.lagging for region in regions} == {7: {"b", "c"}, 8: {"a", "b"}}
+
+
+def test_null_region_list_has_no_voters() -> None:
     assert parse_region_voters({"count": 0, "regions": None}, {}) == []
 
 
@@ -102,6 +119,9 @@ def test_temporary_limits_are_read_from_etcd() -> None:
     kvs = [{"key": b64encode(k.encode()).decode(), "value": b64encode(v.encode()).decode()} for k, v in rows]
     assert pd.reduce_temporary_limits({"kvs": kvs}) == {"leader-schedule-limit": 0.0}
     assert pd.reduce_temporary_limits({"header": {}}) == {}
+
+
+def test_temporary_limits_query_covers_the_ttl_prefix() -> None:
     query = {name: b64decode(text) for name, text in pd.build_temporary_limits_query().items()}
     assert query == {"key": b"/config/ttl/", "range_end": b"/config/ttl0"}
 

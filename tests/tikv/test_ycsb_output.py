@@ -32,10 +32,10 @@ def format_plain(cells: list[str]) -> str:
 
 
 def format_table(blocks: list[list[str]]) -> list[str]:
-    edge = "+-----------+----------+-------+"
-    return [edge, "| " + " | ".join(h.upper() for h in COLUMN_NAMES.split()) + " |", edge] + [
-        "| " + " | ".join(f"{c:>8}" for c in cells) + " |" for cells in blocks
-    ] + [edge]  # fmt: skip
+    border = "+-----------+----------+-------+"
+    header = "| " + " | ".join(COLUMN_NAMES.upper().split()) + " |"
+    rows = ["| " + " | ".join(f"{cell:>8}" for cell in cells) + " |" for cells in blocks]
+    return [border, header, border, *rows, border]
 
 
 def format_json(blocks: list[list[str]]) -> str:
@@ -81,8 +81,8 @@ def test_timestamps_and_line_ends_are_stripped() -> None:
 
 
 def test_table_rows_are_parsed() -> None:
-    lines = format_table([build_cells("READ", 10, 100), build_cells("UPDATE", 10, 200)])
-    assert [parse_rows(x) for x in lines if not is_decoration(x)] == [
+    lines = format_table([build_cells("READ", takes_s=10, count=100), build_cells("UPDATE", takes_s=10, count=200)])
+    assert [parse_rows(line) for line in lines if not is_decoration(line)] == [
         (SummaryRow("READ", takes_s=10.0, count=100, avg_us=500, p99_us=2000),),
         (SummaryRow("UPDATE", takes_s=10.0, count=200, avg_us=500, p99_us=2000),),
     ]
@@ -96,7 +96,7 @@ def fold_summaries(summaries: list[list[list[str]]], style: str) -> Cluster:
         if style == "json":
             lines.append((t, format_json(block)))
         elif style == "table":
-            lines += [(t, x) for x in format_table(block)]
+            lines += [(t, line) for line in format_table(block)]
         else:
             lines += [(t, format_plain(cells)) for cells in block]
     return fold_all(Observation(t, YCSB, "line", text) for t, text in lines)
@@ -106,9 +106,9 @@ def build_summaries(has_total: bool) -> list[list[list[str]]]:
     """Build four summaries with the cumulative counts 200, 400, 400 and 700."""
     summaries = []
     for n, (reads, updates) in enumerate([(100, 100), (220, 180), (220, 180), (400, 300)], 1):
-        block = [build_cells("READ", 10 * n, reads), build_cells("UPDATE", 10 * n, updates)]
+        block = [build_cells("READ", takes_s=10 * n, count=reads), build_cells("UPDATE", takes_s=10 * n, count=updates)]
         if has_total:
-            block.insert(1, build_cells("TOTAL", 10 * n, reads + updates))
+            block.insert(1, build_cells("TOTAL", takes_s=10 * n, count=reads + updates))
         summaries.append(block)
     return summaries
 
@@ -117,14 +117,24 @@ def build_summaries(has_total: bool) -> list[list[list[str]]]:
 @pytest.mark.parametrize("has_total", [True, False])
 def test_every_output_style_gives_the_same_intervals(style: str, has_total: bool) -> None:
     load = fold_summaries(build_summaries(has_total), style).workload
-    assert [(i.count, i.seconds) for i in load.intervals] == [(200, 10.0), (0, 10.0), (300, 10.0)]
+    assert [interval.count for interval in load.intervals] == [200, 0, 300]
+    assert {interval.seconds for interval in load.intervals} == {10.0}
     assert load.counters.count == 700
-    assert (load.malformed, load.not_understood) == (0, 0)
+    assert load.malformed == 0
+    assert load.not_understood == 0
 
 
 def test_failed_operations_are_excluded_from_total() -> None:
-    block = [build_cells("READ", 10, 100), build_cells("READ_ERROR", 10, 7), build_cells("UPDATE", 10, 50)]
-    later = [build_cells("READ", 20, 160), build_cells("READ_ERROR", 20, 10), build_cells("UPDATE", 20, 90)]
+    block = [
+        build_cells("READ", takes_s=10, count=100),
+        build_cells("READ_ERROR", takes_s=10, count=7),
+        build_cells("UPDATE", takes_s=10, count=50),
+    ]
+    later = [
+        build_cells("READ", takes_s=20, count=160),
+        build_cells("READ_ERROR", takes_s=20, count=10),
+        build_cells("UPDATE", takes_s=20, count=90),
+    ]
     (interval,) = fold_summaries([block, later], "json").workload.intervals
     assert (interval.count, interval.errors) == (100, 3)  # 60 more reads, 40 more updates and 3 more errors
 
@@ -132,9 +142,6 @@ def test_failed_operations_are_excluded_from_total() -> None:
 def test_unparsed_lines_are_counted_until_next_summary() -> None:
     noise = [Observation(float(n), YCSB, "line", f"op {n} done in {n} ms") for n in range(30)]
     assert fold_all(noise).workload.not_understood == 30
-    assert (
-        fold_all(
-            [*noise, *(Observation(40.0, YCSB, "line", format_plain(build_cells("TOTAL", 10, 5))),)]
-        ).workload.not_understood
-        == 0
-    )
+
+    summary = Observation(40.0, YCSB, "line", format_plain(build_cells("TOTAL", takes_s=10, count=5)))
+    assert fold_all([*noise, summary]).workload.not_understood == 0

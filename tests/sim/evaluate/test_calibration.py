@@ -23,9 +23,9 @@ def build_answers(true_curve: Platt, n: int = 4000) -> list[EvaluatedAnswer]:
     "true_curve", [Platt(slope=1.0, intercept=0.0), Platt(slope=0.5, intercept=0.0), Platt(slope=1.7, intercept=-1.2)]
 )
 def test_fit_recovers_slope_and_intercept(true_curve: Platt) -> None:
-    found = fit_line(build_answers(true_curve))
-    assert found.slope == pytest.approx(true_curve.slope, abs=0.15)
-    assert found.intercept == pytest.approx(true_curve.intercept, abs=0.15)
+    fitted = fit_line(build_answers(true_curve))
+    assert fitted.slope == pytest.approx(true_curve.slope, abs=0.15)
+    assert fitted.intercept == pytest.approx(true_curve.intercept, abs=0.15)
 
 
 @pytest.mark.thorough

@@ -33,7 +33,7 @@ def build_flight(case: EvalCase, *incidents: FlightIncident, target: str = "tikv
 
 
 def build_incident(
-    opened: float, fault: str, component: str, confidence: float, severity: str = "critical"
+    fault: str, component: str, *, opened: float, confidence: float = 0.9, severity: str = "critical"
 ) -> FlightIncident:
     """Build an incident that opens `opened` seconds after the injection."""
     return FlightIncident(opened, opened - 0.1, None, {"probe": opened}, severity, ((fault, component, confidence),))
@@ -42,45 +42,63 @@ def build_incident(
 def test_at_least_two_fifths_of_the_cases_are_controls() -> None:
     for quick in (False, True):
         cases = build_suite(ALL_SCENARIOS.values(), [1, 2, 3], quick=quick)
-        assert sum(c.control for c in cases) >= 0.4 * len(cases)
-        assert len({(c.name, c.seed, c.severity, c.load) for c in cases}) == len(cases)
+        assert sum(case.control for case in cases) >= 0.4 * len(cases)
+        assert len({(case.name, case.seed, case.severity, case.load) for case in cases}) == len(cases)
 
 
 def test_uncheckable_scenarios_are_never_run() -> None:
-    uncheckable = {s.id for s in ALL_SCENARIOS.values() if s.not_checkable}
-    assert not uncheckable & {c.name for c in build_suite(ALL_SCENARIOS.values(), [1])}
+    uncheckable = {scenario.id for scenario in ALL_SCENARIOS.values() if scenario.not_checkable}
+    assert not uncheckable & {case.name for case in build_suite(ALL_SCENARIOS.values(), [1])}
 
 
-def test_score_distinguishes_right_wrong_missed_and_early() -> None:
-    right = score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv1", 0.9)), "data-plane")
-    assert (right.right, right.detected, right.false_alarms) == (True, 0.2, 0)
-    elsewhere = score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv2", 0.9)), "data-plane")
-    assert (elsewhere.fault_top1, elsewhere.component_top1) == (True, False)
-    missed = score_flight(build_flight(CRASH_CASE), "data-plane")
-    assert missed.detected is None
-    early = score_flight(build_flight(CRASH_CASE, build_incident(-8.0, "kill", "tikv1", 0.9)), "data-plane")
-    assert (early.detected, early.false_alarms) == (None, 1)
+def test_correct_diagnosis_is_scored_as_right() -> None:
+    incident = build_incident("kill", "tikv1", opened=0.2)
+    score = score_flight(build_flight(CRASH_CASE, incident), "data-plane")
+    assert score.right
+    assert score.detected == 0.2
+    assert score.false_alarms == 0
 
 
-def test_info_incident_for_planned_operation_is_not_false_alarm() -> None:
+def test_wrong_component_still_scores_the_fault_type() -> None:
+    incident = build_incident("kill", "tikv2", opened=0.2)
+    score = score_flight(build_flight(CRASH_CASE, incident), "data-plane")
+    assert score.fault_top1 is True
+    assert score.component_top1 is False
+
+
+def test_fault_without_incident_is_missed() -> None:
+    score = score_flight(build_flight(CRASH_CASE), "data-plane")
+    assert score.detected is None
+
+
+def test_incident_before_the_injection_is_a_false_alarm() -> None:
+    incident = build_incident("kill", "tikv1", opened=-8.0)
+    score = score_flight(build_flight(CRASH_CASE, incident), "data-plane")
+    assert score.detected is None
+    assert score.false_alarms == 1
+
+
+@pytest.mark.parametrize(
+    ("fault", "severity", "false_alarms"), [("leader-transfer", "info", 0), ("kill", "critical", 1)]
+)
+def test_info_incident_for_planned_operation_is_not_false_alarm(fault: str, severity: str, false_alarms: int) -> None:
     case = build_case(ALL_SCENARIOS["pd-leader-moved"], severity="full", load="target", seed=3)
-    reported = build_incident(1.0, "leader-transfer", "pd0", 0.9, "info")
-    assert score_flight(build_flight(case, reported, target="pd0"), "data-plane").false_alarms == 0
-    alarmed = build_incident(1.0, "kill", "pd0", 0.9)
-    assert score_flight(build_flight(case, alarmed, target="pd0"), "data-plane").false_alarms == 1
+    incident = build_incident(fault, "pd0", opened=1.0, severity=severity)
+    score = score_flight(build_flight(case, incident, target="pd0"), "data-plane")
+    assert score.false_alarms == false_alarms
 
 
 def test_missed_fault_has_infinite_detection_time_and_sums_are_right() -> None:
-    rows = [
-        score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv1", 0.8)), "data-plane"),
-        score_flight(build_flight(CRASH_CASE), "data-plane"),
-        score_flight(
-            build_flight(build_control(number=0, seed=1), build_incident(5.0, "kill", "tikv1", 0.7), target=""),
-            "data-plane",
-        ),
-    ]
+    detected = build_flight(CRASH_CASE, build_incident("kill", "tikv1", opened=0.2, confidence=0.8))
+    missed = build_flight(CRASH_CASE)
+    control = build_control(number=0, seed=1)
+    false_alarm = build_flight(control, build_incident("kill", "tikv1", opened=5.0, confidence=0.7), target="")
+    rows = [score_flight(flight, "data-plane") for flight in (detected, missed, false_alarm)]
+
     summary = summarize_flights(rows)
-    assert (summary["recall"], summary["precision"]) == (0.5, 0.5)
+
+    assert summary["recall"] == 0.5
+    assert summary["precision"] == 0.5
     assert summary["time_to_detect_s"]["crash"] == {"n": 2, "median": None, "p95": None, "missed": 1}
     assert summary["brier"] == pytest.approx(0.04)  # (1 - 0.8) ** 2
     assert summary["false_alarms_in_controls"] == 1
@@ -88,10 +106,11 @@ def test_missed_fault_has_infinite_detection_time_and_sums_are_right() -> None:
 
 @given(st.integers(0, 40), st.integers(1, 40))
 def test_wilson_interval_contains_observed_proportion(successes: int, failures: int) -> None:
-    n = successes + failures
-    found = calculate_wilson_interval(successes, n)
-    assert found is not None
-    assert found[0] <= successes / n <= found[1]
+    trials = successes + failures
+    interval = calculate_wilson_interval(successes, trials)
+    assert interval is not None
+    low, high = interval
+    assert low <= successes / trials <= high
 
 
 @given(st.integers(0, 60))
@@ -105,8 +124,11 @@ def test_poisson_bound_of_zero_events_is_three() -> None:
 
 @pytest.mark.thorough
 def test_flight_is_deterministic() -> None:
-    one, two = run_flight(CRASH_CASE), run_flight(CRASH_CASE)
-    assert (one.results_by_mode, one.baselines, one.target) == (two.results_by_mode, two.baselines, two.target)
+    first = run_flight(CRASH_CASE)
+    second = run_flight(CRASH_CASE)
+    assert first.results_by_mode == second.results_by_mode
+    assert first.baselines == second.baselines
+    assert first.target == second.target
 
 
 @pytest.mark.thorough
@@ -141,11 +163,13 @@ def test_report_is_rendered_and_thresholds_are_checked() -> None:
         build_control(number=1, seed=1),
     ]
     result = harness.build_result(harness.run_flights(cases, processes=1), seeds=[1])
-    json.dumps(result)
+
+    json.dumps(result)  # must be serializable
     page = eval_report.render_markdown(result)
     assert "## data-plane" in page
     assert "chance" in page
     assert eval_report.list_violations(result) == []
+
     result["modes"]["data-plane"]["both_top1"] = 0.1
     assert eval_report.list_violations(result) == ["data-plane: both_top1 is 0.10, below 0.96"]
 
@@ -172,6 +196,6 @@ def test_bad_argument_is_a_one_line_error(
     arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["eval", *arguments]) == ExitCode.USAGE
-    shown = capsys.readouterr().err
-    assert message in shown
-    assert shown.count("\n") == 1
+    stderr = capsys.readouterr().err
+    assert message in stderr
+    assert stderr.count("\n") == 1

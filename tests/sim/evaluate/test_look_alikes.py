@@ -34,7 +34,9 @@ def test_look_alike_gets_expected_diagnosis(fault: FaultType) -> None:
     flight = simulate_fault(fault)
     for mode in MODES:
         scored = score_flight(flight, mode)
-        assert (scored.right, scored.live_right, scored.false_alarms) == (True, True, 0)
+        assert scored.right is True
+        assert scored.live_right is True
+        assert scored.false_alarms == 0
         assert scored.said == (SAME_AS[fault].word if fault in SAME_AS else fault)  # `said` is the diagnosis.
 
 

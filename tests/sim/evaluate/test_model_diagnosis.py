@@ -37,12 +37,15 @@ async def test_model_diagnoses_only_flights_with_incidents(monkeypatch: pytest.M
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     crash = run_flight(build_case(load_scenarios()["store-crash"], severity="full", load="target", seed=21))
     fault_free = run_flight(build_control(number=0, seed=21))
+
     with SimServer(warmup=1.0) as server:
         settings = ModelSettings(base_url=server.addresses.anthropic)
         diagnosed, usage = await model_diagnosis.diagnose_flights(
             [crash, fault_free], settings, FAULTS, lambda line: None
         )
-    assert (usage.requests, usage.failures) == (1, 0)
+
+    assert usage.requests == 1
+    assert usage.failures == 0
     assert usage.tokens_in > 0
     reported = score_flight(diagnosed[0], model_diagnosis.MODEL_MODE)
     assert reported.component_top1
@@ -55,7 +58,9 @@ async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pyt
     crash = run_flight(build_case(load_scenarios()["store-crash"], severity="full", load="target", seed=21))
     messages: list[str] = []
     settings = ModelSettings(base_url="http://127.0.0.1:9", whole_s=5.0)
+
     diagnosed, usage = await model_diagnosis.diagnose_flights([crash], settings, FAULTS, messages.append)
+
     assert usage.failures == 1
     assert len(messages) == 1
     assert score_flight(diagnosed[0], model_diagnosis.MODEL_MODE).said == "unknown"

@@ -75,15 +75,20 @@ async def test_simulated_observer_matches_real_sources(tmp_path: Path, fault: st
             has_metrics = all(s.metrics and cluster.instances[n].stats for n, s in cluster.stores.items())
             return cluster.t > MIN_OBSERVED_S and has_metrics and "rules" in cluster.config
 
+        def both_see_the_fault() -> bool:
+            simulated_reach, _ = evaluate(simulated)
+            real_reach = session.view().cluster.get_port_probe(TARGET).reach
+            return simulated_reach is reach and real_reach is reach
+
         try:
             await session.start()
             await wait_until(lambda: has_all_sources(session.view().cluster))
+
             sim.call(lambda world: ACT_BY_NAME[fault](world, [world.find_container(TARGET)], FULL_SEVERITY))
-            await wait_until(
-                lambda: evaluate(simulated)[0] is session.view().cluster.get_port_probe(TARGET).reach is reach
-            )
+            await wait_until(both_see_the_fault)
         finally:
             await session.close("over")
+
     real = list(read_record(session.resources.recording.path).observations)
     assert list_shapes(simulated) == list_shapes(real)
     assert evaluate(simulated) == evaluate(real) == (reach, {fault})

@@ -42,9 +42,12 @@ def score_incidents(
     *incidents: dict[str, Any], must: ExpectedFault = EXPECTED_KILL, may: tuple[ExpectedFault, ...] = ()
 ) -> float:
     """Return a score from 0 to 1. The fault `must` has to be reported, and those in `may` are tolerated."""
-    return float(
-        summarize_records([score_record("one", RECORDING_S, RecordExpectation((must,), may), incidents)])["score"]
-    )
+    return score_against(RecordExpectation((must,), may), *incidents)
+
+
+def score_against(expectation: RecordExpectation, *incidents: dict[str, Any]) -> float:
+    scored = score_record("one", RECORDING_S, expectation, incidents)
+    return float(summarize_records([scored])["score"])
 
 
 def test_points_are_won_for_component_and_kind() -> None:
@@ -52,7 +55,7 @@ def test_points_are_won_for_component_and_kind() -> None:
     assert score_incidents(build_incident("kill", "tikv1")) == 1.0
     assert score_incidents(build_incident("stop", "tikv1", alternatives=("kill",))) == 0.8
     assert score_incidents(build_incident("stop", "tikv1")) == 0.4
-    assert score_incidents(build_incident("kill", "tikv2")) == 0.0, "the wrong place is a false incident too"
+    assert score_incidents(build_incident("kill", "tikv2")) == 0.0  # A wrong component is also a false incident.
     assert score_incidents() == 0.0
 
 
@@ -61,22 +64,18 @@ def test_false_incident_costs_by_its_confidence() -> None:
     assert score_incidents(correct, build_incident("pause", "pd0", began=50.0)) == 0.0
     assert score_incidents(correct, build_incident("pause", "pd0", began=50.0, confidence=0.5)) == 0.5
     assert score_incidents(correct, build_incident("pause", "pd0", began=50.0, severity="info")) == 1.0
-    assert (
-        score_incidents(
-            correct, build_incident("pause", "pd0", began=50.0), may=(ExpectedFault((), "pd0", began=45.0, until=55.0),)
-        )
-        == 1.0
-    )
+
+
+def test_tolerated_incident_costs_nothing() -> None:
+    tolerated = ExpectedFault((), "pd0", began=45.0, until=55.0)
+    incidents = [build_incident("kill", "tikv1"), build_incident("pause", "pd0", began=50.0)]
+    assert score_incidents(*incidents, may=(tolerated,)) == 1.0
 
 
 def test_fault_free_recording_scores_only_without_incidents() -> None:
-    assert summarize_records([score_record("steady", RECORDING_S, RecordExpectation(), [])])["score"] == 1.0
-    assert (
-        summarize_records(
-            [score_record("steady", RECORDING_S, RecordExpectation(), [build_incident("kill", "tikv1")])]
-        )["score"]
-        == 0.0
-    )
+    no_faults = RecordExpectation()
+    assert score_against(no_faults) == 1.0
+    assert score_against(no_faults, build_incident("kill", "tikv1")) == 0.0
 
 
 @pytest.mark.parametrize(
@@ -98,35 +97,35 @@ def test_invalid_expectation_is_one_line_error_with_file_name(tmp_path: Path, te
 
 
 def test_incident_matches_at_most_one_fault() -> None:
-    twice = RecordExpectation((EXPECTED_KILL, ExpectedFault(("kill",), "tikv1", began=10.2, until=60.0)))
-    assert (
-        summarize_records([score_record("one", RECORDING_S, twice, [build_incident("kill", "tikv1")])])["score"] == 0.5
-    )
+    two_kills = RecordExpectation((EXPECTED_KILL, ExpectedFault(("kill",), "tikv1", began=10.2, until=60.0)))
+    assert score_against(two_kills, build_incident("kill", "tikv1")) == 0.5
 
 
-@pytest.mark.parametrize("word", ["rolling-restart", "planned"])
-def test_rolling_restart_is_matched_by_last_incident(word: str) -> None:
-    rolling = ExpectedFault((word,), "tikv0,tikv1", began=10.0, until=40.0)
+@pytest.mark.parametrize("fault", ["rolling-restart", "planned"])
+def test_rolling_restart_is_matched_by_last_incident(fault: str) -> None:
+    rolling = ExpectedFault((fault,), "tikv0,tikv1", began=10.0, until=40.0)
     first = build_incident("restart", "tikv0")
-    assert (
-        score_incidents(first, build_incident("restart", "tikv1", began=30.0, restarted_before=["tikv0"]), must=rolling)
-        == 1
-    )
-    assert score_incidents(first, build_incident("restart", "tikv1", began=30.0), must=rolling) < 1
+    linked = build_incident("restart", "tikv1", began=30.0, restarted_before=["tikv0"])
+    unlinked = build_incident("restart", "tikv1", began=30.0)
+
+    assert score_incidents(first, linked, must=rolling) == 1
+    assert score_incidents(first, unlinked, must=rolling) < 1
 
 
 def test_score_lists_excluded_faults() -> None:
     injections = [
-        RecordedInjection(*fields)
-        for fields in (("kill", "tikv1", 10, 30), ("cpu-stress", "tikv0", 50, 70), ("loss", "pd0", 90))
+        RecordedInjection("kill", "tikv1", 10, 30),  # from 10s to 30s
+        RecordedInjection("cpu-stress", "tikv0", 50, 70),  # usually invisible
+        RecordedInjection("loss", "pd0", 90),  # never reverted
     ]
+    duration_s = 99.0
 
     def count_left_out(table: RecordExpectation | None) -> dict[str, int]:
-        return summarize_records([score_record("one", 99.0, build_expectation(table, injections, 99.0), [])])[
-            "left_out"
-        ]
+        expectation = build_expectation(table, injections, duration_s)
+        return summarize_records([score_record("one", duration_s, expectation, [])])["left_out"]
 
     assert count_left_out(None) == {"usually invisible": 1}
+
     table = RecordExpectation((EXPECTED_KILL,), (ExpectedFault(("loss",), "pd0", began=90, until=99, why="too late"),))
     assert count_left_out(table) == {"too late": 1, "injected, and not in expected.toml": 1}
 
@@ -157,8 +156,10 @@ LONG_RECORDS = [name for name in RECORD_NAMES if name.startswith("live_session")
 def test_record_is_diagnosed_correctly(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """No observable fault is missed, no false incident is raised, and every exclusion has a reason."""
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
+
     reported = json.loads(capsys.readouterr().out)
     assert [reported[mode]["false"] for mode in reported] == [0, 0], reported
-    lost = tuple(sum(1 - mark["points"] for mark in reported[mode]["records"][0]["marks"]) for mode in reported)
+    marks_by_mode = [summary["records"][0]["marks"] for summary in reported.values()]
+    lost = tuple(sum(1 - mark["points"] for mark in marks) for marks in marks_by_mode)
     assert lost == pytest.approx(LOST_POINTS.get(name, (0, 0))), reported
     assert not any("expected.toml" in why for why in reported["host-aware"]["left_out"])

@@ -21,7 +21,8 @@ MEMBERS = ("pd0", "pd1", "pd2")
 def test_explicit_faults_are_diagnosed_without_false_incidents(seed: int) -> None:
     result = run_sequence(seed)
     assert result.correct[FaultClass.EXPLICIT] == result.injected[FaultClass.EXPLICIT], result.mistakes
-    assert (result.unexplained_count, result.revised_count) == (0, 0), result.mistakes
+    assert result.unexplained_count == 0, result.mistakes
+    assert result.revised_count == 0, result.mistakes
 
 
 def test_plans_cover_short_gaps_overlaps_repeats_and_crashes() -> None:

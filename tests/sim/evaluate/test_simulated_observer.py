@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from itertools import pairwise
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -16,89 +16,104 @@ from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
 
-def observe_world(
-    seconds: float, style: Style = "session", **spec: Any
-) -> tuple[World, SimObserver, list[Observation]]:
+class ObservedWorld(NamedTuple):
+    world: World
+    observer: SimObserver
+    observations: list[Observation]
+
+
+def observe_world(seconds: float, style: Style = "session", **spec: Any) -> ObservedWorld:
     world = World(ClusterSpec(**spec))
     world.advance(20)
     observations: list[Observation] = []
     observer = SimObserver(world, observations.append, style=style)
     world.advance(world.now + seconds)
-    return world, observer, observations
+    return ObservedWorld(world, observer, observations)
 
 
 def count_kinds(observations: list[Observation]) -> Counter[str]:
-    return Counter(o.kind.split("/")[0] for o in observations)
+    return Counter(obs.kind.split("/")[0] for obs in observations)
 
 
 def test_observations_are_emitted_at_source_poll_rates() -> None:
-    _, _, observations = observe_world(seconds=20)
+    observations = observe_world(seconds=20).observations
+
+    times = [obs.t for obs in observations if (obs.src, obs.kind) == ("tikv0", "status")]
+    gaps_s = [round(later - earlier, 2) for earlier, later in pairwise(times)]
+    assert gaps_s[0] == 0.25
+    assert gaps_s[-1] == 1.0  # In a healthy cluster, probes alternate between the published port and the address.
+
     count = count_kinds(observations)
-    times = [o.t for o in observations if (o.src, o.kind) == ("tikv0", "status")]
-    gaps_s = [round(b - a, 2) for a, b in pairwise(times)]
-    assert (gaps_s[0], gaps_s[-1]) == (0.25, 1.0)  # in a healthy cluster the port and the address are asked in turns
     assert abs(count["ping"] - count["status"]) <= 6
     assert 7 * 3 <= count["stores"] <= 9 * 3  # 3 PD members, polled every 2s at first and later every 4s
-    assert {"leader", "etcd", "members", "health", "check", "regions", "operators", "schedulers", "config"} <= set(
-        count
-    )
+    pd_kinds = {"leader", "etcd", "members", "health", "check", "regions", "operators", "schedulers", "config"}
+    assert pd_kinds <= set(count)
     assert {"metrics", "containers", "stats", "line", "tick", "source"} <= set(count)
 
 
 def test_observations_are_ordered_and_build_cluster_state() -> None:
-    _, _, observations = observe_world(seconds=12)
-    assert all(a.t <= b.t for a, b in pairwise(observations))
+    observations = observe_world(seconds=12).observations
+    assert all(earlier.t <= later.t for earlier, later in pairwise(observations))
+
     cluster = fold_all(observations)
     assert set(cluster.stores) == {"tikv0", "tikv1", "tikv2"}
     assert cluster.leader in cluster.members
-    assert all(s.pd is not None and s.pd.state == "Up" and s.metrics is not None for s in cluster.stores.values())
+    for store in cluster.stores.values():
+        assert store.pd is not None
+        assert store.pd.state == "Up"
+        assert store.metrics is not None
     assert len(cluster.workload.intervals) > 8
 
 
 @pytest.mark.thorough
 def test_recorder_mode_omits_extra_kinds_rtt_and_duplicates() -> None:
-    _, _, observations = observe_world(seconds=20, style="recorder")
+    observations = observe_world(seconds=20, style="recorder").observations
     assert not {"ping", "tick", "source", "metrics", "tcp", "leader"} & set(count_kinds(observations))
+
     last: dict[tuple[str, str], Any] = {}
-    for o in observations:
-        if o.kind != "line" and not o.kind.startswith("stats/"):
-            assert last.get((o.src, o.kind)) != o.data
-            last[(o.src, o.kind)] = o.data
-        assert not (isinstance(o.data, dict) and "rtt_ms" in o.data)
+    for obs in observations:
+        if obs.kind != "line" and not obs.kind.startswith("stats/"):
+            assert last.get((obs.src, obs.kind)) != obs.data
+            last[(obs.src, obs.kind)] = obs.data
+        assert not (isinstance(obs.data, dict) and "rtt_ms" in obs.data)
 
 
 @pytest.mark.thorough
 def test_observing_does_not_change_the_world() -> None:
-    world, _, _ = observe_world(seconds=30, seed=5)
+    world = observe_world(seconds=30, seed=5).world
     unobserved = World(ClusterSpec(seed=5))
     unobserved.advance(20)
     unobserved.advance(unobserved.now + 30)
-    assert [x.text for x in world.load.container.log] == [x.text for x in unobserved.load.container.log]
+    assert [line.text for line in world.load.container.log] == [line.text for line in unobserved.load.container.log]
     assert world.raft.leaders == unobserved.raft.leaders
 
 
 @pytest.mark.thorough
 def test_same_seed_gives_same_observations() -> None:
-    assert observe_world(seconds=10, seed=7)[2] == observe_world(seconds=10, seed=7)[2]
+    assert observe_world(seconds=10, seed=7).observations == observe_world(seconds=10, seed=7).observations
 
 
 def list_outcomes(observations: list[Observation], src: str, kind: str, since: float) -> set[Reach]:
-    return {HttpResponse.parse(o.data).reach for o in observations if (o.src, o.kind) == (src, kind) and o.t > since}
+    return {
+        HttpResponse.parse(obs.data).reach
+        for obs in observations
+        if (obs.src, obs.kind) == (src, kind) and obs.t > since
+    }
 
 
 def test_probe_results_for_kill_pause_and_disconnect() -> None:
     world, observer, observations = observe_world(seconds=8)
+
     world.calls.kill(world.find_container("tikv0"))
     world.calls.pause(world.find_container("tikv1"))
     world.network_calls.disconnect(world.find_network(f"{world.spec.project}_chaos"), world.find_container("tikv2"))
     since = observer.t + 1.0
     world.advance(world.now + 4)
+
     assert list_outcomes(observations, "tikv0", "status", since) == {Reach.REFUSED}
     assert list_outcomes(observations, "tikv1", "status", since) == {Reach.SILENT}
-    assert list_outcomes(observations, "tikv2", "status", since) == {Reach.REFUSED}, (
-        "the published port goes with the network"
-    )
-    closed = {o.src for o in observations if o.kind == "tcp"}
+    assert list_outcomes(observations, "tikv2", "status", since) == {Reach.REFUSED}  # Its published port is gone.
+    closed = {obs.src for obs in observations if obs.kind == "tcp"}
     assert closed == {"tikv0", "tikv2"}
 
 
@@ -107,14 +122,18 @@ def test_stalled_observer_receives_everything_late() -> None:
     observer.stalls.add_stall(observer.t, seconds=3.0)
     began = observer.t
     world.advance(world.now + 4)
-    during = [o for o in observations if began < o.t < began + 3.0]
+
+    during = [obs for obs in observations if began < obs.t < began + 3.0]
     assert during == []
-    lags = [o.data["lag_ms"] for o in observations if o.kind == "tick" and o.t >= began + 3.0]
+    lags = [obs.data["lag_ms"] for obs in observations if obs.kind == "tick" and obs.t >= began + 3.0]
     assert max(lags) > 2000
 
 
 def test_data_plane_keeps_only_allowed_observations() -> None:
-    _, _, observations = observe_world(seconds=6)
-    kept = [k for o in observations if (k := reduce_to_data_plane(o)) is not None and k.src == "docker"]
-    assert kept
-    assert all(o.kind in ("event", "containers") for o in kept)
+    observations = observe_world(seconds=6).observations
+
+    reduced = [reduce_to_data_plane(obs) for obs in observations]
+
+    docker_kinds = {obs.kind for obs in reduced if obs is not None and obs.src == "docker"}
+    assert docker_kinds
+    assert docker_kinds <= {"event", "containers"}

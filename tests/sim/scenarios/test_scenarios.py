@@ -77,6 +77,7 @@ def test_duplicate_ids_and_unknown_look_alikes_are_refused(tmp_path: Path) -> No
     (tmp_path / "a.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
     with pytest.raises(ScenarioError, match="look_alikes names"):
         load_scenarios(tmp_path)
+
     (tmp_path / "b.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
     with pytest.raises(ScenarioError, match="already used by another file"):
         load_scenarios(tmp_path)
@@ -86,8 +87,10 @@ def test_catalogue_list_show_and_unknown_id(capsys: pytest.CaptureFixture[str]) 
     assert run(["catalogue", "list"]) == ExitCode.OK
     listed = capsys.readouterr().out
     assert all(s.id in listed for s in ALL_SCENARIOS.values())
+
     assert run(["catalogue", "show", "12"]) == ExitCode.OK
     assert "store-loss" in capsys.readouterr().out
+
     assert run(["catalogue", "show", "store-crahs"]) == ExitCode.USAGE
     assert "did you mean 'store-crash'" in capsys.readouterr().err
 
