@@ -37,7 +37,7 @@ def test_enum_case_is_ignored() -> None:
     assert diagnosis.fault == "kill"
     assert diagnosis.severity == "critical"
     assert diagnosis.hypotheses[0].fault == "pause"
-    assert "catalogue" not in answer.note
+    assert "unknown fault type" not in answer.note
 
 
 def test_hypotheses_do_not_end_in_free_text() -> None:

@@ -73,7 +73,9 @@ async def test_service_state_time_outlives_a_session(tmp_path: Path, monkeypatch
         "Prometheus", ServiceState.DOWN, since_wall=began + 1000, for_s=0.0, detail=detail
     )
 
+    # A corrupt state file or a missing directory does not prevent the check.
     (tmp_path / "services.json").write_text("{")
+    assert await check_services(settings, tmp_path)
     assert await check_services(settings, tmp_path / "nowhere")
 
 

@@ -1,3 +1,3 @@
 """Fixtures for the tests of runs and campaigns."""
 
-from .campaigns import stage  # noqa: F401 - a fixture
+from .campaigns import campaign_session  # noqa: F401 - a fixture
