@@ -46,6 +46,7 @@ def count_processes(group: Path) -> int:
 async def test_hung_checks_keep_their_slots_until_they_exit(
     frozen_group: Path, script: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Each probe runs the `--check` command, and at most MAX_CHECKS of them can run at a time."""
     application = RealApplication(
         ApplicationSettings(check=f"sh -c '{script.format(procs=frozen_group / 'cgroup.procs')}'"), ApplicationLogs()
     )
@@ -57,12 +58,12 @@ async def test_hung_checks_keep_their_slots_until_they_exit(
         probe.cancel()
     await asyncio.wait(probes)
     with monkeypatch.context() as patch:
-        patch.setattr(program, "STOP_DEADLINE_S", guardian.GRACE_S)
+        patch.setattr(program, "STOP_DEADLINE_S", guardian.GRACE_S)  # Shorten the wait for the frozen checks.
         await application.stop()
     await application.start([])
 
     result = await asyncio.wait_for(application.probe("1"), 30)
-    assert "10 earlier checks are hung" in result.error
+    assert "10 earlier checks are hung" in result.error  # MAX_CHECKS
     assert count_processes(frozen_group) == MAX_CHECKS
 
     # Once the checks can exit, their slots are free again.
@@ -75,10 +76,12 @@ async def test_hung_checks_keep_their_slots_until_they_exit(
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux scans /proc")
 def test_cleanup_backs_off_while_a_process_survives(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The guardian process kills a check's descendants. Each attempt scans /proc, which is expensive."""
     waits, scans = list[float](), list[int]()
     monkeypatch.setattr(guardian, "_has_children", lambda: sum(waits) < 600)  # The child survives for 600s.
     monkeypatch.setattr(guardian, "_wait_for_children", lambda _, seconds: waits.append(seconds))
     monkeypatch.setattr(guardian, "_signal_all", lambda _, number: scans.append(number))
     guardian._end_descendants(program=0, signals=0)
 
+    # The delay doubles from 20ms to a cap of 30s: about 10 attempts to reach the cap, and 20 more to fill 600s.
     assert 20 < len(scans) < 40

@@ -25,7 +25,7 @@ async def test_timed_out_requests_continue_until_answered_or_closed() -> None:
         for _ in range(5):
             await asyncio.sleep(0)
 
-    # Every probe times out. Requests beyond the limit are closed.
+    # A probe that times out is canceled. Its request stays open, except for the two beyond the limit.
     for answer in answers:
         probe = asyncio.create_task(hung_requests.send(request(answer)))
         await settle()
@@ -38,6 +38,7 @@ async def test_timed_out_requests_continue_until_answered_or_closed() -> None:
     await settle()
     assert len(pending) == MAX_HUNG_REQUESTS - 1
     assert hung_requests.oldest_age_s > 0
+
     await hung_requests.close()
     await settle()
     assert pending == set()

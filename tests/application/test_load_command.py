@@ -36,20 +36,22 @@ def test_passwords_are_redacted(command: str, kept: str, password: str) -> None:
     assert password not in parsed.redacted
     assert kept in parsed.redacted
     assert parsed.redact(f"dial root:{password} failed") == "dial root:[redacted] failed"
+    # The password is not redacted globally, where "tidb" would corrupt component names.
     assert redact_secrets("tidb0 exited") == "tidb0 exited"
 
 
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("", "must contain a command"),
-        ("go-tpc 'tpcc", "No closing quotation"),
+        pytest.param("", "must contain a command", id="empty"),
+        pytest.param("go-tpc 'tpcc", "No closing quotation", id="unclosed quote"),
         ("go-tpc tpcc -p hunter2 run | tee log", r"`\|` is shell syntax.*-p \[redacted\]"),
+        # Without this flag, sysbench prints no throughput.
         ("sysbench oltp_read_write --mysql-password=hunter2 run", "--report-interval=1"),
         ("./tpc -p hunter2\\$x run | tee log", "is shell syntax"),
         ("./tpc -p a$hunter2 run", "quote the password"),
         ("A=1 sysbench oltp_insert run", "--report-interval=1"),
-        ("x" * 9000, "use a script"),
+        pytest.param("x" * 9000, "use a script", id="over the limit of 8000 characters"),
     ],
 )
 def test_mistakes_are_usage_errors(command: str, message: str) -> None:
@@ -59,7 +61,11 @@ def test_mistakes_are_usage_errors(command: str, message: str) -> None:
     assert "hunter2" not in raised.value.message
 
 
-@pytest.mark.parametrize("options", [Options(read_only=True), Options(pd=("http://pd:2379",)), Options(speed=2)])
+@pytest.mark.parametrize(
+    "options",
+    [Options(read_only=True), Options(pd=("http://pd:2379",)), Options(speed=2)],
+    ids=["read-only", "--pd only observes", "simulation faster than real time"],
+)
 def test_sessions_that_cannot_run_a_tool_refuse_it(options: Options) -> None:
     with pytest.raises(CommandError, match="cannot"):
         add_load_command(options, "go-tpc tpcc run")
@@ -74,6 +80,7 @@ def test_a_tool_rules_out_the_fallback_to_the_simulator() -> None:
     [
         ("go-tpc tpcc run", ["--interval 1s"]),
         ("sh -c 'sysbench oltp_insert run'", ["--report-interval=1"]),
+        # A script could run any tool, so it gets the flags of sysbench, go-tpc and go-ycsb.
         ("./bench.sh", ["--report-interval=1", "--interval 1s", "--interval 1`"]),
     ],
 )
@@ -121,12 +128,12 @@ def test_command_without_password_is_unchanged(command: str) -> None:
 @pytest.mark.parametrize(
     "command",
     [
-        "go-tpc \\\n  tpcc \\\n  run\n",
-        "go-tpc \\\r\n\ttpcc \\  \r\nrun",
-        "go-tpc tp\\\ncc run \\\n",
-        "go-tpc \\ tpcc \\ run",
-        "$ go-tpc tpcc run",
-        "# Don't forget to prepare\ngo-tpc tpcc run  # it's <1h",
+        pytest.param("go-tpc \\\n  tpcc \\\n  run\n", id="continued lines"),
+        pytest.param("go-tpc \\\r\n\ttpcc \\  \r\nrun", id="CRLF and trailing spaces"),
+        pytest.param("go-tpc tp\\\ncc run \\\n", id="continued inside a word"),
+        pytest.param("go-tpc \\ tpcc \\ run", id="continued lines folded by YAML"),
+        pytest.param("$ go-tpc tpcc run", id="shell prompt"),
+        pytest.param("# Don't forget to prepare\ngo-tpc tpcc run  # it's <1h", id="comments"),
     ],
 )
 def test_pasted_command_is_normalized(command: str) -> None:
@@ -134,6 +141,7 @@ def test_pasted_command_is_normalized(command: str) -> None:
 
 
 def test_quoted_text_is_passed_unchanged() -> None:
+    """Within a line, `#` starts a comment only as a separate word, because a password can begin with it."""
     assert LoadCommand("bench 'a \\\n #b' c#d -p #e").words == ["bench", "a \\\n #b", "c#d", "-p", "#e"]
 
 

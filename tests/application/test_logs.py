@@ -17,13 +17,15 @@ def test_ids_are_unique_across_sessions_exact_in_json_and_scattered() -> None:
     assert len({*first_ids, *second_ids}) == 20_000
     assert all(10**15 <= probe_id < 2**53 for probe_id in first_ids)  # 16 digits, and exact as a JSON double
 
+    # IDs range from 1e15 to 9e15, and a few consecutive probes already cover that range.
     leading_digits = {str(probe_id)[0] for probe_id in first_ids[:40]}
     assert leading_digits == set("12345678")
 
 
 async def test_logs_keep_both_ends_without_secrets_and_only_once(tmp_path: Path) -> None:
     logs = ApplicationLogs()
-    for line in ("the reason", *["noise " * 500] * 400, "password=hunter2secret \x1b[2J", "the end"):
+    noise = ["noise " * 500] * 400  # 1.2 million characters, over twice MAX_LOG_LENGTH
+    for line in ("the reason", *noise, "password=hunter2secret \x1b[2J", "the end"):
         logs.output.add_line(line)
     error = "key " * 1000 + "TxnNotFound"
     logs.probes.set_result(logs.probes.add_probe(), ProbeResult(ProbeOutcome.UNKNOWN, error))
@@ -34,4 +36,4 @@ async def test_logs_keep_both_ends_without_secrets_and_only_once(tmp_path: Path)
     assert " lines omitted]" in output
     assert len(output) < 1.1 * MAX_LOG_LENGTH
     assert errors.endswith(f" {logs.probes.format_id(0)} unknown {error}\n")
-    assert await logs.save(tmp_path) == []
+    assert await logs.save(tmp_path) == []  # The first save emptied the logs.

@@ -1,4 +1,9 @@
-"""Hung request detection, on real loopback connections."""
+"""Test hung request detection on real loopback connections.
+
+`PendingRequests(server_ports)` reads the kernel's TCP statistics. `list_waits` returns how many seconds each of a
+process's connections has waited for a response, or 0 if it is idle. It remembers when it first saw a request, so the
+tests advance `now` instead of sleeping.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,7 @@ ACK_DELAY_S = 0.25  # Linux delays an ACK by at most 200ms.
 
 @pytest.fixture
 def connection():
-    """Yield both ends of a loopback connection. `list_waits` reports its wait in seconds, or 0 if it is idle."""
+    """Yield the client and server ends of a loopback connection."""
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
         socket.create_connection(listener.getsockname(), timeout=5) as client,
@@ -52,6 +57,7 @@ def test_wait_lasts_from_the_request_until_the_response(connection) -> None:
 
 @pytest.mark.thorough
 def test_request_that_directly_follows_a_response_is_waiting(connection) -> None:
+    """Both can fall within one kernel clock tick. The request's delayed ACK then shows which came last."""
     client, server = connection
     exchange_queries(client, server)
     client.send(b"query")
@@ -61,6 +67,7 @@ def test_request_that_directly_follows_a_response_is_waiting(connection) -> None
 
 
 def test_request_of_a_busy_tool_is_waiting_although_it_was_acknowledged_immediately(connection) -> None:
+    """Without a delayed ACK, the order can be unknown. A tool that was never idle is then assumed to be waiting."""
     client, server = connection
     pending = PendingRequests({client.getpeername()[1]})
     exchange_queries(client, server)
@@ -74,6 +81,7 @@ def test_request_of_a_busy_tool_is_waiting_although_it_was_acknowledged_immediat
 
 
 def test_connection_without_a_greeting_is_waiting(connection) -> None:
+    """In the MySQL protocol, the server sends the first packet."""
     client, _ = connection
     pending = PendingRequests({client.getpeername()[1]})
     pending.list_waits(os.getpid(), now=0)
@@ -81,4 +89,4 @@ def test_connection_without_a_greeting_is_waiting(connection) -> None:
 
 
 def test_connections_to_other_ports_are_ignored(connection) -> None:
-    assert PendingRequests({1}).list_waits(os.getpid(), now=0) == []
+    assert PendingRequests(ports={1}).list_waits(os.getpid(), now=0) == []

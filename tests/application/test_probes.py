@@ -1,4 +1,7 @@
-"""Test application probes: pass criteria, request handling, and the probe rate while the application hangs."""
+"""Test application probes: pass criteria, request handling, and the probe rate while the application hangs.
+
+`LocalHttp` returns the given responses in order, and records the requests in `asked`. CLOSE drops the connection.
+"""
 
 from __future__ import annotations
 
@@ -47,6 +50,7 @@ async def test_http_probe_passes_only_on_success_status() -> None:
 
 
 async def test_only_a_write_that_cannot_have_been_applied_counts_as_failed() -> None:
+    """A 400 or 429 rejects the request. A redirect, timeout, 5xx or disconnect can follow a committed write."""
     outcomes = {200: "acknowledged", 400: "failed", 429: "failed", 303: "unknown", 408: "unknown", 500: "unknown"}
     outcomes |= {503: "unknown", CLOSE: "unknown"}
     with serve_http(LocalHttp(*outcomes)) as url:
@@ -107,6 +111,7 @@ def test_decoded_values_are_redacted_but_not_literals_or_placeholders() -> None:
 async def test_a_response_passes_only_when_it_is_complete(ending: bytes) -> None:
     async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
+        # One full 64 KiB chunk, but never the empty chunk that ends the body.
         writer.write(
             b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n10000\r\n" + b"x" * 65536 + b"\r\n" + ending
         )
@@ -135,6 +140,7 @@ async def test_a_check_passes_by_its_exit_code() -> None:
     with_placeholders = await probe_once(check="test {pd}/{id} = pd:1,pd:2/42")
     assert not with_placeholders.error
 
+    # The outcome is unknown, because a command can fail after its write was committed.
     failed = await probe_once(check="sh -c 'echo no leader; exit 2'")
     assert (failed.outcome, failed.error) == ("unknown", "exit code 2: no leader")
 
@@ -147,24 +153,26 @@ async def test_a_program_is_not_started_while_another_process_answers(status: in
 
 
 async def test_a_check_must_fail_before_the_program_starts() -> None:
+    """Otherwise the check does not depend on the program under test."""
     with pytest.raises(ProgramError, match="already passes"):
         await probe_once(check="true", command=["sleep", "60"])
 
 
 async def test_start_ignores_gateway_error_but_rejects_surviving_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each start first probes the URL. A 502 is only a proxy, but a 500 means that the old app is still running."""
     monkeypatch.setattr(real, "RELEASE_TIMEOUT_S", 0.0)
     with serve_http(LocalHttp(502, 500)) as url:  # one response for each start
         application = RealApplication(ApplicationSettings(url, command=["sleep", "60"]), ApplicationLogs())
         await application.start([])
         await application.stop()
-        with pytest.raises(ProgramError, match="--init"):
+        with pytest.raises(ProgramError, match="--init"):  # the suggested fix for `docker run`
             await application.start([])
 
 
 class HangingApplication:
     """An application whose probes never return if they are sent from `began` to `ended`."""
 
-    end = ""
+    end = ""  # how the process exited; empty while it runs
 
     def __init__(self, clock: LoopClock, began: float, ended: float) -> None:
         self._clock, self._began, self._ended = clock, began, ended
@@ -202,6 +210,7 @@ def test_hang_is_measured_accurately_with_few_probes_in_flight(began: float, sec
     application, cluster = run_in_virtual_time(probe_hanging(began, began + seconds))
     (stall,) = list_stalls(cluster.application)
 
+    # During a hang, one probe is sent per second and times out after 10s. That bounds the error and the backlog.
     assert seconds <= stall.seconds <= seconds + 1.5
     assert cluster.application.error == "timed out after 10s"
     assert application.max_in_flight <= 11
@@ -229,5 +238,6 @@ async def pause_while_hanging() -> tuple[list[str], list[str], int]:
 def test_a_pause_waits_for_pending_probes_and_sends_none() -> None:
     log_at_start, log_at_end, total_sent = run_in_virtual_time(pause_while_hanging())
     assert log_at_start == log_at_end
+    # A line is `ID OUTCOME`. Only one probe was sent during the 1s hang, and it timed out.
     assert [line.split()[1] for line in log_at_start].count("unknown") == 1
     assert total_sent > len(log_at_start)

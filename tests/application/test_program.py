@@ -1,4 +1,7 @@
-"""Test running the user's program as a subprocess: privileges, output capture, and cleanup when the console exits."""
+"""Test running the user's program as a subprocess: privileges, output capture, and cleanup when the console exits.
+
+Each program runs under a guardian process, which kills all its descendants when the program or the console exits.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +18,13 @@ import uvloop
 from console.application.output import MAX_LINE_BYTES, SHOWN_LINES, ProgramOutput
 from console.application.program import Program, ProgramError, choose_user, describe_exit, start_program
 
-# It prints the ids of a child, of a daemon in a session of its own that ignores SIGTERM, and of itself.
+# Prints three PIDs: a child, a daemon in its own session that ignores SIGTERM, and the shell itself.
 PROCESS_TREE_SCRIPT = """
 sleep 600 & echo $!
 setsid sh -c 'trap "" TERM; sleep 600 & echo $!'
 echo $$; wait
 """
+# A minimal console: it starts the script in argv[1], prints those PIDs, and waits to be killed.
 CONSOLE_SCRIPT = """
 import asyncio, sys
 from console.application.program import start_program
@@ -96,6 +100,7 @@ async def test_a_program_runs_as_the_user_who_called_sudo(monkeypatch: pytest.Mo
     program = await run_to_end("sh", "-c", "id -u; id -ru; id -G >/dev/stdout; echo $HOME $SUDO_UID >/dev/stderr")
     uid = str(nobody.pw_uid)
 
+    # The last line has only $HOME, because the SUDO_ variables are removed.
     assert program.output.list_last_lines() == (uid, uid, str(nobody.pw_gid), nobody.pw_dir)
 
 
@@ -113,6 +118,7 @@ def test_program_is_refused_if_privileges_cannot_be_dropped(
 
 
 def test_a_program_can_reopen_its_output_under_uvloop() -> None:
+    """By default, uvloop gives a subprocess a socket, which Linux cannot reopen as /dev/stdout."""
     program = uvloop.run(run_to_end("sh", "-c", "echo out >/dev/stdout; echo err >/dev/stderr"))
     assert program.exit_code == 0
     assert program.output.list_last_lines() == ("out", "err")
@@ -120,6 +126,7 @@ def test_a_program_can_reopen_its_output_under_uvloop() -> None:
 
 async def test_python_output_is_not_buffered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    # `os._exit` does not flush, so a buffered line would be lost.
     program = await run_to_end(sys.executable, "-S", "-c", "import os; print('port 8123'); os._exit(1)")
     assert program.output.list_last_lines() == ("port 8123",)
 
@@ -128,6 +135,7 @@ async def test_python_output_is_not_buffered(monkeypatch: pytest.MonkeyPatch) ->
 @pytest.mark.parametrize(
     ("script", "code"),
     [
+        # After a start script succeeds, the exit code is its daemon's. After it fails, nothing is awaited.
         ("(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; exit 7) &", 7),
         ("sleep 600 & exit 3", 3),
         ("timeout 0.05 cat", 124),  # the exit code of `timeout`, because stdin stays open
@@ -143,7 +151,7 @@ async def test_a_service_behaves_as_in_a_terminal(script: str, code: int) -> Non
 
 
 async def test_a_check_has_no_input() -> None:
-    program = await run_to_end("cat")
+    program = await run_to_end("cat")  # It would hang if stdin stayed open.
     assert program.exit_code == 0
 
 
@@ -167,6 +175,7 @@ async def test_stop_terminates_running_program() -> None:
         (b"pyo3_runtime.PanicException: no leader\n", "pyo3_runtime.PanicException: no leader"),
         (b'Exception in thread "main" java.lang.Error\n', 'Exception in thread "main" java.lang.Error'),
     ],
+    ids=["Rust", "Go", "Go HTTP handler", "PyO3", "Java"],
 )
 def test_a_panic_is_quoted_once_however_its_bytes_arrive(text: bytes, panic: str) -> None:
     output = read_output(b"order 1\n", *(bytes([byte]) for byte in text), b"order 2\n")
@@ -186,5 +195,5 @@ def test_output_is_capped_printable_and_redacted() -> None:
     assert len(lines) == SHOWN_LINES
     for text in (*lines, *output.take_panics()):
         assert text.isprintable()
-        assert len(text) <= 300
+        assert len(text) <= 300  # the display limit per line
         assert "hunter2secret" not in text

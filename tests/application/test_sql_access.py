@@ -33,6 +33,8 @@ async def test_open_port_must_also_greet(greeting: bytes, result: ConnectResult)
     server, address = await serve(greeting)
     async with server:
         assert await access.read_greeting(address) is result
+
+    # The port is now closed.
     assert await access.read_greeting(address) is ConnectResult.REFUSED
 
 
@@ -42,18 +44,20 @@ async def test_open_port_must_also_greet(greeting: bytes, result: ConnectResult)
     ids=["access denied", "account locked", "too many connections"],
 )
 async def test_only_an_overloaded_server_gets_another_login(monkeypatch, code: int, logins: int, result) -> None:
+    """Retrying bad credentials could lock the account. They are not an outage, so the endpoint counts as ACCEPTED."""
     log_in = AsyncMock(side_effect=aiomysql.OperationalError(code, "rejected"))
     monkeypatch.setattr(sql_access, "open_connection", log_in)
     access = SqlAccess(SqlSettings(), Mock())
     server, address = await serve(GREETING)
     async with server:
-        first, second, inspection = await asyncio.gather(
+        # Each of the three calls needs a login.
+        (first_result, _), (second_result, _), inspection = await asyncio.gather(
             access.probe_endpoint(address), access.probe_endpoint(address), access.inspect(address)
         )
 
     assert log_in.call_count == logins
-    assert first[0] == result
-    assert second[0] == result
+    assert first_result == result
+    assert second_result == result
     assert str(code) in inspection.problem
 
 
@@ -61,10 +65,11 @@ async def test_queries_are_limited_and_select_no_literals() -> None:
     session = Mock(execute=AsyncMock(return_value=[]))
     inspection = await inspect_sessions(session)
     assert inspection.problem == ""
-    assert session.execute.call_count == 3
+    assert session.execute.call_count == 3  # transactions, running statements and DDL jobs
     for (query,), _ in session.execute.call_args_list:
         assert query.startswith("SELECT /*+ MAX_EXECUTION_TIME(3000) */")
         assert "LIMIT 5" in query
+        # These columns can hold user data. Only the database and table names in `key_info` are safe.
         assert not re.search(r"\b(info|query|key|key_info(?!->>'\$\.(db|table)_name'))\b", query)
 
 
@@ -74,6 +79,7 @@ async def test_queries_are_limited_and_select_no_literals() -> None:
     ids=["missing privilege", "other error"],
 )
 async def test_failed_query_is_reported_without_its_message(code: int, problem: str) -> None:
+    """The server's message can quote user data."""
     session = Mock(execute=AsyncMock(side_effect=aiomysql.OperationalError(code, "near 'secret'")))
     inspection = await inspect_sessions(session)
     assert inspection.problem == problem

@@ -20,8 +20,8 @@ class OneRowSession:
 @pytest.mark.parametrize(
     ("table_names", "batch_get", "tables"),
     [
-        ("shop.a,information_schema.tables", "", ("shop.a",)),
-        ("", "", ()),
+        pytest.param("shop.a,information_schema.tables", "", ("shop.a",), id="in-memory table is ignored"),
+        pytest.param("", "", (), id="no table"),
         ("", "select comment from `mysql` . `tidb` where `variable_name` in ( ... )", ("mysql.tidb",)),
         ("", "select `variable_value` from tidb where `variable_name` in ( ... )", ("shop.tidb",)),
         ("", "update `order items` set `n` = ? where `id` in ( ... )", ("shop.order items",)),
@@ -31,5 +31,10 @@ class OneRowSession:
 async def test_tables_of_a_batch_point_get_come_from_its_text(
     table_names: str, batch_get: str, tables: tuple[str, ...]
 ) -> None:
-    counts = await count_statements(OneRowSession("tidb0", "window", "digest", table_names, "Shop", batch_get, 7))
-    assert [(group.tables, count) for group, count in counts.items()] == [(tables, 7)]
+    """TiDB leaves `table_names` empty for a batch point get. Parsed names are lowercased."""
+    default_schema, executions = "Shop", 7
+    session = OneRowSession("tidb0", "window", "digest", table_names, default_schema, batch_get, executions)
+
+    counts = await count_statements(session)
+
+    assert [(group.tables, count) for group, count in counts.items()] == [(tables, executions)]

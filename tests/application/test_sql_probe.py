@@ -22,7 +22,7 @@ pytestmark = pytest.mark.thorough
 
 
 class SqlLab:
-    """Lists one TiDB server for each port."""
+    """A mock cluster with one TiDB server for each local port, named tidb0, tidb1 and so on."""
 
     pd = connect_simulated_sql = None
 
@@ -58,9 +58,11 @@ def ports(database: MariaDb) -> Iterator[dict[str, int]]:
 @pytest.mark.parametrize(
     ("endpoint", "servers", "error", "failed"),
     [
+        # The endpoint is the app's load balancer. If it works, failed servers behind it are not an outage.
         ("up", ("up", "closed", "hung"), "", ("tidb1", "tidb2")),
         ("closed", ("up",), "new connections to", ()),
         ("hung", ("up",), "new connections to", ()),
+        # Without an endpoint, clients can use any server, so an outage requires all of them to fail.
         ("", ("closed", "up"), "", ("tidb0",)),
         ("", ("closed",), "no TiDB server", ("tidb0",)),
     ],
@@ -68,7 +70,7 @@ def ports(database: MariaDb) -> Iterator[dict[str, int]]:
 async def test_failed_server_is_an_outage_only_while_clients_are_sent_to_it(
     ports: dict[str, int], endpoint: str, servers: tuple[str, ...], error: str, failed: tuple[str, ...]
 ) -> None:
-    address = endpoint and f"127.0.0.1:{ports[endpoint]}"
+    address = f"127.0.0.1:{ports[endpoint]}" if endpoint else ""
     result = await SqlProbe(SqlLab(*(ports[name] for name in servers)), SqlSettings(address=address)).probe_once()
 
     assert result.error.startswith(error)
@@ -84,7 +86,7 @@ async def test_server_that_cannot_read_the_table_is_an_outage(database: MariaDb)
         result = await probe.probe_once()
         assert result.error == "queries on tidb0 fail: timeout"
 
-        with probe.suspend_reads():
+        with probe.suspend_reads():  # It runs `SELECT 1` without the table.
             result = await probe.probe_once()
             assert result.error == ""
 
@@ -97,23 +99,31 @@ async def test_server_that_cannot_read_the_table_is_an_outage(database: MariaDb)
 async def test_login_check_rejects_other_databases_and_wrong_users(database: MariaDb) -> None:
     with pytest.raises(PlatformError, match="is not a TiDB server"):
         await SqlProbe(SqlLab(), SqlSettings(address=database.address)).check_login()
-    with pytest.raises(PlatformError, match=r"see \[sql\]"):
+    with pytest.raises(PlatformError, match=r"see \[sql\]"):  # the config section with the credentials
         await SqlProbe(SqlLab(), SqlSettings(user="nobody", address=database.address)).check_login()
 
 
 @pytest.mark.parametrize(
-    ("word", "servers", "endpoint"),
-    [("{sql}", (1,), "127.0.0.1:1"), ("", (1, 2), ""), ("{pd}", (1, 2), None), ("", (), None)],
-    ids=["asks for SQL", "no placeholder", "asks only for PD", "no TiDB"],
+    ("argument", "tidb_ports", "endpoint"),
+    [("{sql}", (1,), "127.0.0.1:1"), ("", (1, 2), "")],
+    ids=["the only server is the endpoint", "two servers leave the endpoint unknown"],
 )
-async def test_app_is_a_sql_app_unless_it_asks_only_for_pd(
-    word: str, servers: tuple[int, ...], endpoint: str | None
+async def test_app_on_a_tidb_cluster_gets_a_sql_probe(
+    argument: str, tidb_ports: tuple[int, ...], endpoint: str
 ) -> None:
-    probe = await build_sql_probe(SqlLab(*servers), ApplicationSettings(command=["app", word]), SqlSettings())
-    assert (probe and probe.endpoint) == endpoint
+    probe = await build_sql_probe(SqlLab(*tidb_ports), ApplicationSettings(command=["app", argument]), SqlSettings())
+    assert probe.endpoint == endpoint
 
 
-@pytest.mark.parametrize(("servers", "remedy"), [((), "--tidb 2"), ((1, 2), "--sql HOST:PORT")])
-async def test_placeholder_without_an_endpoint_names_the_fix(servers: tuple[int, ...], remedy: str) -> None:
+@pytest.mark.parametrize(("argument", "tidb_ports"), [("{pd}", (1, 2)), ("", ())], ids=["asks only for PD", "no TiDB"])
+async def test_kv_app_gets_no_sql_probe(argument: str, tidb_ports: tuple[int, ...]) -> None:
+    probe = await build_sql_probe(SqlLab(*tidb_ports), ApplicationSettings(command=["app", argument]), SqlSettings())
+    assert probe is None
+
+
+@pytest.mark.parametrize(
+    ("tidb_ports", "remedy"), [((), "--tidb 2"), ((1, 2), "--sql HOST:PORT")], ids=["no TiDB", "two servers"]
+)
+async def test_placeholder_without_an_endpoint_names_the_fix(tidb_ports: tuple[int, ...], remedy: str) -> None:
     with pytest.raises(PlatformError, match=remedy):
-        await build_sql_probe(SqlLab(*servers), ApplicationSettings(command=["app", "{sql}"]), SqlSettings())
+        await build_sql_probe(SqlLab(*tidb_ports), ApplicationSettings(command=["app", "{sql}"]), SqlSettings())

@@ -1,4 +1,7 @@
-"""Test the HTTP client on real sockets: framing, limits, keep-alive and backpressure."""
+"""Test the HTTP client on real sockets: framing, limits, keep-alive and backpressure.
+
+`serve_bytes(first, repeated)` responds with `first`, then sends `repeated` forever, or closes if there is none.
+"""
 
 import asyncio
 import contextlib
@@ -87,7 +90,7 @@ async def test_a_body_without_a_length_ends_with_its_connection(pool):
 async def test_unsolicited_response_is_not_taken_for_the_next(pool):
     async with serve_in_turn(RESPONSE + RESPONSE.replace(b"ab", b"no"), RESPONSE) as (url, connection_numbers):
         assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
-    assert connection_numbers == [0, 1]
+    assert connection_numbers == [0, 1]  # The connection with the extra response is discarded.
 
 
 async def test_get_is_retried_once_if_keep_alive_connection_closes(pool):
@@ -97,7 +100,7 @@ async def test_get_is_retried_once_if_keep_alive_connection_closes(pool):
 
         with pytest.raises(HttpError, match="without sending a response"):
             await fetch(pool, url)
-    assert connection_numbers == [0, 0, 1, 1, 2]
+    assert connection_numbers == [0, 0, 1, 1, 2]  # Each of the two retries opens a new connection.
 
 
 async def test_post_is_never_retried(pool):
@@ -137,11 +140,11 @@ async def test_unread_body_applies_backpressure(pool):
         serve_bytes(STATUS_LINE + b"\r\n" + bytes(size)) as address,
         pool.stream("GET", f"http://{address}", connect_s=DEADLINE_S, read_s=DEADLINE_S) as response,
     ):
-        for _ in range(200):
+        for _ in range(200):  # Give the client time to buffer the body.
             await asyncio.sleep(0)
         sizes = [len(piece) async for piece in response.aiter_raw()]
     assert sum(sizes) == size
-    assert max(sizes) < 3 * MAX_UNREAD_BYTES
+    assert max(sizes) < 3 * MAX_UNREAD_BYTES  # Without backpressure, it would arrive as one large piece.
 
 
 async def test_a_proxy_gets_a_plain_request_with_its_whole_url():
@@ -153,7 +156,7 @@ async def test_a_proxy_gets_a_plain_request_with_its_whole_url():
         pool = HttpProxyPool(f"http://me:secret@127.0.0.1:{proxy.sockets[0].getsockname()[1]}", None)
         request = await fetch(pool, "http://server.test:8080/a?b")
     assert request.startswith(b"GET http://server.test:8080/a?b HTTP/1.1\r\nHost: server.test:8080\r\n")
-    assert b"\r\nProxy-Authorization: Basic bWU6c2VjcmV0\r\n" in request
+    assert b"\r\nProxy-Authorization: Basic bWU6c2VjcmV0\r\n" in request  # "me:secret" in Base64
 
 
 def test_url_parser_escapes_the_request_line():

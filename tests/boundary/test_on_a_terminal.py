@@ -18,6 +18,7 @@ import pytest
 
 from tests.ui.terminal import Terminal
 
+# It writes to the clipboard, sets a color, clears the screen, reverses the text, and starts blinking.
 HOSTILE_NAME = "tikv0\x1b]52;c;RVZJTA==\x07\x1b[31mEVIL\x1b[2J\u202e\x9b5m"
 HOSTILE_STORE = {
     "store": {
@@ -38,22 +39,22 @@ HOSTILE_ANSWERS = {
     "health": [{"name": HOSTILE_NAME, "health": False}],
     "schedulers": [HOSTILE_NAME] * 50,
 }
+# Those five sequences as they would reach the terminal, in UTF-8.
 TERMINAL_SEQUENCES = (b"\x1b]52", b"\x1b[31mEVIL", b"\x1b[2J\xe2", b"\xe2\x80\xae", b"\xc2\x9b")
 
-
-TIMEOUT_S = 90.0  # each bomb takes a busy machine seconds to send and to refuse
-BOMBS_SENT = threading.Semaphore(0)  # released once for every bomb that was sent whole
+TIMEOUT_S = 90.0  # On a busy machine, each bomb takes seconds to send and reject.
+BOMBS_SENT = threading.Semaphore(0)  # released each time the gzip bomb has been sent completely
 
 
 @cache
 def build_bombs() -> dict[str, bytes]:
-    """Return answers that are small to send and large once they are decoded."""
+    """Return responses by endpoint that are small on the wire but huge when decoded."""
     packed = gzip.compress(b" " * 150_000_000, 1)
     return {"status": packed, "schedule": b"[" * 5_000_000, "leader": b"[" + b"{}," * 2_000_000}
 
 
 class HostilePd(BaseHTTPRequestHandler):
-    """A PD that answers by the last word of the path."""
+    """A mock PD that selects its response by the last path segment."""
 
     protocol_version = "HTTP/1.1"
 
@@ -72,7 +73,7 @@ class HostilePd(BaseHTTPRequestHandler):
 
     do_POST = do_GET
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - as it is called there
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class uses this name
         """Log nothing."""
 
 
@@ -104,7 +105,7 @@ def test_external_text_sends_no_terminal_escapes(pd: str) -> None:
     with ConsoleTerminal("--pd", pd) as terminal:
         terminal.read_until("EVIL", TIMEOUT_S)
         terminal.read_until("unavailable:", TIMEOUT_S)
-        for _ in range(3):  # a client that asks again has finished with the last answer
+        for _ in range(3):  # A repeated request proves that the console has processed the previous bomb.
             assert BOMBS_SENT.acquire(timeout=TIMEOUT_S)
 
         status = Path(f"/proc/{terminal.process.pid}/status")
@@ -113,4 +114,4 @@ def test_external_text_sends_no_terminal_escapes(pd: str) -> None:
         assert terminal.wait() == 0
         assert terminal.restored
     assert not [sequence for sequence in TERMINAL_SEQUENCES if sequence in terminal.output]
-    assert peak_rss_kb < 150_000, f"{peak_rss_kb} kB"
+    assert peak_rss_kb < 150_000, f"{peak_rss_kb} kB"  # less than one decompressed gzip bomb

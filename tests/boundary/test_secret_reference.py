@@ -24,7 +24,7 @@ def test_vault_reference_resolves_to_its_field(body: object) -> None:
     assert request.method == "GET"
     assert request.path == "/v1/secret/data/chaos"
     assert request.headers["X-Vault-Token"] == "t0ken"
-    assert "abc12" not in clean_line("it went to pagerduty:abc12")
+    assert "abc12" not in clean_line("it went to pagerduty:abc12")  # A resolved secret is redacted from all output.
 
 
 @pytest.mark.parametrize(
@@ -32,7 +32,7 @@ def test_vault_reference_resolves_to_its_field(body: object) -> None:
     [
         (LocalResponse(403, {"errors": ["permission denied"]}), "Vault returned HTTP 403"),
         (LocalResponse(200, {"data": {"data": {"other": "x"}}}), "no text field of that name"),
-        (LocalResponse(CLOSE), "no response"),
+        pytest.param(LocalResponse(CLOSE), "no response", id="connection dropped"),
     ],
 )
 def test_vault_failure_is_a_one_line_error(answer: LocalResponse, message: str) -> None:
@@ -45,13 +45,17 @@ def test_file_and_env_references_resolve(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("from a file\n")
     assert resolve_secret(f"secret:{tmp_path}/key") == "from a file"
     assert resolve_secret("env:KEY", {"KEY": "from outside"}) == "from outside"
-    assert resolve_secret("json://x") == "json://x"
+    assert resolve_secret("json://x") == "json://x"  # Anything else is a literal value.
 
 
-@pytest.mark.parametrize("reference", ["env:KEY", "secret:/nowhere", "vault:x", "vault:secret/data/x#y"])
+@pytest.mark.parametrize(
+    "reference",
+    ["env:KEY", "secret:/nowhere", "vault:x", "vault:secret/data/x#y"],
+    ids=["unset variable", "missing file", "no field name", "no VAULT_TOKEN"],
+)
 def test_unresolvable_reference_is_an_error(reference: str) -> None:
     with pytest.raises(MissingSecretError):
-        resolve_secret(reference, {})
+        resolve_secret(reference, environ={})
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

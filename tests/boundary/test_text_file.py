@@ -12,25 +12,24 @@ from console.boundary.caps import Cap, ExcessError
 from console.boundary.text_file import decode_text, read_text_file
 
 TEXT = "Störung in München\n- latency: 5 s\n"
-CAP = Cap(10_000)
+CAP = Cap(most_bytes=10_000)  # after decompression
 
 
 @pytest.mark.parametrize(
     "raw",
     [
-        TEXT.encode(),
-        TEXT.encode("utf-8-sig"),
-        TEXT.encode("utf-16"),
-        codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
-        TEXT.encode("utf-16-le"),
-        TEXT.encode("utf-16-be"),
-        TEXT.encode("utf-32"),
-        TEXT.replace("\n", "\r\n").encode(),
-        TEXT.replace("\n", "\r").encode(),
-        gzip.compress(TEXT.encode("utf-16")),
-        gzip.compress(TEXT[:9].encode()) + gzip.compress(TEXT[9:].encode()),
+        pytest.param(TEXT.encode(), id="UTF-8"),
+        pytest.param(TEXT.encode("utf-8-sig"), id="UTF-8 with BOM"),
+        pytest.param(TEXT.encode("utf-16"), id="UTF-16 with BOM"),
+        pytest.param(codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"), id="UTF-16BE with BOM"),
+        pytest.param(TEXT.encode("utf-16-le"), id="UTF-16LE without BOM"),
+        pytest.param(TEXT.encode("utf-16-be"), id="UTF-16BE without BOM"),
+        pytest.param(TEXT.encode("utf-32"), id="UTF-32"),
+        pytest.param(TEXT.replace("\n", "\r\n").encode(), id="CRLF"),
+        pytest.param(TEXT.replace("\n", "\r").encode(), id="CR"),
+        pytest.param(gzip.compress(TEXT.encode("utf-16")), id="gzipped UTF-16"),
+        pytest.param(gzip.compress(TEXT[:9].encode()) + gzip.compress(TEXT[9:].encode()), id="two gzip members"),
     ],
-    ids=range(11),
 )
 def test_every_encoding_gives_the_same_text(raw: bytes, tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(raw)

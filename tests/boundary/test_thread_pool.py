@@ -1,4 +1,7 @@
-"""Test that hung blocking calls delay neither other calls, nor a revert, nor the exit."""
+"""Test that hung blocking calls delay neither other calls, nor a revert, nor the exit.
+
+`run_async` installs an executor that gives each function its own limited set of threads, named after the function.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ run_async(main())
 
 
 def test_hung_calls_are_bounded_and_block_only_their_own_queue() -> None:
-    is_mounted = threading.Event()
+    is_mounted = threading.Event()  # Until it is set, reads hang as on a dead NFS mount.
 
     def read_file(*, hangs: bool) -> bool:
         return not hangs or is_mounted.wait()
@@ -39,7 +42,7 @@ def test_hung_calls_are_bounded_and_block_only_their_own_queue() -> None:
             assert sum(t.name.endswith("read_file") for t in threading.enumerate()) == MAX_THREADS_PER_FUNCTION
 
             # Another function still gets a thread, and so does the same function during a revert.
-            with pytest.raises(ValueError, match="invalid literal"):
+            with pytest.raises(ValueError, match="invalid literal"):  # The error proves that `int` ran.
                 await asyncio.to_thread(int, "x")
             with prioritize_revert():
                 assert await asyncio.to_thread(read_file, hangs=False)

@@ -13,7 +13,7 @@ async def test_socks_proxy_that_hangs_up_is_an_api_error(monkeypatch):
         await reader.readexactly(3)  # the SOCKS5 greeting
         writer.close()
 
-    for name in ("http_proxy", "no_proxy"):
+    for name in ("http_proxy", "no_proxy"):  # Either could override `all_proxy`.
         monkeypatch.setenv(name, "")
     async with await asyncio.start_server(hang_up, "127.0.0.1", 0) as proxy:
         address = f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}"

@@ -1,4 +1,8 @@
-"""Test that every client reports a hostile server's response as a one-line error and keeps working."""
+"""Test that every client reports a hostile server's response as a one-line error and keeps working.
+
+`serve_bytes(first, repeated)` responds with `first`, then sends `repeated` forever, or closes if there is none.
+ENDLESS_JSON is a response that opens a JSON array. `Engine` is the Docker Engine API client.
+"""
 
 from __future__ import annotations
 
@@ -24,12 +28,12 @@ from .hostile_server import ENDLESS_JSON, GZIP_HEADER, JSON_HEADERS, serve_bytes
 
 JSON_PIECE = b"1," * 50_000
 DEEP_ANSWER = JSON_HEADERS + b"\r\n" + b"[" * 50_000 + b"]" * 50_000
-LONG_ANSWER = JSON_HEADERS + b"\r\n[" + b"{}," * 300_000 + b"1]"
+LONG_ANSWER = JSON_HEADERS + b"\r\n[" + b"{}," * 300_000 + b"1]"  # 600,000 items: each `{` and `,` counts.
 HOSTILE_ANSWERS = [
     pytest.param(ENDLESS_JSON, JSON_PIECE, "more than", id="endless"),
     pytest.param(JSON_HEADERS + GZIP_HEADER + gzip.compress(b" " * 10_000_000), b"", "compressed", id="bomb"),
     pytest.param(DEEP_ANSWER, b"", "nested deeper", id="deep"),
-    pytest.param(LONG_ANSWER, b"", "00,000 items", id="many"),
+    pytest.param(LONG_ANSWER, b"", "00,000 items", id="many"),  # The limit is 500,000 for PD and 200,000 for Docker.
 ]
 
 
@@ -56,17 +60,21 @@ async def test_hostile_engine_response_is_an_error(first: bytes, repeated: bytes
 async def test_invalid_container_list_is_an_engine_error(body: bytes) -> None:
     async with serve_bytes(JSON_HEADERS + b"\r\n" + body) as address:
         engine = Engine(EngineEndpoint(f"tcp://{address}", "a test"))
-        engine._transport.api_version = "1.41"
+        engine._transport.api_version = "1.41"  # Skip version negotiation.
         with pytest.raises(EngineError, match="the engine returned an unexpected response"):
             await engine.list_containers()
         await engine.close()
 
 
-@pytest.mark.parametrize(("container", "displayed_name"), [("chaos-console_tikv0_1",) * 2, ("ab" * 32, "abababababab")])
+@pytest.mark.parametrize(
+    ("container", "displayed_name"),
+    [("chaos-console_tikv0_1", "chaos-console_tikv0_1"), ("ab" * 32, "ab" * 6)],
+    ids=["name", "ID"],
+)
 async def test_error_shortens_container_id_but_not_name(container: str, displayed_name: str) -> None:
     async with serve_bytes(b"HTTP/1.1 500 Failed\r\nContent-Length: 0\r\n\r\n") as address:
         engine = Engine(EngineEndpoint(f"tcp://{address}", "a test"))
-        engine._transport.api_version = "1.41"
+        engine._transport.api_version = "1.41"  # Skip version negotiation.
         with pytest.raises(EngineError, match=f"^start {displayed_name}: "):
             await engine.start(container)
         await engine.close()
@@ -115,6 +123,7 @@ async def test_truncated_keep_alive_response_is_an_error() -> None:
 def test_line_splitter_joins_chunks_and_truncates_long_lines() -> None:
     splitter = LineSplitter(max_bytes=10)
     pieces = [b"ab", b"c\nd", b"\n", b"x" * 50, b"y" * 50, b"z\nlast\nrest"]
+    # The x, y and z pieces form one long line. "rest" is held back until its newline arrives.
     assert [line for piece in pieces for line in splitter.split(piece)] == [b"abc", b"d", b"x" * 10, b"last"]
 
 
@@ -139,4 +148,4 @@ def test_endless_command_output_times_out() -> None:
 
 
 def test_command_output_at_the_limit_is_accepted() -> None:
-    assert collect_output([b"a", b"b"], Cap(2), whole_s=60) == b"ab"
+    assert collect_output([b"a", b"b"], Cap(most_bytes=2), whole_s=60) == b"ab"

@@ -7,6 +7,7 @@ import pytest
 from console.boundary.caps import EXPERIMENT_FILE, ExcessError
 from console.boundary.yaml_text import YamlError, decode_yaml
 
+# Each of 11 levels refers to the previous one nine times. The EXPERIMENT_FILE limit is 100,000 expanded items.
 ALIAS_BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]\n" for n in range(1, 12))
 
 
@@ -36,9 +37,13 @@ def test_deeply_nested_flow_sequence_is_a_one_line_error() -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "a: [", "a: *b", "!!python/object:os.system x", "? [a]\n: b", "a: b\n---\nc: d", "a: \x07", "a: " + "9" * 5000,
-        "!!int x", "!!int ''", "!!bool x", "!!float x", "!!timestamp x", "2001-99-99", "!!binary é", "!!omap x",
-        "<<: 1", '"\\ud800"',
+        "a: [", "a: *b", "a: b\n---\nc: d",  # unclosed list, undefined alias, two documents
+        "!!python/object:os.system x",  # unsafe tag
+        "? [a]\n: b", "<<: 1",  # list as a key, merge of a scalar
+        "a: \x07", '"\\ud800"',  # invalid characters
+        # Values that cannot be converted to their explicit or implied type.
+        "!!int x", "!!int ''", "!!bool x", "!!float x", "!!timestamp x", "!!binary é", "!!omap x",
+        "2001-99-99", "a: " + "9" * 5000,
     ],
 )  # fmt: skip
 def test_invalid_yaml_is_a_one_line_error(text: str) -> None:
@@ -52,7 +57,7 @@ def test_yaml_keeps_line_numbers_aliases_and_merges() -> None:
     value, node = decode_yaml("a: &a {b: 1}\nc:\n  <<: *a\n  d: 2\n", EXPERIMENT_FILE)
     assert value == {"a": {"b": 1}, "c": {"b": 1, "d": 2}}
     key_c, _ = node.value[1]
-    assert key_c.start_mark.line == 1
+    assert key_c.start_mark.line == 1  # zero-based
 
 
 def test_empty_yaml_has_no_value_or_node() -> None:

@@ -1,4 +1,8 @@
-"""Test the built-in workload in virtual time, on a simulated cluster without go-ycsb."""
+"""Test the built-in workload in virtual time, on a simulated cluster without go-ycsb.
+
+The workload is the component `load`. It writes RECORDS keys that contain ".user", and then runs a YCSB mix on them.
+`is_raw` declares the cluster RawKV-only, which permits those writes. `world.raw.committed` is the cluster's data.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ from tests.experiments.fake_world import build_experiment
 
 from .labs import remove_generator
 
-RATE = 60
+RATE = 60  # ops/s
 RAW_LOAD = LoadRequest(rate=RATE, is_raw=True)
 RunScenario = Callable[[Callable[[Session], Awaitable[None]]], None]
 
@@ -93,8 +97,8 @@ def test_load_keeps_its_rate_and_mix_and_leaves_no_key(
 
         assert message == "load off: records deleted"
         assert world.raw.committed == {}
-        assert session.view().load_on is None
-        assert not await session.resources.actor.db.fetch_rows("SELECT 1 FROM check_keys")
+        assert session.view().load_on is None  # False would mean a workload that exists but is stopped.
+        assert not await session.resources.actor.db.fetch_rows("SELECT 1 FROM check_keys")  # the pending cleanups
 
     run_scenario(scenario)
 
@@ -148,9 +152,17 @@ def test_workload_pause_is_an_incident_but_start_and_stop_are_not(run_scenario: 
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("kind", "params"), [("overload", {"threads": 8, "rate": 400}), ("hot-keys", {"threads": 1})])
-def test_second_client_is_excluded_from_workload_metrics(run_scenario: RunScenario, kind: str, params: Any) -> None:
+@pytest.mark.parametrize(
+    ("kind", "params", "has_hot_key"),
+    [("overload", {"threads": 8, "rate": 400}, False), ("hot-keys", {"threads": 1}, True)],
+)
+def test_second_client_is_excluded_from_workload_metrics(
+    run_scenario: RunScenario, kind: str, params: Any, has_hot_key: bool
+) -> None:
+    """Both faults add a second client. The stores get its requests, but the reported rate stays the same."""
+
     async def count_requests(world: World) -> Counter[bytes]:
+        """Count the requests per key that reach the stores in one second."""
         keys = Counter[bytes]()
         serve = world.raw.serve
 
@@ -171,7 +183,7 @@ def test_second_client_is_excluded_from_workload_metrics(run_scenario: RunScenar
         keys = await count_requests(world)
 
         assert keys.total() > 3 * RATE
-        assert (max(keys.values()) > keys.total() / 2) is (kind == "hot-keys")
+        assert (max(keys.values()) > keys.total() / 2) is has_hot_key
         assert list_counts(session)[-1] == pytest.approx(RATE, abs=2)
 
         await revert(session)
@@ -180,18 +192,30 @@ def test_second_client_is_excluded_from_workload_metrics(run_scenario: RunScenar
     run_scenario(scenario)
 
 
+def register_tidb(world: World) -> None:
+    world.pd.registered[b"/tidb/ddl"] = b"{}"
+
+
+def remove_opt_in_label(world: World) -> None:
+    del world.find_container("tikv2").labels["chaos-console.allow"]
+
+
 @pytest.mark.parametrize(
-    ("obstacle", "reason"), [("", "`:load raw`"), ("tidb", "TiDB is registered"), ("label", "chaos-console.allow")]
+    ("prepare", "is_raw", "reason"),
+    [
+        pytest.param(lambda _: None, False, "`:load raw`", id="not declared RawKV-only"),
+        pytest.param(register_tidb, True, "TiDB is registered", id="raw writes would corrupt TiDB data"),
+        pytest.param(remove_opt_in_label, True, "chaos-console.allow", id="one store has not opted in"),
+    ],
 )
-def test_load_writes_nothing_without_consent(run_scenario: RunScenario, obstacle: str, reason: str) -> None:
+def test_load_writes_nothing_without_consent(
+    run_scenario: RunScenario, prepare: Callable[[World], None], is_raw: bool, reason: str
+) -> None:
     async def scenario(session: Session) -> None:
         world = get_world_lab(session).world
-        if obstacle == "tidb":
-            world.pd.registered[b"/tidb/ddl"] = b"{}"
-        if obstacle == "label":
-            del world.find_container("tikv2").labels["chaos-console.allow"]
+        prepare(world)
 
-        message = await session.operations.set_load(on=True, request=LoadRequest(is_raw=bool(obstacle)))
+        message = await session.operations.set_load(on=True, request=LoadRequest(is_raw=is_raw))
 
         assert reason in message
         assert world.raw.committed == {}
@@ -209,7 +233,7 @@ def test_experiment_on_idle_cluster_starts_workload_or_shows_fix(run_scenario: R
         assert "--raw" in refusal.reason
 
         session.resources.settings.safety.raw = True
-        assert await start_builtin_load(session, print) is None
+        assert await start_builtin_load(session, print) is None  # no refusal
         assert not await needs_builtin_load(RunHarness(session, Path("/nowhere")), build_experiment())
 
     run_scenario(scenario)
@@ -217,7 +241,7 @@ def test_experiment_on_idle_cluster_starts_workload_or_shows_fix(run_scenario: R
 
 def test_workload_is_refused_if_project_has_load_generator() -> None:
     async def scenario() -> None:
-        async with open_virtual_session(seed=1) as session:
+        async with open_virtual_session(seed=1) as session:  # Without `run_scenario`, the cluster runs go-ycsb.
             assert "has its own load generator, ycsb" in await session.operations.set_load(on=True, request=RAW_LOAD)
             assert session.builtin_load.state is None
 
@@ -227,8 +251,10 @@ def test_workload_is_refused_if_project_has_load_generator() -> None:
 @pytest.mark.parametrize(
     ("tick", "counts"),
     [({"seconds": 1, "count": 7}, [7]), ({"seconds": 0}, []), ({"seconds": 1, "count": -1}, []), ("no tick", [])],
+    ids=["valid tick", "zero length", "negative count", "wrong type"],
 )
 def test_workload_state_survives_container_list_update(tick: Any, counts: list[int]) -> None:
+    """The workload is not a container, so an empty list must not remove it. A valid tick becomes an interval."""
     cluster = fold_all(
         [
             Observation(1.0, BUILTIN_LOAD, "state", {"run": "1-load", "phase": "running"}),
@@ -246,12 +272,15 @@ def test_load_request_is_parsed() -> None:
 
 @pytest.mark.parametrize("text", ["d", "0", "10001", "-5", "²"])
 def test_invalid_load_request_is_rejected(text: str) -> None:
+    """The workloads are a, b and c, and the rate is 1 to 10,000 in ASCII digits."""
     with pytest.raises(ValueError, match="rate"):
         parse_load_request(text)
 
 
 @pytest.mark.thorough
 def test_demo_suggests_raw_setting_in_config_file(run_scenario: RunScenario) -> None:
+    """`demo` has no --raw option, so its refusals must not suggest one."""
+
     async def scenario(session: Session) -> None:
         lines = list[str]()
         options = PlayOptions(lambda _, line: lines.append(line), auto=True)

@@ -1,4 +1,7 @@
-"""Test the built-in workload process over real sockets: sharing between consoles, faults and key cleanup."""
+"""Test the built-in workload process over real sockets: sharing between consoles, faults and key cleanup.
+
+`count_keys` counts the keys in the simulated cluster. `list_journal` lists the processes whose keys still need cleanup.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ pytestmark = pytest.mark.thorough
 @pytest.fixture
 def server() -> Iterator[SimServer]:
     with SimServer(speed=2.0, warmup=30.0) as started:
-        started.call(remove_generator)
+        started.call(remove_generator)  # The built-in workload is refused if the cluster has go-ycsb.
         yield started
 
 
@@ -101,13 +104,13 @@ async def test_client_faults_are_available_while_workload_runs(monkeypatch: pyte
     relax_deadlines(monkeypatch.setattr)
     pause = InjectionRequest("client-paused", "load")
     with SimServer(speed=2.0, warmup=30.0, kube=True) as server:
-        server.call(lambda _: server.kube.state.drop("pods", "ycsb"))
+        server.call(lambda _: server.kube.state.drop("pods", "ycsb"))  # Remove the cluster's own load generator.
         monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
         session = await open_session(Options(address=ADDRESS, record=False))
         try:
             await session.start()
             refusal = await session.operations.inject(pause)
-            assert "press `y`" in refusal.reason
+            assert "press `y`" in refusal.reason  # the key that starts the workload
 
             # Starting the workload makes the fault available.
             assert "load on" in await session.operations.set_load(on=True, request=LoadRequest(rate=10, is_raw=True))

@@ -13,7 +13,7 @@ from console.cli.experiment import experiment
 from console.cli.experiment_files import load_experiment
 from console.model.exit_codes import ExitCode
 
-DATA_EXPERIMENT = "data-missing-label"
+DATA_EXPERIMENT = "data-missing-label"  # It modifies data, so it needs approval. Its file names an approver.
 
 
 @pytest.mark.parametrize(
@@ -21,6 +21,7 @@ DATA_EXPERIMENT = "data-missing-label"
 )
 def test_ask_person_setting_refuses_noninteractive_run(line, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    # An autouse fixture makes this the config file. `ask_person` requires a terminal, despite --approve or --yes.
     (tmp_path / "config.toml").write_text("[safety]\nask_person = true")
     (tmp_path / "plan.json").write_text(json.dumps({"title": "Data", "experiments": [DATA_EXPERIMENT]}))
 
@@ -32,20 +33,22 @@ def test_ask_person_setting_refuses_noninteractive_run(line, tmp_path, monkeypat
 
 
 def test_optional_approval_is_recorded_as_unconfirmed():
+    """Tests have no terminal, so there is no prompt and only the file's approver is recorded."""
     data_experiment = load_experiment(DATA_EXPERIMENT)
     approver = experiment_files.ask_for_approval([data_experiment], required=False)
     assert data_experiment.add_approver(approver).approved_by.endswith("not confirmed interactively")
 
 
 def test_approval_is_requested_only_when_needed():
+    """domain-n-1 fails one store. It neither modifies data nor affects security, so it has no approver."""
     assert experiment_files.ask_for_approval([load_experiment("domain-n-1")], required=True) == ""
 
 
 def test_approval_follows_terminal_confirmation(monkeypatch):
-    answers = [False, True]  # popped from the end: confirm, then decline
+    answers = iter([True, False])  # Confirm, then decline.
     experiments = [load_experiment(DATA_EXPERIMENT)]
     monkeypatch.setattr(experiment_files, "_has_terminal", lambda: True)
-    monkeypatch.setattr(click, "confirm", lambda *_, **__: answers.pop())
+    monkeypatch.setattr(click, "confirm", lambda *_, **__: next(answers))
 
     assert experiment_files.ask_for_approval(experiments, required=True).endswith("at the terminal")
 

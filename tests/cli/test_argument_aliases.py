@@ -37,11 +37,11 @@ def test_every_option_has_help_and_hides_legacy_aliases() -> None:
         ("--sim status", "status --sim"),
         ("--json --project lab tickets list --all", "tickets list --json --project lab --all"),
         ("--local inject kill tikv1", "inject kill tikv1 --local"),
-        ("--sim", "run --sim"),
-        ("--project demo", "run --project demo"),
+        ("--sim", "run --sim"),  # `run` is the default command.
+        ("--project demo", "run --project demo"),  # `demo` is also a command, but here it is the option's value.
         ("--kube demo --read-only", "run --kube demo --read-only"),
         ("--project demo status", "status --project demo"),
-        ("--debug status", "--debug status"),
+        ("--debug status", "--debug status"),  # a global option
         ("help experiment run", "experiment run --help"),
         ("help", "--help"),
         ("version", "--version"),
@@ -53,16 +53,18 @@ def test_arguments_are_reordered_to_put_command_first(typed: str, meant: str) ->
 
 
 def test_command_parsed_as_option_value_gets_a_hint() -> None:
+    """--local and --kube take an optional value, so they consume a command name that follows them."""
     assert "`chaos-console status --local`" in describe_misplaced(["run", "--local", "status"], COMMANDS)
     hint = describe_misplaced(["run", "--sim", "--kube", "demo", "--seed", "3"], COMMANDS)
     assert "`chaos-console demo --sim --kube --seed 3`" in hint
-    assert describe_misplaced(["run", "--local", "mine"], COMMANDS) is None
+    assert describe_misplaced(["run", "--local", "mine"], COMMANDS) is None  # "mine" is not a command.
 
 
 @pytest.mark.parametrize("words", ["help --all", "--help --all", "--all -h"])
 def test_the_whole_help_lists_every_command(capsys: pytest.CaptureFixture[str], words: str) -> None:
     assert run(words.split()) == ExitCode.OK
     first_words = {line.split()[0] for line in capsys.readouterr().out.splitlines() if line.strip()}
+    # "Exit" starts the section on exit codes.
     assert first_words >= {*cli.list_commands(click.Context(cli)), "--debug", "Exit"}
 
 
@@ -72,7 +74,7 @@ def test_the_help_fits_one_screen_and_says_where_the_rest_is(
     monkeypatch.setenv("COLUMNS", "80")
     assert run(["help"]) == ExitCode.OK
     lines = capsys.readouterr().out.splitlines()
-    assert len(lines) <= 23  # and the prompt
+    assert len(lines) <= 23  # An 80x24 terminal also needs a line for the prompt.
     assert max(map(len, lines)) <= 80
     assert "help --all" in "\n".join(lines)
     first_words = {line.split()[0] for line in lines if line.strip()}

@@ -1,4 +1,4 @@
-"""Test that a brief needs no database."""
+"""Test that `experiment brief`, which describes an experiment without running it, needs no approval or database."""
 
 import contextlib
 import sqlite3
@@ -13,6 +13,7 @@ from console.model.exit_codes import ExitCode
 def test_a_brief_needs_no_approval_and_keeps_its_criteria(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     document = yaml.safe_load(library.find_experiment("tier-client").read_text())
+    # Running a security experiment would require an approver, and the bundled tier-client experiment has none.
     document["extensions"][0] |= {"security": True, "success_criteria": ["logged_secrets = 0"]}
     (tmp_path / "own.yaml").write_text(yaml.safe_dump(document))
 
@@ -34,4 +35,6 @@ def test_brief_works_with_missing_or_unusable_database(tmp_path, monkeypatch, ca
     printed = capsys.readouterr()
     assert printed.out == brief
     assert "the brief lacks baseline" in printed.err
+
+    # An earlier run can only come from the database.
     assert run(["experiment", "brief", "tier-client", "--previous", "r1"]) == ExitCode.NOT_RUN

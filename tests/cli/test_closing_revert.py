@@ -17,10 +17,16 @@ from console.model.fault import Outcome
 @pytest.mark.parametrize("outcome", Outcome)
 @pytest.mark.parametrize(
     ("ending", "code"),
-    [(0, 0), (KeyboardInterrupt(), 130), (SystemExit(143), 143), (common.CommandError("x", 6), 6)],
+    [
+        (ExitCode.OK, ExitCode.OK),
+        (KeyboardInterrupt(), ExitCode.INTERRUPTED),
+        (SystemExit(143), 143),
+        (common.CommandError("x", ExitCode.NOT_RUN), ExitCode.NOT_RUN),
+    ],
     ids=["success", "SIGINT", "SIGTERM", "command error"],
 )
 def test_incomplete_revert_is_reported(tmp_path: Path, monkeypatch, capsys, *, outcome, ending, code) -> None:
+    """A PARTIAL or FAILED revert overrides the command's own exit code with ROLLBACK, which is 4."""
     session = AsyncMock()
     session.close.return_value = [Mock(outcome=outcome, kind="kill", component="tikv0", detail="start failed")]
 
@@ -29,6 +35,7 @@ def test_incomplete_revert_is_reported(tmp_path: Path, monkeypatch, capsys, *, o
             pass
 
     def run_command(*_: object) -> int:
+        """Replace the body of `app test`: close a session, then return or raise `ending`."""
         common.run_async(open_and_close())
         if isinstance(ending, BaseException):
             raise ending

@@ -20,10 +20,10 @@ COMMAND = [sys.executable, "-m", "console", "cluster", "test", "--sim"]
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (["--only", "zone-kil", "--yes"], "zone-kill"),
+        pytest.param(["--only", "zone-kil", "--yes"], "zone-kill", id="typo gets a suggestion"),
         (["--rto", "20m", "--yes"], "--rto must be 1s to 500s"),
         (["--client-timeout", "20m", "--yes"], "--client-timeout must be 1s to 500s"),
-        ([], "confirmation requires a terminal"),
+        pytest.param([], "confirmation requires a terminal", id="no --yes"),
     ],
 )
 def test_bad_request_is_refused_before_anything_starts(words: list[str], message: str) -> None:
@@ -39,9 +39,9 @@ def test_dry_run_lists_a_quorum_failure() -> None:
     verdicts = {each["name"]: each["result"] for each in json.loads(result.stdout)["scenarios"]}
 
     assert result.returncode == ExitCode.CHECK_FAILED
-    assert verdicts["store-kill"] is None
-    assert verdicts["tidb-kill"] == "SKIP"
-    assert verdicts["zone-kill"] == "FAIL"
+    assert verdicts["store-kill"] is None  # A dry run does not run it.
+    assert verdicts["tidb-kill"] == "SKIP"  # The cluster has no TiDB.
+    assert verdicts["zone-kill"] == "FAIL"  # With three replicas in two zones, one zone holds a majority.
 
 
 @pytest.mark.thorough
@@ -51,7 +51,7 @@ def test_missing_load_tool_is_reported_before_any_fault(option: str) -> None:
     result = subprocess.run([*COMMAND, *words], capture_output=True, text=True, timeout=120, check=False)
     assert result.returncode == ExitCode.NOT_RUN
     assert "./no-such-tool was not found" in result.stderr
-    assert "kill on the busiest store" in result.stdout + result.stderr
+    assert "kill on the busiest store" in result.stdout + result.stderr  # The scenario is still listed.
 
 
 @pytest.mark.thorough
@@ -72,5 +72,6 @@ def test_interrupt_reverts_and_still_reports(tmp_path: Path) -> None:
     assert [each["result"] for each in report["scenarios"]] == ["PASS", "INCONCLUSIVE"]
     assert "The test stopped early: interrupted" in (tmp_path / "r.html").read_text()
 
-    audit = subprocess.run([*COMMAND[:3], "audit", "list"], capture_output=True, text=True, timeout=60, check=True)
+    list_audit = [sys.executable, "-m", "console", "audit", "list"]
+    audit = subprocess.run(list_audit, capture_output=True, text=True, timeout=60, check=True)
     assert "cluster-test" in audit.stdout

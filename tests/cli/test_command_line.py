@@ -1,4 +1,7 @@
-"""Test the command line without a cluster: exit codes, one line per failure, and no heavy imports."""
+"""Test the command line without a cluster: exit codes, one line per failure, and no heavy imports.
+
+`run_console` runs the CLI in a subprocess without a terminal. Its keyword arguments are environment variables.
+"""
 
 from __future__ import annotations
 
@@ -28,25 +31,22 @@ NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
         (("replay", "x", "--json", "--without", "dokcer"), ExitCode.USAGE, "dokcer"),
         (("inject", "kill"), ExitCode.USAGE, "TARGET"),
         (("inject", "--kube", "murder", "tikv0"), ExitCode.USAGE, "unknown fault type 'murder'"),
-        (("inject", "kill", "tikv0", "--param", "grace"), ExitCode.USAGE, "grace"),
+        (("inject", "kill", "tikv0", "--param", "grace"), ExitCode.USAGE, "grace"),  # no value
+        # A fault's arguments are validated before the Docker engine is contacted.
         (("inject", "kill", "tikv0", "--duration", "15m", *NO_ENGINE), ExitCode.USAGE, "must be 1s to 600s, got 900s"),
         (("inject", "stop", "tikv0", "--param", "grace=99", *NO_ENGINE), ExitCode.USAGE, "BAD_PARAMETER"),
         (("inject", "kill", "tikv0", "--abort-if", "soon", *NO_ENGINE), ExitCode.USAGE, "BAD_ABORT"),
         (("inject", "game-master", "random", *NO_ENGINE), ExitCode.UNREACHABLE, "the engine socket does not exist"),
         (("inject", "kill", "tikv0", "--sim", "--watch", "--read-only"), ExitCode.REFUSED, "READ_ONLY"),
-        (("status", "--pd", "127.0.0.1:1", "--sim"), ExitCode.USAGE, "--pd"),
+        (("status", "--pd", "127.0.0.1:1", "--sim"), ExitCode.USAGE, "--pd"),  # two clusters
         (("status", "--pd", ","), ExitCode.USAGE, "--pd"),
         (("status", "--docker-host", ""), ExitCode.USAGE, "--docker-host"),
         (("status", "--project", " "), ExitCode.USAGE, "--project"),
         (("status", "--sim", "--speed", "nan"), ExitCode.USAGE, "finite"),
         (("inject", "kill", "tikv0", "--duration", "nan"), ExitCode.USAGE, "finite"),
         (("inject", "kill", "tikv0", "--param", "grace=inf"), ExitCode.USAGE, "grace"),
-        (("status", "--docker-host", "unix:///no/such.sock"), ExitCode.UNREACHABLE, "the engine socket does not exist"),
-        (
-            ("inject", "kill", "tikv0", "--docker-host", "unix:///no/such.sock"),
-            ExitCode.UNREACHABLE,
-            "the engine socket does not exist",
-        ),
+        (("status", *NO_ENGINE), ExitCode.UNREACHABLE, "the engine socket does not exist"),
+        (("inject", "kill", "tikv0", *NO_ENGINE), ExitCode.UNREACHABLE, "the engine socket does not exist"),
         (("status", "--pd", "127.0.0.1:1", "--wait", "1"), ExitCode.UNREACHABLE, "no cluster data received"),
         (("revert", "abc"), ExitCode.USAGE, "no active injection"),
         (("arm", " "), ExitCode.USAGE, "reason"),
@@ -55,8 +55,8 @@ NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
         (("experiment",), ExitCode.USAGE, "missing command; choose one of: "),
         (("kpi", "--route", "nobody"), ExitCode.USAGE, "unknown route"),
         (("bot", "register"), ExitCode.USAGE, "not configured"),
-        (("demo",), ExitCode.USAGE, "--auto"),
-        (("demo", "--auto", "--scenario", "x"), ExitCode.USAGE, "store-kill"),
+        (("demo",), ExitCode.USAGE, "--auto"),  # required without a terminal
+        (("demo", "--auto", "--scenario", "x"), ExitCode.USAGE, "store-kill"),  # It lists the valid names.
         (("demo", "--auto", "--scenario", "./x.toml"), ExitCode.USAGE, "x.toml: No such file"),
         (("demo", "--record", "x.cast", "--kube"), ExitCode.USAGE, "requires a simulated cluster"),
         (("demo", "--record", "/proc/x.cast"), ExitCode.USAGE, "/proc/x.cast"),
@@ -79,7 +79,7 @@ def test_simulated_dry_run_prints_preview() -> None:
     result = run_console("inject", "kill", "tikv0", "--sim", "--dry-run")
     assert result.returncode == ExitCode.OK, result.stderr
     assert "symptoms        exit code 137" in result.stdout
-    assert "expires         automatically after 300s" in result.stdout
+    assert "expires         automatically after 300s" in result.stdout  # the default duration
 
 
 def test_launcher_ignores_package_in_working_directory(tmp_path: Path) -> None:
@@ -110,7 +110,7 @@ def test_lab_without_an_engine_is_a_one_line_error(command: str) -> None:
     [("injections",), ("arm", "because"), ("revert",), ("revert", "x1"), ("audit", "show"), ("tickets", "list")],
 )
 def test_unusable_database_is_a_one_line_error(tmp_path: Path, arguments: tuple[str, ...]) -> None:
-    (tmp_path / "home" / "console.db").mkdir(parents=True)
+    (tmp_path / "home" / "console.db").mkdir(parents=True)  # a directory in place of the file
     result = run_console(*arguments, CHAOS_CONSOLE_HOME=str(tmp_path / "home"))
     assert result.returncode == ExitCode.NOT_RUN
     assert result.stdout == ""
@@ -162,9 +162,9 @@ def test_replay_prints_json() -> None:
     result = run_console("replay", RECORD_PATH, "--json", "--reveal")
     assert result.returncode == ExitCode.OK, result.stderr
     answer = json.loads(result.stdout)
-    assert answer["record"] == 1
+    assert answer["record"] == 1  # the version of the output format
     assert answer["incidents"][0]["fault"] == "kill"
-    assert answer["score"]["right"] is True
+    assert answer["score"]["right"] is True  # The diagnosis matches the fault in the recording.
 
 
 @pytest.mark.thorough

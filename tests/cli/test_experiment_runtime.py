@@ -1,4 +1,4 @@
-"""Test the options that `experiment run` shares with `chaos run`: variables, strategies and dry runs."""
+"""Test the options that `experiment run` shares with Chaos Toolkit's `chaos run`: variables, strategies, dry runs."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
     fields = build_runtime_fields(
         RuntimeArgs(variables=["port:int=7", "name=x"], var_files=[str(values), str(env)], dry="pause", fail_fast=True)
     )
+    # --var overrides a YAML file, and a .env file overrides the environment.
     assert fields["variables"]["configuration"] == {"port": 7, "host": "here", "name": "x"}
     assert fields["variables"]["secrets"] == {"shop": {"token": "filed"}}
     assert os.environ["FROM_FILE"] == "after"
@@ -52,30 +53,39 @@ def test_runtime_fields_are_unset_by_default() -> None:
     assert set(build_runtime_fields(RuntimeArgs()).values()) == {None}
 
 
-@pytest.mark.parametrize(
-    ("variables", "name", "content", "message"),
-    [
-        (["nothing"], "", "", "--var nothing: expected NAME"),
-        (["n:int=many"], "", "", "'many'"),
-        (["n:colour=red"], "", "", "type can only be"),
-        (["n:bytes=x"], "", "", "the bytes type is not supported"),
-        ([], "a.env", "A=1\nno value\n", "a.env:2: expected NAME=VALUE"),
-        ([], "a.yaml", "[1]", "expected mappings named"),
-        ([], "a.yaml", "configuration: 5", "expected mappings named"),
-        ([], "a.json", "{", "cannot be read"),
-    ],
-)
-def test_unavailable_variable_or_file_is_a_one_line_error(
-    tmp_path: Path, variables: list[str], name: str, content: str, message: str
-) -> None:
-    files = [str(tmp_path / name)] if name else []
-    for file in files:
-        Path(file).write_text(content)
+def assert_one_line_usage_error(args: RuntimeArgs, message: str) -> None:
     with pytest.raises(CommandError, match=r"(?s)^[^\n]*$") as failed:
-        build_runtime_fields(RuntimeArgs(variables=variables, var_files=files))
-
+        build_runtime_fields(args)
     assert message in failed.value.message
     assert failed.value.exit_code == ExitCode.USAGE
+
+
+@pytest.mark.parametrize(
+    ("variable", "message"),
+    [
+        ("nothing", "--var nothing: expected NAME"),
+        ("n:int=many", "'many'"),
+        ("n:colour=red", "type can only be"),
+        ("n:bytes=x", "the bytes type is not supported"),
+    ],
+)
+def test_invalid_variable_is_a_one_line_error(variable: str, message: str) -> None:
+    """The syntax is NAME[:TYPE]=VALUE."""
+    assert_one_line_usage_error(RuntimeArgs(variables=[variable]), message)
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "message"),
+    [
+        ("a.env", "A=1\nno value\n", "a.env:2: expected NAME=VALUE"),
+        ("a.yaml", "[1]", "expected mappings named"),
+        ("a.yaml", "configuration: 5", "expected mappings named"),
+        ("a.json", "{", "cannot be read"),
+    ],
+)
+def test_invalid_variable_file_is_a_one_line_error(tmp_path: Path, name: str, content: str, message: str) -> None:
+    (tmp_path / name).write_text(content)
+    assert_one_line_usage_error(RuntimeArgs(var_files=[str(tmp_path / name)]), message)
 
 
 def validate_file(file: Path, *words: str) -> tuple[int, str]:

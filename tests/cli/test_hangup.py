@@ -62,8 +62,9 @@ def start_process(*command: str, **options: object) -> Iterator[subprocess.Popen
     ("words", "code"), [(("watch", "--sim"), SIGTERM_EXIT), (("load", "--sim"), SIGTERM_EXIT), (("sim",), 0)]
 )
 def test_a_command_under_nohup_is_ended_by_sigterm_but_not_by_sighup(words: tuple[str, ...], code: int) -> None:
+    """`sim` serves a cluster until it is stopped, so SIGTERM is its normal exit."""
     with start_process("nohup", sys.executable, "-u", "-m", "console", *words) as process:
-        assert process.stdout.readline()
+        assert process.stdout.readline()  # It has started.
 
         os.killpg(process.pid, signal.SIGHUP)
         with pytest.raises(subprocess.TimeoutExpired):
@@ -75,7 +76,9 @@ def test_a_command_under_nohup_is_ended_by_sigterm_but_not_by_sighup(words: tupl
 
 @pytest.mark.parametrize(("launcher", "expected"), [(("nohup",), "SIG_IGN"), (WITH_DEFAULT_SIGHUP, "SIG_DFL")])
 def test_the_app_inherits_the_disposition(launcher: tuple[str, ...], expected: str) -> None:
-    command = (sys.executable, "-I", "-S", guardian.__file__, "", "command", sys.executable, "-c", PRINT_DISPOSITION)
+    # The console starts every app through the guardian script, whose arguments are USER MODE PROGRAM.
+    run_guarded = (sys.executable, "-I", "-S", guardian.__file__, "", "command")
+    command = (*run_guarded, sys.executable, "-c", PRINT_DISPOSITION)
     with start_process(*launcher, *command, stdin=subprocess.PIPE) as process:
         assert process.stdout.read().strip() == expected
 
@@ -99,6 +102,7 @@ def test_a_closed_terminal_ends_the_command_and_reverts_its_fault(tmp_path: Path
         os.close(device)
         assert os.read(terminal, 1)
 
+        # `map_states` reads each injection's state from the journal. "verified" means that the fault is active.
         wait_until(lambda: database.exists() and "verified" in map_states(database).values(), "fault", TIMEOUT_S)
         os.close(terminal)
         os.killpg(process.pid, signal.SIGHUP)
@@ -108,16 +112,17 @@ def test_a_closed_terminal_ends_the_command_and_reverts_its_fault(tmp_path: Path
 
 
 async def test_signal_after_a_failed_write_does_not_cancel_the_revert(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A closing terminal fails a write, which starts the revert, and then sends SIGHUP."""
     finished_reverts = []
 
     async def revert_during_signal(_session: object, reason: str) -> None:
-        watch.cancel()
+        watch.cancel()  # as the SIGHUP handler does
         await asyncio.sleep(0)
         finished_reverts.append(reason)
 
     monkeypatch.setattr(inject, "start_session", AsyncMock())
     monkeypatch.setattr(inject, "_TimelineWatcher", Mock())
-    monkeypatch.setattr(inject, "_require_observed", AsyncMock(side_effect=BrokenPipeError))
+    monkeypatch.setattr(inject, "_require_observed", AsyncMock(side_effect=BrokenPipeError))  # the failed write
     monkeypatch.setattr(inject, "_end_watch", revert_during_signal)
     watch = asyncio.create_task(inject._inject_and_watch(Mock(), Mock(), as_json=False))
     await asyncio.wait([watch])

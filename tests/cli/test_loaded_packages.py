@@ -18,6 +18,7 @@ from console.cli.main import run
 code = run(sys.argv[1:])
 print(json.dumps([code, sorted(set(sys.modules) - before)]))
 """
+# The subpackages of `console` that each command may import.
 BASE_PACKAGES = {
     "boundary",
     "cli",
@@ -60,7 +61,7 @@ HEAVY_LIBRARIES = {
     "chaoslib",
     "aiohttp",
 }
-DOCKER_SDK = {"docker", "requests", "urllib3"}  # `revert` needs it for the helpers that look for leftovers
+DOCKER_SDK = {"docker", "requests", "urllib3"}
 
 
 @pytest.mark.thorough
@@ -75,5 +76,6 @@ def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
             assert {name.split(".")[1] for name in modules if name.startswith("console.")} <= allowed, words
             libraries = {name.split(".")[0] for name in modules}
             assert not libraries & HEAVY_LIBRARIES, words
-            assert words == "revert" or not libraries & DOCKER_SDK, words
-            assert ("console.session.live" in modules) == (words == "status")
+            if words != "revert":  # It needs the SDK for the helper containers that look for leftover faults.
+                assert not libraries & DOCKER_SDK, words
+            assert ("console.session.live" in modules) == (words == "status"), "only `status` opens a full session"

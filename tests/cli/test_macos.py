@@ -15,6 +15,8 @@ pytestmark = pytest.mark.thorough
 
 @pytest.fixture
 def run_on_macos(tmp_path):
+    """Return a CLI runner whose `sitecustomize` hides /proc and Linux system calls, and emulates BSD sockets."""
+
     def run(*words, **environment):
         macos_shims = str(Path(__file__).with_name("macos"))
         return run_console(*words, PYTHONPATH=macos_shims, CHAOS_CONSOLE_HOME=str(tmp_path / "state"), **environment)
@@ -38,6 +40,8 @@ def test_the_watchdog_reverts_a_fault(run_on_macos):
         engine_option = ("--docker-host", server.addresses.docker_host)
         result = run_on_macos("inject", "kill", "tikv1", "--duration", "2", *engine_option)
         assert result.returncode == 0, result.stderr
+
+        # `inject` has exited. A background watchdog process reverts the fault when its 2s are over.
         while not (reverts := [row for row in read_audit(run_on_macos) if "watchdog" in row.values()]):
             time.sleep(0.5)
     assert "complete" in str(reverts).lower()

@@ -1,4 +1,4 @@
-"""Test model selection, and printing the last model request."""
+"""Test LLM selection, and printing the last LLM request. An autouse fixture provides an empty state directory."""
 
 import json
 from types import SimpleNamespace
@@ -26,7 +26,8 @@ def test_last_request_fails_if_none_was_saved(capsys):
 
 def test_the_last_request_is_printed(capsys):
     folder = get_state_dir() / PROMPTS_FOLDER / "flight"
-    save_prompt(folder, "1", {"model": "m"}, SimpleNamespace(components=["tikv0"]))
-    save_tool_calls(folder, "1", [])
+    save_prompt(folder, incident="1", request={"model": "m"}, bundle=SimpleNamespace(components=["tikv0"]))
+    save_tool_calls(folder, incident="1", looks=[])  # A newer file, which must not be taken for the request.
+
     assert run(["diagnose", "--last-request"]) == ExitCode.OK
     assert json.loads(capsys.readouterr().out)["request"] == {"model": "m"}

@@ -24,6 +24,7 @@ class SingleMemberPd(LocalHttp):
         self._schedule, self._status = schedule, status
 
     def take(self, asked: LocalRequest) -> LocalResponse:
+        """Return the response to one HTTP request."""
         member = {"name": "pd0", "member_id": 1, "client_urls": ["http://pd0:2379"], "health": True}
         answers: dict[str, Any] = {
             "/ping": {},
@@ -56,12 +57,12 @@ class SingleMemberPd(LocalHttp):
     ("schedule", "status", "code", "message"),
     [
         ({}, {}, ExitCode.OK, ""),
-        # PD reports its configuration last.
+        # PD's config arrives last, so both commands must wait for it.
         ({"halt-scheduling": "true"}, {}, ExitCode.CHECK_FAILED, "scheduling-stopped"),
         (dict.fromkeys(SCHEDULE, 0), {}, ExitCode.CHECK_FAILED, "scheduling-stopped"),
         ({}, {"available": "0B"}, ExitCode.CHECK_FAILED, "disk-full"),
     ],
-    ids=["healthy", "halted", "no limits", "full"],
+    ids=["healthy", "scheduling halted", "all schedule limits are 0", "disk full"],
 )
 def test_both_commands_give_the_same_verdict(
     schedule: dict[str, Any], status: dict[str, Any], code: int, message: str, capfd: pytest.CaptureFixture[str]

@@ -23,12 +23,13 @@ def walk_commands(command: click.Command) -> Iterator[click.Command]:
 
 
 def find_untyped_options(command: click.Command) -> set[str]:
+    """Return the options that are neither a callback parameter nor a field of a parameter's struct type."""
     callback = inspect.unwrap(command.callback)
     declared = set()
     for name, parameter in inspect.signature(callback).parameters.items():
-        annotation = callback.__globals__.get(parameter.annotation)
+        annotation = callback.__globals__.get(parameter.annotation)  # Annotations are strings.
         declared.update(getattr(annotation, "__struct_fields__", [name]))
-        if annotation is ClusterArgs:
+        if annotation is ClusterArgs:  # It collects these options in its `platform` mapping.
             declared.update(option.name for option in list_platform_options())
     return {parameter.name for parameter in command.params if parameter.expose_value} - declared
 
@@ -36,7 +37,7 @@ def find_untyped_options(command: click.Command) -> set[str]:
 @pytest.mark.thorough
 def test_every_command_declares_its_options() -> None:
     commands = [command for command in walk_commands(cli) if command.callback]
-    assert {"inject", "resume", "notarize"} <= {command.name for command in commands}
+    assert {"inject", "resume", "notarize"} <= {command.name for command in commands}  # The walk reaches subcommands.
     for command in commands:
         assert find_untyped_options(command) == set(), command.name
 
@@ -55,9 +56,9 @@ def test_each_group_arrives_as_one_struct() -> None:
 
     cluster, application = command.main(["--seed=7", "--kube", "--check=true", "--", "shop"], standalone_mode=False)
     assert cluster.seed == 7
-    assert cluster.platform["kube"] == ""
+    assert cluster.platform["kube"] == ""  # given without a value
     assert cluster.names_cluster is True
     assert application == ApplicationArgs(check="true", program=("shop",))
 
     cluster, _ = command.main(["--seed=7"], standalone_mode=False)
-    assert not cluster.names_cluster
+    assert not cluster.names_cluster  # --kube selects a cluster, but --seed does not.

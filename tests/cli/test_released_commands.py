@@ -46,8 +46,8 @@ def list_commands(command: click.Command, words: list[str]) -> Iterator[str]:
     "line", RELEASED_COMMANDS, ids=lambda line: " ".join(w for w in line.split() if w.islower())[:60]
 )
 def test_released_command_keeps_its_options(line: str) -> None:
-    released = line.split()[1:]
-    words = [w for w in released if not w.startswith("-") and w == w.lower()]
+    _program, *released = line.split()
+    words = [w for w in released if not w.startswith("-") and w == w.lower()]  # without --options and ARGUMENTS
     command = find_command(words)
     current = describe_command(words, command).split()[1:]
     missing = set(released) - set(current)

@@ -19,13 +19,13 @@ def send_to_files(folder, *, gate_passed):
     ]
     gates = (GateResult("Rollback Complete", mandatory=True, passed=gate_passed, message=""),)
     run = Run(
-        "r1",
-        load_experiment("tier-client"),
-        Status.CONFIRMED,
-        Outcome.COMPLETE,
-        "held",
-        "lab",
-        "LIVE",
+        id="r1",
+        experiment=load_experiment("tier-client"),  # titled "Tier failure: client"
+        status=Status.CONFIRMED,
+        rollback=Outcome.COMPLETE,
+        why="held",
+        project="lab",
+        mode="LIVE",
         began_wall=0,
         ended_wall=1,
         gates=gates,

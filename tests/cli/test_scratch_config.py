@@ -1,4 +1,8 @@
-"""Test `up --scratch` with realistic TiKV and PD config files."""
+"""Test `up --scratch` with realistic TiKV and PD config files.
+
+A scratch lab is a disposable cluster that manages its own names, paths, addresses and security. It drops those keys,
+and any that `--set KEY=VALUE` cannot express, such as quoted keys and arrays of tables. It lists both on stderr.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +72,7 @@ def test_store_config_is_passed_without_paths_and_addresses(up: Up, specs: list[
     config = tomllib.loads(specs[0].format_config("tikv2"))
 
     assert code == ExitCode.OK
-    assert config["raftstore"] == {"raft-log-gc-count-limit": 137, "apply-pool-size": 1}
+    assert config["raftstore"] == {"raft-log-gc-count-limit": 137, "apply-pool-size": 1}  # --set wins.
     assert config["server"] == {"labels": {"zone": "z1"}}
     assert config["storage"]["block-cache"] == {"capacity": "256MB"}
     assert ": server.addr, storage.data-dir, security.ca-path\n" in errors
@@ -87,7 +91,7 @@ def test_pd_config_is_passed_without_unsupported_settings(up: Up, specs: list[Sc
     [
         ("--config", PD_TOML.encode(), "pass that config file with --pd-config"),
         ("--pd-config", TIKV_TOML.encode(), "pass that config file with --config"),
-        ("--config", TIKV_TOML.encode("cp1252"), "line 1 is not UTF-8"),
+        ("--config", TIKV_TOML.encode("cp1252"), "line 1 is not UTF-8"),  # the ü in Zürich
         ("--config", b"server_configs:\n  tikv:\n", "not TOML"),
         ("--config", b"PK\x03\x04\xff", "a zip archive"),
     ],

@@ -1,4 +1,4 @@
-"""Test that the size options reach the scratch lab of every command that starts one."""
+"""Test that the size options reach the scratch lab (a disposable cluster) of every command that starts one."""
 
 from __future__ import annotations
 
@@ -37,19 +37,19 @@ def specs(monkeypatch: pytest.MonkeyPatch) -> list[ScratchSpec]:
 )
 def test_size_options_reach_the_lab(specs: list[ScratchSpec], command: list[str], program: list[str]) -> None:
     assert run([*command, "--tidb", "2", "--zones", "4", *program]) == ExitCode.NOT_RUN
-    assert specs == [ScratchSpec(stores=4, tidb=2, zones=4)]
+    assert specs == [ScratchSpec(stores=4, tidb=2, zones=4)]  # Each zone needs a store.
 
 
 @pytest.mark.parametrize(
     ("words", "tidb"),
     [
-        (["--", "app", "root@tcp({sql})/test"], 2),
-        (["--", "sh", "-c", "app -P $SQL_PORT"], 2),
-        (["--verify", "audit {sql_host}", "--", "app"], 2),
-        (["--only", "tidb-kill", "--", "app"], 2),
-        (["--tidb", "1", "--", "app", "{sql}"], 1),
-        (["--", "sh", "-c", "app -h $SQL_HOST"], 0),  # the user's own variable
-        (["--", "app", "{pd}"], 0),
+        pytest.param(["--", "app", "root@tcp({sql})/test"], 2, id="SQL placeholder"),
+        pytest.param(["--", "sh", "-c", "app -P $SQL_PORT"], 2, id="SQL variable"),
+        pytest.param(["--verify", "audit {sql_host}", "--", "app"], 2, id="placeholder in --verify"),
+        pytest.param(["--only", "tidb-kill", "--", "app"], 2, id="TiDB scenario"),
+        pytest.param(["--tidb", "1", "--", "app", "{sql}"], 1, id="explicit count wins"),
+        pytest.param(["--", "sh", "-c", "app -h $SQL_HOST"], 0, id="variable that the user has already set"),
+        pytest.param(["--", "app", "{pd}"], 0, id="KV app"),
     ],
 )
 def test_sql_placeholder_starts_two_tidb_servers(
@@ -60,7 +60,11 @@ def test_sql_placeholder_starts_two_tidb_servers(
     assert specs == [ScratchSpec(tidb=tidb)]
 
 
-@pytest.mark.parametrize("options", [["--tidb", "0"], ["--tidb", "2", "--sql", "127.0.0.1:1"]])
+@pytest.mark.parametrize(
+    "options",
+    [["--tidb", "0"], ["--tidb", "2", "--sql", "127.0.0.1:1"]],
+    ids=["SQL app without TiDB", "new TiDB and an existing endpoint"],
+)
 def test_contradictory_sql_options_start_no_lab(specs: list[ScratchSpec], options: list[str]) -> None:
     assert run([*APP_TEST, *options, "--", "app", "{sql}"]) == ExitCode.USAGE
     assert specs == []
@@ -68,5 +72,6 @@ def test_contradictory_sql_options_start_no_lab(specs: list[ScratchSpec], option
 
 @pytest.mark.parametrize("command", [["up"], ["experiment", "run", "domain-n-1", "--project", "lab"]])
 def test_tidb_cannot_be_added_to_an_existing_cluster(specs: list[ScratchSpec], command: list[str]) -> None:
+    """`up` without --scratch, and --project, both select a Compose project instead of a scratch lab."""
     assert run([*command, "--tidb", "2"]) == ExitCode.USAGE
     assert specs == []

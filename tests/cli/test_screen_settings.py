@@ -23,6 +23,7 @@ from console.settings import ScreenSettings, get_config_path
             ScreenSettings(keys={"diagnoze": "f5"}),
             "screen.keys: unknown action 'diagnoze'; did you mean 'diagnose'?",
         ),
+        # ctrl+r is reserved for the kill switch, which is the action `kill`.
         (ScreenSettings(keys={"diagnose": "f5, ctrl+r"}), "screen.keys: cannot bind diagnose to ctrl+r"),
     ],
 )
@@ -40,7 +41,7 @@ def test_valid_screen_settings_pass() -> None:
 
 
 def test_revert_ignores_bad_screen_settings(capfd: pytest.CaptureFixture[str]) -> None:
-    get_config_path().write_text('[screen]\ntheme = "cahos"\n')
+    get_config_path().write_text('[screen]\ntheme = "cahos"\n')  # An autouse fixture makes this a temporary file.
     assert run(["revert"]) == ExitCode.OK
     assert "cahos" not in "".join(capfd.readouterr())
 

@@ -1,5 +1,7 @@
 """Test sequences of commands against a long-running simulated cluster.
 
+The journal is the database table of injected faults. A test simulates an open console UI by taking its lease.
+In incident JSON, `found` means that it began before the command started, and `dated` that its start time is known.
 `run_command` runs the CLI in a subprocess. With `home="elsewhere"` it uses a second data directory and journal.
 """
 
@@ -67,10 +69,11 @@ async def test_short_command_does_not_record_and_defers_tickets_to_console(
 
     result = run_command(command, "--wait", "3")
 
-    assert result.returncode == ExitCode.CHECK_FAILED
+    assert result.returncode == ExitCode.CHECK_FAILED  # because it found an incident
     assert list(tmp_path.glob("home/records/*.jsonl*")) == []
 
     tickets = json.loads(run_command("tickets", "list", "--json", with_engine=False).stdout)
+    # If a console is open, creating the ticket is left to it.
     assert bool(tickets) == (not is_console_open)
 
 
@@ -94,7 +97,7 @@ async def test_existing_incident_gets_start_time_from_journal(run_command, tmp_p
     assert incident["found"] is True
     assert incident["dated"] is True
     assert incident["ago_s"] // HOUR_S == 3
-    assert re.search(r" \d{5}s ago ", run_command("incidents", "--wait", "2").stdout)
+    assert re.search(r" \d{5}s ago ", run_command("incidents", "--wait", "2").stdout)  # about 10800s
     assert "tikv1 has been paused for 3h." in run_command("diagnose", "--wait", "2").stdout
     assert "tikv1 has been paused for 3h." in run_command("ask", "what is wrong?").stdout
 
@@ -124,10 +127,11 @@ async def test_existing_incident_gets_start_time_from_open_console_ticket(run_co
     assert incident["dated"] == is_console_open
     assert incident["ago_s"] // HOUR_S == (3 if is_console_open else 0)
     assert f"tikv1 has been paused for {'3h' if is_console_open else 'at least'}" in answer
-    assert "As of" not in answer
+    assert "As of" not in answer  # That suffix would mark the ticket's stored diagnosis instead of a live one.
 
 
 def test_a_local_model_answers_after_the_rules_and_its_request_is_saved(run_command, server):
+    # The simulator also serves a mock LLM. An autouse fixture makes the config file temporary.
     get_config_path().write_text(f"[diagnose]\nbase_url = '{server.addresses.anthropic}'\n")
     inject_into_tikv1(run_command, "kill")
     heads = [line for line in run_command("diagnose").stdout.splitlines() if " on tikv1, " in line]
@@ -151,10 +155,12 @@ def test_rule_diagnosis_remains_if_the_model_fails(run_command):
 
 
 def test_logs_are_searched_on_request_and_the_output_says_so(run_command, server):
+    # "versioninfo" appears only in a server's startup log line.
     searched = run_command("search", "--logs", "--json", "versioninfo")
     assert {f["where"] for f in json.loads(searched.stdout)} == {"log"}
     assert "log lines of" in searched.stderr
 
+    # Logs are not read without a cluster option, and are unavailable with --pd. No match gives CHECK_FAILED.
     for options in ((), ("--pd", server.addresses.pd["pd0"])):
         without = run_command("search", *options, "versioninfo", with_engine=False)
         assert without.returncode == ExitCode.CHECK_FAILED

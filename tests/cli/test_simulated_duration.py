@@ -18,7 +18,7 @@ from tests.support.unhurried import relax_deadlines
 def test_fast_simulation_reverts_before_the_real_time_deadline(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    relax_deadlines(monkeypatch.setattr)
+    relax_deadlines(monkeypatch.setattr)  # A busy test host must not cause probe timeouts.
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     # Disable the real-time deadline, so that only simulated time can end the fault.
     monkeypatch.setattr("console.faults.revert_scheduler.is_expired", lambda *_: False)
@@ -30,4 +30,4 @@ def test_fast_simulation_reverts_before_the_real_time_deadline(
     assert injection["state"] == "reverted"
 
     with closing(sqlite3.connect(tmp_path / "console.db")) as db:
-        assert DURATION_OVER in "".join(db.iterdump())
+        assert DURATION_OVER in "".join(db.iterdump())  # the recorded reason for the revert

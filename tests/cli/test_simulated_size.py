@@ -10,6 +10,7 @@ from console.cli.common import CommandError, read_simulated_size
 @pytest.mark.parametrize(
     ("stores", "zones", "stores_and_zones"),
     [(None, None, (3, 0)), (6, None, (6, 0)), (9, 3, (9, 3)), (None, 5, (5, 5))],
+    ids=["default is 3 stores without zones", "only stores", "both", "store count grows to fill the zones"],
 )
 def test_every_zone_has_a_store(stores, zones, stores_and_zones) -> None:
     assert read_simulated_size(sim=True, stores=stores, zones=zones) == stores_and_zones

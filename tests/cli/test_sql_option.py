@@ -19,10 +19,17 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.usefixtures("config")
-@pytest.mark.parametrize("address", [None, "127.0.0.1:4000", "[::1]:4000", "tidb_lb-1.db.svc:65535"])
-def test_option_overrides_only_the_address(address: str | None) -> None:
+@pytest.mark.parametrize("address", ["127.0.0.1:4000", "[::1]:4000", "tidb_lb-1.db.svc:65535"])
+def test_option_overrides_only_the_address(address: str) -> None:
     sql = build_options(ClusterArgs(sql=address)).settings.sql
-    assert sql.address == (address or "lb.internal:3390")
+    assert sql.address == address
+    assert sql.user == "bench"
+
+
+@pytest.mark.usefixtures("config")
+def test_config_file_applies_without_the_option() -> None:
+    sql = build_options(ClusterArgs(sql=None)).settings.sql
+    assert sql.address == "lb.internal:3390"
     assert sql.user == "bench"
 
 
@@ -38,6 +45,7 @@ def test_invalid_address_is_a_usage_error(config: Path, address: str) -> None:
 
 
 def test_endpoint_rules_out_the_simulator() -> None:
+    """`simulate` only permits a fallback to the simulator, so it is turned off. An explicit --sim is a conflict."""
     assert not build_options(ClusterArgs(sql="db:4000"), simulate=True).simulate
     with pytest.raises(CommandError, match="cannot be combined with --sim"):
         build_options(ClusterArgs(sql="db:4000", sim=True))

@@ -26,7 +26,7 @@ COMMANDS = [["--version"], ["--help"], ["injections"], ["injections", "--json"],
 
 @contextmanager
 def open_full_disk() -> Iterator[int]:
-    """Yield a file on a disk without room."""
+    """Yield a file descriptor on which every write fails with ENOSPC."""
     with open("/dev/full", "wb", buffering=0) as sink:
         yield sink.fileno()
 
@@ -63,10 +63,12 @@ def test_unwritable_stdout_sets_the_exit_code(words: list[str]) -> None:
 @pytest.mark.thorough
 async def test_failed_revert_keeps_its_exit_code_without_stdout() -> None:
     """A failed revert is reported by its exit code, even if nobody can read the output."""
+    # Journal a fault on a Docker engine that does not exist. An autouse fixture makes the state directory temporary.
     db = await Database.open_in(get_state_dir())
     await remember_lab(db, "e/lab", "unix:///nowhere.sock", "lab")
     await Journal(db, "e/lab").begin(Injection("x", "e/lab", "kill", (), undo={"container": "c"}))
     await db.close()
+
     for open_unwritable in (open_full_disk, open_closed_pipe):
         with open_unwritable() as stdout:
             code, _ = run_console("revert", "--json", stdout=stdout)
@@ -84,13 +86,14 @@ def test_open_file_limit_is_a_one_line_error() -> None:
     assert "Too many open files; the open file limit is 20" in stderr
 
 
-ASCII_ENVIRONMENT = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}  # Python would make UTF-8 of it
+# Without the last two variables, Python would upgrade the C locale to UTF-8.
+ASCII_ENVIRONMENT = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("environ", [ASCII_ENVIRONMENT, {"PYTHONIOENCODING": "latin-1"}], ids=["ascii", "latin-1"])
 def test_unencodable_characters_are_replaced(environ: dict[str, str]) -> None:
-    """The report of the run is written in UTF-8 whatever the terminal's encoding."""
+    """The terminal gets "yes" instead of "✓". The report file is always written in UTF-8."""
     words = [sys.executable, "-m", "console", "demo", "--auto", "--sim", "--seed", "1"]
     env = {**os.environ, "PYTHONPATH": str(ROOT), **environ}
     result = subprocess.run(words, env=env, capture_output=True, timeout=120, check=False, stdin=subprocess.DEVNULL)
@@ -112,4 +115,4 @@ def test_ascii_stream_still_redacts_secrets() -> None:
     result = subprocess.run(
         [sys.executable, "-c", code], env=env, capture_output=True, text=True, check=True, timeout=60
     )
-    assert result.stdout == "yes [redacted]\n"
+    assert result.stdout == "yes [redacted]\n"  # "yes" is the ASCII replacement for "✓".

@@ -11,6 +11,8 @@ from tests.support.builders import build_exit_incident
 
 
 def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monkeypatch, capsys):
+    """Tickets T1 (tikv1) and T2 (tikv2) both open during a kill of tikv1, so only T1 counts as injected."""
+
     async def list_faults(db, until):
         return [FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), began_wall=100.0, ended_wall=200.0)]
 
@@ -40,4 +42,4 @@ def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monk
         assert run(["tickets", command, "T1", "--json"]) == 0
         ticket = json.loads(capsys.readouterr().out)
         assert ticket["injected"] is True
-        assert ticket["injection"] == ""
+        assert ticket["injection"] == ""  # This field would describe the fault.

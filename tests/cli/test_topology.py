@@ -1,4 +1,7 @@
-"""Test `spof`, the guard and `status` end to end on clusters with unusual labels, rules, members and stores."""
+"""Test `spof`, the guard and `status` end to end on clusters with unusual labels, rules, members and stores.
+
+`spof` lists single points of failure, and exits with 1 if there are any. The guard refuses faults that break quorum.
+"""
 
 from __future__ import annotations
 
@@ -38,16 +41,17 @@ def build_rule(name: str, replicas: int, *sites: str) -> dict[str, Any]:
         ("aabbc", [build_rule("default", 5)], False),
         ("aaabc", [build_rule("default", 5)], True),
     ],
+    ids=["a has 1 of 3 replicas", "a has 2 of 3 replicas", "a has 2 of 5 replicas", "a has 3 of 5 replicas"],
 )
 def test_spof_and_the_guard_agree_about_a_site(
     sites: str, rules: list[dict], is_single_point: bool, capfd: pytest.CaptureFixture[str], tmp_path, monkeypatch
 ) -> None:
     config = tmp_path / "config.toml"
-    config.write_text("[safety]\nlimit = 3\n")
+    config.write_text("[safety]\nlimit = 3\n")  # Allow three targets, so that only quorum can cause a refusal.
     monkeypatch.setenv("CHAOS_CONSOLE_CONFIG", str(config))
     monkeypatch.setattr("console.faults.injection_planner.REPLICA_WAIT_S", 0)
     with SimServer(seed=1, stores=len(sites), target=100) as server:
-        # Label the stores and set the placement rules.
+        # Label the stores and set the placement rules. Label keys are case-insensitive.
         call_pd(server, "/config", {"location-labels": "Site,host"})
         stores = sorted((row["store"] for row in call_pd(server, "/stores")["stores"]), key=lambda s: s["address"])
         for store, site in zip(stores, sites, strict=True):
@@ -115,7 +119,7 @@ def read_status(pd: MockPd, capfd: pytest.CaptureFixture[str], *options: str) ->
         pd.address = url.removeprefix("http://")
         code = run(["status", "--json", "--pd", url, *options])
     status = json.loads(capfd.readouterr().out)
-    assert code == (status["level"] != "GREEN")
+    assert code == (ExitCode.OK if status["level"] == "GREEN" else ExitCode.CHECK_FAILED)
     return status
 
 
@@ -129,14 +133,19 @@ TIFLASH = {"labels": [{"key": "engine", "value": "tiflash"}]}
 @pytest.mark.parametrize(
     ("stores", "levels"),
     [
-        ([HEALTHY, HEALTHY, HEALTHY], ["GREEN"]),
-        ([HEALTHY, HEALTHY, HEALTHY, {"state_name": "Offline"}], ["GREEN"]),
-        ([HEALTHY, HEALTHY, HEALTHY, NEVER_UP], ["YELLOW"]),
-        ([NEVER_UP, NEVER_UP], ["RED"]),
-        ([NEVER_UP, {"state_name": "Offline", "age_s": None}], ["RED"]),
-        ([STALE_OFFLINE, STALE_OFFLINE], ["RED"]),
-        ([{**STALE_OFFLINE, "physically_destroyed": True, "address": "here"}], ["RED"]),
-        ([NEVER_UP, TIFLASH], ["RED"]),
+        pytest.param([HEALTHY, HEALTHY, HEALTHY], ["GREEN"], id="all up"),
+        pytest.param([HEALTHY, HEALTHY, HEALTHY, {"state_name": "Offline"}], ["GREEN"], id="one store is draining"),
+        pytest.param([HEALTHY, HEALTHY, HEALTHY, NEVER_UP], ["YELLOW"], id="one store never started"),
+        pytest.param([NEVER_UP, NEVER_UP], ["RED"], id="no store ever started"),
+        pytest.param([NEVER_UP, {"state_name": "Offline", "age_s": None}], ["RED"], id="offline store never started"),
+        pytest.param([STALE_OFFLINE, STALE_OFFLINE], ["RED"], id="offline stores without recent heartbeats"),
+        pytest.param(
+            [{**STALE_OFFLINE, "physically_destroyed": True, "address": "here"}],
+            ["RED"],
+            id="destroyed store whose address responds",
+        ),
+        pytest.param([NEVER_UP, TIFLASH], ["RED"], id="only TiFlash is up"),
+        # No TiKV store is left to evaluate. BLIND means that the console cannot observe the cluster.
         ([{"state_name": "Tombstone"}], ["YELLOW", "BLIND"]),
         ([TIFLASH], ["YELLOW", "BLIND"]),
     ],
@@ -150,6 +159,7 @@ def test_cluster_is_healthy_only_if_a_store_serves(stores: list[dict], levels: l
     "old_store", [{**STALE_OFFLINE, "physically_destroyed": True}, {"state_name": "Down", "age_s": 5000}]
 )
 def test_destroyed_store_stays_down_when_its_address_is_reused(old_store: dict, capfd) -> None:
+    # Store 3 now responds at the address of store 4, which is therefore named by its ID.
     stores = [HEALTHY, HEALTHY, {"address": "here"}, {**old_store, "address": "here"}]
     status = read_status(MockPd(stores=stores, extra_members=[]), capfd, "--for", "3")
     assert status["troubles"] == ["store-4 is down: it was destroyed or replaced"]
@@ -159,7 +169,8 @@ def test_destroyed_store_stays_down_when_its_address_is_reused(old_store: dict, 
 
 @pytest.mark.parametrize(("is_learner", "level"), [(False, "RED"), (True, "YELLOW")])
 def test_status_asks_etcd_whether_an_unstarted_member_votes(is_learner: bool, level: str, capfd) -> None:
+    """If it is a voter, only one of two voters is up, which is no quorum. A learner does not affect quorum."""
     unstarted_member = {"ID": "13195394291058371180", "isLearner": is_learner}
     status = read_status(MockPd(stores=[HEALTHY] * 3, extra_members=[unstarted_member]), capfd)
     assert status["level"] == level
-    assert status["pd"]["members"]["member-131953"]["health"] == "lost"
+    assert status["pd"]["members"]["member-131953"]["health"] == "lost"  # named by the first six digits of its ID

@@ -19,7 +19,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 def complete_line(line: str) -> list[str]:
-    """Return the completions that bash gets for the last word of a line."""
+    """Return click's completions for the last word of a line: `plain,VALUE`, or `file,PREFIX` to complete a path."""
     env = {
         **os.environ,
         "PYTHONPATH": str(ROOT),
@@ -36,7 +36,7 @@ def test_completions_match_accepted_values() -> None:
     assert completion.list_demo_scenarios() == list(load_scripts())
     assert completion.list_failure_modes() == list(load_scenarios())
     assert completion.list_drills() == list(load_drills())
-    assert set(completion.list_kinds()) == {*FAULTS, game_master.GAME_MASTER}
+    assert set(completion.list_kinds()) == {*FAULTS, game_master.GAME_MASTER}  # the pseudo-type for a secret fault
 
 
 @parametrize_first_quick(

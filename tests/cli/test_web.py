@@ -53,7 +53,7 @@ async def fetch_status(client: aiohttp.ClientSession, url: str, headers: dict[st
 async def test_web_server_requires_the_token(tmp_path: Path) -> None:
     with serve_page(tmp_path) as address:
         tokenless_url = address.partition("?")[0]
-        jar = aiohttp.CookieJar(unsafe=True)  # for an address without a name
+        jar = aiohttp.CookieJar(unsafe=True)  # Accept cookies from an IP address.
         async with aiohttp.ClientSession() as anonymous, aiohttp.ClientSession(cookie_jar=jar) as owner:
             assert await fetch_status(anonymous, tokenless_url) == 403
             assert await fetch_status(anonymous, f"{tokenless_url}?token=guess") == 403
@@ -76,9 +76,9 @@ async def test_closing_the_page_reverts_its_fault(tmp_path: Path) -> None:
             await wait_until(lambda: any((home / "records").glob("*.jsonl")))  # the session has begun
             for _ in range(6):  # on a busy host the page may not listen yet, so the command is typed again
                 await asyncio.sleep(4)
-                await page.type_text("\x1b:inject kill tikv1\n")
+                await page.type_text("\x1b:inject kill tikv1\n")  # Escape closes any open dialog.
                 await asyncio.sleep(3)
-                await page.type_text("\n")
+                await page.type_text("\n")  # Confirm the injection.
                 await asyncio.sleep(3)
                 if await asyncio.to_thread(lambda: "inject" in list_audit_actions(home)):
                     break
@@ -91,7 +91,7 @@ async def test_page_has_keyboard_focus_and_makes_no_external_request(tmp_path: P
     home = tmp_path / "home"
     with serve_page(home) as address:
         async with open_page(address, tmp_path / "browser") as page:
-            await wait_until(lambda: any((home / "records").glob("*.jsonl")))
+            await wait_until(lambda: any((home / "records").glob("*.jsonl")))  # The session has started.
             assert await page.evaluate("document.title") == "Chaos Console"
             assert "xterm" in await page.evaluate("document.activeElement.className")
             external_resources = (
@@ -99,13 +99,14 @@ async def test_page_has_keyboard_focus_and_makes_no_external_request(tmp_path: P
             )
             assert await page.evaluate(f"{external_resources}.map(e => e.name)") == []
 
-            # The kill switch works even after the terminal loses focus.
+            # The kill switch, Ctrl+R, disarms the console even after the terminal loses focus.
             await page.evaluate("document.activeElement.blur()")
             await page.hold_ctrl("r")
             await wait_until(lambda: "disarm" in list_audit_actions(home))
 
 
 def test_web_options_are_removed_from_the_command() -> None:
+    """The web server passes the remaining options to the console that it starts for the page."""
     words = ["run", "--web", "--port", "1", "--sim", "--port=2", "--theme", "mono"]
     assert remove_web_options(words) == ["--sim", "--theme", "mono"]
     assert remove_web_options(["--web", "--read-only"]) == ["--read-only"]

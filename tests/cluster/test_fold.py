@@ -80,10 +80,12 @@ sources = st.sampled_from(["pd0", "tikv0", "docker", "ycsb", "console", "lab", "
 @given(st.lists(st.tuples(st.floats(0, 1000), sources, kinds, json_values), max_size=12))
 def test_fold_accepts_arbitrary_observations(rows: list[tuple[float, str, str, Any]]) -> None:
     cluster = fold_all([observe(*row) for row in rows])
+    # The cluster's time is that of its latest observation. The source "lab" is the fault injector, which is ignored.
     assert cluster.t == max([0.0, *(t for t, src, *_ in rows if src != "lab")])
 
 
 def test_injector_observations_do_not_change_the_cluster() -> None:
+    """Detection must work from symptoms alone, without knowing what was injected."""
     before = fold_all([observe(1, "tikv0", "status", {"status": 200, "body": ""})])
     assert fold(before, observe(2, "lab", "inject", "docker kill x_tikv0_1")) is before
 
@@ -123,6 +125,7 @@ def test_heartbeat_age_is_correct_after_pd_clock_jumps_forward() -> None:
         stores = [build_store(1, "tikv0", first), build_store(2, "tikv1", second)]
         cluster = fold(cluster, observe_stores(stores, t))
 
+    # `beat_at` is on the console's clock. tikv0's last heartbeat must not look 600s old.
     heartbeat_ages = [cluster.t - store.pd.beat_at for store in cluster.stores.values() if store.pd is not None]
     assert all(0 <= age <= 10 for age in heartbeat_ages)
 
@@ -161,9 +164,11 @@ def test_bad_store_row_does_not_affect_the_others() -> None:
         ({"status": 200, "body": ""}, Reach.OK),
         ({"status": 500, "body": "[PD:apiutil:ErrRedirect]redirect failed"}, Reach.ERROR),
         ({"error": "ConnectError", "msg": "All connection attempts failed"}, Reach.REFUSED),
-        ({"error": "ConnectError", "msg": "[Errno 113] No route to host"}, Reach.UNREACHABLE),
-        ({"error": "ConnectTimeout", "msg": ""}, Reach.UNREACHABLE),
-        ({"error": "ReadTimeout", "msg": ""}, Reach.SILENT),
+        pytest.param(
+            {"error": "ConnectError", "msg": "[Errno 113] No route to host"}, Reach.UNREACHABLE, id="no route"
+        ),
+        pytest.param({"error": "ConnectTimeout", "msg": ""}, Reach.UNREACHABLE, id="no connection"),
+        pytest.param({"error": "ReadTimeout", "msg": ""}, Reach.SILENT, id="connected but no response"),
         ({"error": "RemoteProtocolError", "msg": "Server disconnected"}, Reach.RESET),
         ({"error": "BadAnswer", "msg": "x"}, Reach.UNKNOWN),
         ("text", Reach.UNKNOWN),
@@ -208,6 +213,7 @@ def test_an_election_does_not_erase_the_leader() -> None:
 
 
 def test_resumed_pd_leader_is_not_taken_for_the_leader() -> None:
+    """After a pause, pd0 still claims to be the leader. A new name is accepted only if all members agree."""
     cluster = fold_all(
         [
             observe(1, "pd1", "leader", {"status": 200, "body": {"name": "pd2"}}),
@@ -234,7 +240,7 @@ def test_throughput_is_computed_per_interval() -> None:
         [build_summary(t=1, takes=100.0, count=100_000), build_summary(t=2, takes=101.0, count=100_300)]
     ).workload
     assert [round(interval.ops) for interval in load.intervals] == [300]
-    assert load.intervals[0].p99_us == 77
+    assert load.intervals[0].p99_us == 77  # from SUMMARY_LINE
 
 
 def test_unchanged_count_gives_zero_throughput() -> None:
@@ -301,7 +307,7 @@ def test_counter_reset_counts_as_restart() -> None:
         ]
     ).workload
     assert load.counters.restarts == 1
-    assert [round(interval.ops) for interval in load.intervals] == [100]
+    assert [round(interval.ops) for interval in load.intervals] == [100]  # No interval spans the reset.
 
 
 def test_errors_are_counted_per_interval() -> None:
@@ -329,6 +335,7 @@ def test_client_log_names_the_store() -> None:
 
 
 def test_store_response_clears_the_client_error() -> None:
+    """This error comes from a store without a gRPC health service, so it proves that the store responded."""
     response_line = REFUSED_LINE.replace(
         "connect: connection refused", "code = Unimplemented unknown service grpc.health.v1.Health"
     )
@@ -353,6 +360,7 @@ def test_network_disconnect_removes_the_network() -> None:
 
 
 def test_network_disconnect_after_exit_is_not_a_partition() -> None:
+    """Docker disconnects every container that exits."""
     die = observe_event("container", "die", t=2, name="p-tikv0-1", exitCode="137")
     disconnect = observe_event("network", "disconnect", t=3, container=CONTAINER_ID, name="lab")
 
@@ -381,10 +389,11 @@ def test_statistics_become_rates() -> None:
 
 @parametrize_first_quick("name", sorted(path.name for path in RECORDS.glob("*.jsonl.gz")))
 def test_recordings_fold_to_healthy_cluster(name: str) -> None:
+    """Each recording is of three stores and three PD members under load. `sparse`: it omits repeated responses."""
     cluster = fold_all(read_record(RECORDS / name).observations, Cluster(sparse=True))
     assert len(cluster.stores) == 3, "one component for each store of PD"
     assert len(cluster.members) == 3
     assert len(cluster.workload.intervals) > 50
-    # A record is thinned, so PD's last answer in it can be some seconds older than its end.
+    # Stores send a heartbeat every 10s. Measure from PD's last response, which can predate the end of the recording.
     ages = [s.pd.at - s.pd.beat_at for s in cluster.stores.values() if s.pd and s.pd.beat_at is not None]
     assert all(-0.5 <= age <= 12 for age in ages), "every recording ends with recent heartbeats"

@@ -1,4 +1,8 @@
-"""Test that stores and members are matched with the components at their addresses, and never share a row."""
+"""Test that stores and members are matched with the components at their addresses, and never share a row.
+
+A store is named after the container at its address, or else after its host. If names collide, the full address is
+used, and then `store-ID`. `fold_all` builds the cluster state from observations of (time, source, kind, data).
+"""
 
 from __future__ import annotations
 
@@ -32,6 +36,7 @@ def observe_containers(t: float, *containers: tuple[str, str, list[str]]) -> Obs
 
 
 def observe_members(t: float, names: dict[str, str], leader: str) -> Observation:
+    """Build the member list that pd0 returns at time `t`. `names` maps PD's member names to their URLs."""
     body = {"leader": leader, "etcd_leader": leader, "n": len(names), "members": names}
     return Observation(t, "pd0", "members", {"status": 200, "body": body})
 
@@ -55,7 +60,7 @@ def map_store_ids(cluster: Cluster) -> dict[str, int]:
         pytest.param(
             [(1, "eu-tikv0:20160"), (2, "us-tikv0:20160")],
             {"eu-tikv0:20160": 1, "us-tikv0:20160": 2},
-            id="ambiguous suffix",
+            id="both shorten to tikv0",
         ),
         pytest.param(
             [(1, "[fd00::5]:20160"), (2, "[fd00::6]:20160")], {"[fd00::5]:20160": 1, "[fd00::6]:20160": 2}, id="IPv6"
@@ -72,10 +77,12 @@ def test_each_store_gets_one_row(rows: list[tuple[int, str]], names: dict[str, i
     assert map_store_ids(fold_all([observe_stores(1, *rows)])) == names
 
 
-@pytest.mark.parametrize("former", [{"state": "Offline"}, {"state": "Down", "last_heartbeat": int(9e17)}])
+@pytest.mark.parametrize(
+    "former", [{"state": "Offline"}, {"state": "Down", "last_heartbeat": int(9e17)}], ids=["offline", "older heartbeat"]
+)
 def test_reused_address_maps_to_newest_store(former: dict[str, Any]) -> None:
     stores = observe_stores(1, (9, "10.0.1.5:20160"), (2, "10.0.1.5:20160"))
-    stores.data["body"][1] |= former
+    stores.data["body"][1] |= former  # Store 2 is the former owner of the address.
     cluster = fold_all([observe_containers(0, ("tikv1", "store", ["10.0.1.5:20160"])), stores])
     assert map_store_ids(cluster) == {"tikv1": 9, "store-2": 2}
 
@@ -88,6 +95,7 @@ def test_reused_address_maps_to_newest_store(former: dict[str, Any]) -> None:
     ],
 )
 def test_new_store_has_grace_period_for_first_heartbeat(t: float, condition: Condition) -> None:
+    """PD reports a new store as Down until its first heartbeat. The console allows 30s for that."""
     lists = [observe_stores(at, (7, "db4:20160"), state="Down", last_heartbeat=None, regions=0) for at in (1, t)]
     assert [health.condition for health in evaluate_components(fold_all(lists), Role.STORE)] == [condition]
 
@@ -126,7 +134,7 @@ def test_stores_on_one_host_network_are_distinguished_by_port() -> None:
 
     cluster = fold_all([observe_containers(0, *containers), observe_stores(1, *rows)])
 
-    assert map_store_ids(cluster) == {"one": 1, "two": 2, "host-a": 3}
+    assert map_store_ids(cluster) == {"one": 1, "two": 2, "host-a": 3}  # No container has the third port.
 
 
 def test_tiflash_and_tombstones_are_not_missing_stores() -> None:
@@ -137,7 +145,7 @@ def test_tiflash_and_tombstones_are_not_missing_stores() -> None:
     ]
     cluster = fold_all([Observation(1, "pd0", "stores", {"status": 200, "body": body})])
     assert list_components(cluster, Role.STORE) == ["tikv0"]
-    assert list_components(cluster, Role.STORE, voters=False) == ["tiflash0", "tikv0"]
+    assert list_components(cluster, Role.STORE, voters=False) == ["tiflash0", "tikv0"]  # Include non-voting stores.
     assert find_lost_majority(cluster) is None
     assert [health.name for health in list_failing(cluster)] == ["tiflash0"]
 
@@ -146,7 +154,7 @@ def test_members_are_joined_by_pd_name_and_address() -> None:
     containers = [("placement-a", "pd", ["172.18.0.2", "pd-0"]), ("placement-b", "pd", ["172.18.0.3", "pd-1"])]
     names = {"pd-0": "http://172.18.0.2:2379", "pd-1": "http://elsewhere:2379"}
     cluster = fold_all([observe_containers(0, *containers), observe_members(1, names, "pd-1")])
-    assert cluster.leader == "placement-b"
+    assert cluster.leader == "placement-b"  # pd-1 matches by name, and pd-0 by address.
     assert set(cluster.members) == {"pd0", "placement-a", "placement-b"}  # pd0 is the member that was asked
 
     # A health report uses PD's member names too.
@@ -201,7 +209,7 @@ def test_unlisted_container_with_pd_port_is_not_a_member() -> None:
 
 def test_a_member_that_has_never_started_has_no_name_and_still_counts() -> None:
     listed = observe_members(1, PD_URLS, "pd0")
-    listed.data["body"]["n"] = 4
+    listed.data["body"]["n"] = 4  # Four members, but only three names, so the container pd3 may be the fourth.
     assert "pd3" in list_components(fold_all([observe_containers(0, *PD_CONTAINERS), listed]), Role.PD)
 
 
@@ -222,7 +230,8 @@ def test_network_event_is_matched_to_container(actor: dict[str, Any]) -> None:
 
 def test_leader_reported_before_member_list_is_not_a_leader_change() -> None:
     containers = [(f"pd{n}", "pd", [f"10.0.0.{n}:2379"]) for n in range(2)]
-    names = {"pd1": "http://10.0.0.0:2379", "pd-b": "http://10.0.0.1:2379"}  # the address counts, not the name
+    # Members are matched by address: PD's "pd1" is the container pd0, and PD's "pd-b" is the container pd1.
+    names = {"pd1": "http://10.0.0.0:2379", "pd-b": "http://10.0.0.1:2379"}
     leader_response = Observation(1, "pd0", "leader", {"status": 200, "body": {"name": "pd-b"}})
     cluster = fold_all([observe_containers(0, *containers), leader_response, observe_members(2, names, "pd-b")])
 

@@ -17,4 +17,4 @@ def test_new_pd_failure_counter_starts_from_zero() -> None:
 
     assert metrics is not None
     assert metrics.rates["pd_failures"] == 1.0  # 5 failures in 5s
-    assert "grpc_n" not in metrics.rates
+    assert "grpc_n" not in metrics.rates  # It is also new on the second page, but its earlier value is unknown.

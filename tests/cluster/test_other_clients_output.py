@@ -28,21 +28,22 @@ def test_sysbench_output_becomes_intervals() -> None:
 
     for interval in load.intervals:
         assert interval.seconds == 10
-        assert interval.count == 500
+        assert interval.count == 500  # 50 tps for 10s; transactions count, not queries
         assert interval.ops == 50
-        assert interval.errors == 5
+        assert interval.errors == 5  # 0.5 err/s for 10s
     assert load.intervals[-1].mean_us is None, "a percentile is not a mean"
 
 
 def test_go_tpc_operations_are_merged_into_one_interval() -> None:
-    report_lines = [(GO_TPC.format(op=op)) for op in ("NEW_ORDER", "PAYMENT", "PAYMENT_ERR")]
+    # Each report has three lines, printed 10ms apart. Each line counts 500 operations in 10s.
+    report_lines = [GO_TPC.format(op=op) for op in ("NEW_ORDER", "PAYMENT", "PAYMENT_ERR")]
     load = read_lines(*((t + n / 100, line) for t in (10, 20) for n, line in enumerate(report_lines)))
 
     assert len(load.intervals) == 2
     for interval in load.intervals:
-        assert interval.count == 1000
+        assert interval.count == 1000  # NEW_ORDER and PAYMENT
         assert interval.ops == 100
-        assert interval.errors == 500
+        assert interval.errors == 500  # PAYMENT_ERR
         assert interval.mean_us == 16_000
 
 
@@ -72,7 +73,7 @@ def test_java_ycsb_output_becomes_intervals(rate: str, read: str) -> None:
         (30, JAVA.format(t=30) + "0 current ops/sec; est completion in 3 minutes "),
     )
 
-    # In the second interval, a quarter of the 5,005 operations fail.
+    # The second interval has 500.5 ops/s for 10s. A quarter of them fail: 1,000 READ-FAILED to 3,000 READ.
     assert [round(interval.ops) for interval in load.intervals] == [500, 375, 0]
     assert [interval.errors for interval in load.intervals] == [0, 1251, 0]
     assert load.intervals[0].mean_us == pytest.approx(400.25, abs=0.1)
@@ -86,7 +87,7 @@ def test_java_ycsb_overall_line_marks_the_client_finished() -> None:
 
 def test_legacy_go_ycsb_rate_uses_line_timestamps() -> None:
     load = read_lines(*((t, OLD_GO_YCSB.format(op=op, n=t * 100)) for t in (10, 20, 30) for op in ("READ", "UPDATE")))
-    assert {round(interval.ops) for interval in load.intervals} == {200}
+    assert {round(interval.ops) for interval in load.intervals} == {200}  # 100 reads and 100 updates per second
     assert load.intervals[-1].mean_us == 800
 
 
@@ -94,16 +95,20 @@ def test_legacy_go_ycsb_rate_uses_line_timestamps() -> None:
 def test_final_summary_marks_the_client_finished(last: str) -> None:
     load = read_lines((10, SYSBENCH.format(t=10)), (20, last), (20, "    tps: 3000"))
     assert load.finished is True
-    assert load.not_understood == 0
+    assert load.not_understood == 0  # Lines after the final summary are ignored.
 
 
 def test_each_line_of_an_unknown_client_is_counted_once() -> None:
     load = read_lines(*((t, f"{t} s: 50 ops/sec") for t in range(5)))
     assert load.not_understood == 5
-    assert load.malformed == 0
+    assert load.malformed == 0  # This counts only broken go-ycsb summaries.
     assert load.intervals == ()
 
 
-@pytest.mark.parametrize("line", ["[ 9s ] thds: 1 tps: 1.2.3 err/s: 1", f"[ {'9' * 400}s ] thds: 1 tps: 1 err/s: 1"])
+@pytest.mark.parametrize(
+    "line",
+    ["[ 9s ] thds: 1 tps: 1.2.3 err/s: 1", f"[ {'9' * 400}s ] thds: 1 tps: 1 err/s: 1"],
+    ids=["invalid rate counts as 0", "huge elapsed time at a rate of 1"],
+)
 def test_invalid_numbers_in_client_output_are_tolerated(line: str) -> None:
     assert read_lines((1, line)).intervals[0].ops in (0, 1)

@@ -23,6 +23,7 @@ from console.tikv.command_line import find_bound_port, find_program_role
 from console.tikv.pd_responses import reduce_sql_servers
 
 OK, REFUSED = {"status": 200}, {"error": "ConnectError", "msg": "Connection refused"}
+# TiDB's /metrics page. The bucket, the internal statements and the pings must be ignored.
 PAGE = """process_start_time_seconds 1.79e+09
 tidb_server_handle_query_duration_seconds_bucket{{sql_type="Select",le="+Inf"}} 77
 tidb_server_handle_query_duration_seconds_sum{{db="a",sql_type="Select"}} {spent}
@@ -43,8 +44,8 @@ tidb_server_query_total{{result="Error",type="Query"}} {failed}
         ("own", "/tiflash/tiflash server --config-file=a", Role.TIFLASH),
         ("own", "/cdc server", Role.TICDC),
         ("pingcap/tiproxy", "", Role.TIPROXY),
-        ("pingcap/ticdc", "/cdc cli changefeed list", Role.OTHER),
-        ("postgres", "postgres -D /cdc", Role.OTHER),
+        pytest.param("pingcap/ticdc", "/cdc cli changefeed list", Role.OTHER, id="client instead of server"),
+        pytest.param("postgres", "postgres -D /cdc", Role.OTHER, id="name only in an argument"),
         ("pingcap/tidb-dashboard", "", Role.OTHER),
     ],
 )
@@ -71,7 +72,7 @@ def _list_container(role: Role) -> Observation:
 
 @pytest.mark.parametrize("role", [Role.TIDB, Role.TIFLASH, Role.TICDC, Role.TIPROXY])
 def test_server_exit_opens_incident_without_status_port(role: Role) -> None:
-    pipeline = DiagnosisPipeline()
+    pipeline = DiagnosisPipeline()  # It turns observations into diagnosed incidents. A tick only advances time.
     for obs in (_list_container(role), Observation(5, "console", "tick", {})):
         pipeline.feed(obs)
     assert [health.well for health in evaluate_components(pipeline.cluster, role)] == [True]
@@ -80,10 +81,11 @@ def test_server_exit_opens_incident_without_status_port(role: Role) -> None:
         Observation(6, DOCKER, "event", build_instance_event("die", container_id="", name="a", exit_code=137))
     )
     pipeline.feed(Observation(8, "console", "tick", {}))
-    assert [(j.incident.component, j.diagnosis.fault) for j in pipeline.diagnosed] == [("a", "kill")]
+    assert [(j.incident.component, j.diagnosis.fault) for j in pipeline.diagnosed] == [("a", "kill")]  # 137 is SIGKILL.
 
 
 def test_guessed_port_is_ignored_until_first_response() -> None:
+    """The status port may be wrong, so a refusal counts as a failure only after that port has responded once."""
     cluster = fold(Cluster(), _list_container(Role.TIFLASH))
     is_healthy = []
     for t, response in enumerate((REFUSED, OK, REFUSED)):
@@ -107,6 +109,7 @@ def _list_in_etcd(t: float, **leases: bool) -> Observation:
 
 
 def test_pd_lease_shows_tidb_liveness_without_a_platform() -> None:
+    """tidb1 never had a lease while others do, so it counts as scaled in. A generic host name keeps its port."""
     cluster = fold(Cluster(), _list_in_etcd(t=1, tidb0=True, tidb1=False, node=True))
     assert cluster.sql_servers["tidb0"].status_address == "tidb0:10080"
     assert [(h.name, h.well) for h in evaluate_components(cluster, Role.TIDB)] == [("node:4000", True), ("tidb0", True)]
@@ -120,12 +123,16 @@ def test_tidb_is_down_when_its_lease_expires() -> None:
 
 
 def test_only_tidb_is_down_if_it_has_no_lease() -> None:
+    """With no other server running, the entry is not assumed to be left over from a scale-in."""
     cluster = fold(Cluster(), _list_in_etcd(t=1, tidb0=False))
     assert list_reasons(cluster, []) == ["tidb0 is down: its PD lease expired"]
 
 
 def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:
-    """Fold a store scrape and a TiDB scrape every 5s. With `per_round=None`, only the store is scraped."""
+    """Fold a store scrape and a TiDB scrape every 5s. The store always serves 7 requests/s.
+
+    In each round, PAGE's `done` grows by `per_round` statements of 4ms each. With None, TiDB is not scraped.
+    """
     for n in rounds:
         if per_round is not None:
             page = PAGE.format(done=per_round * n, spent=per_round * n * 0.004, failed=per_round * n // 2)
@@ -156,7 +163,7 @@ def test_tidb_remains_workload_source_after_it_goes_down() -> None:
     assert measure_cluster("throughput", cluster) == 0
 
     cluster = _scrape(cluster, range(9, 150), per_round=None)
-    assert cluster.workload.counted_by == "tidb", "background requests are ignored"
+    assert cluster.workload.counted_by == "tidb", "the store's 7 requests/s are only background traffic"
 
 
 def test_store_counters_are_used_while_tidb_is_idle() -> None:

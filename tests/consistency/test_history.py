@@ -34,6 +34,7 @@ def build_events(*rows: tuple[Any, ...]) -> list[dict[str, Any]]:
 
 WRITE_1 = (0, "invoke", "write", 1), (0, "ok", "write", 1)
 READ_1 = (1, "invoke", "read", None), (1, "ok", "read", 1)
+# A violation: 1 is read after a cas replaced it with 2. LINES and EDN hold the same six events, one per line.
 STALE_READ = build_events(*WRITE_1, (0, "invoke", "cas", [1, 2]), (0, "ok", "cas", [1, 2]), *READ_1)
 LINES = format_lines(STALE_READ)
 EDN = """{:process 0, :type :invoke, :f :write, :value 1}
@@ -82,6 +83,7 @@ def check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Any:
     ],
 )
 def test_every_form_of_a_file_gets_the_same_verdict(check: Any, content: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Use tiny buffers for reading and format detection, so that events span block boundaries.
     monkeypatch.setattr(history_text, "BLOCK_LENGTH", 7)
     monkeypatch.setattr(history_text, "HEAD_LENGTH", 50)
 
@@ -91,7 +93,7 @@ def test_every_form_of_a_file_gets_the_same_verdict(check: Any, content: Any, mo
     assert code == VIOLATED
     assert report["verdict"] == "violated"
     assert report["checked"] == 3
-    assert [operation["began"]["event"] for operation in report["evidence"]] == [1, 3, 5]
+    assert [operation["began"]["event"] for operation in report["evidence"]] == [1, 3, 5]  # the three invocations
 
 
 def build_keyed(key: int, *rows: tuple[Any, ...]) -> list[tuple[Any, ...]]:
@@ -158,30 +160,43 @@ def test_jepsen_set_history_gets_its_verdict(check: Any, rows: Any, code: int) -
 @pytest.mark.parametrize(
     ("content", "cause"),
     [
-        ("", "line 1: the file is empty"),
-        (LINES[:-20], "line 6: invalid JSON"),
-        (json.dumps(STALE_READ)[:-1], "unterminated list"),
-        ("{:process 0, :type :invoke}", "line 1: an event must be an object"),
-        (EDN[:-9], "is the file truncated?"),
-        (EDN.replace("[1 2]", "[1 2)"), "line 3: invalid EDN: mismatched closing bracket for ["),
-        ("{:value " + "#a [" * 100_000, "nested deeper"),
-        ("0\t:invoke\t:write\t[1 3]\n", "use history.edn in the same directory"),
-        (LINES + "7\n", "line 7: an event must be an object"),
-        (LINES.replace('"ok"', '"okay"'), "line 2: type is 'okay'"),
-        (LINES.replace("cas", "txn"), "line 3: f is 'txn'"),
-        (LINES.replace("[1, 2]", "2"), "line 3: a cas value must be [expected, new]"),
-        (format_lines(STALE_READ[1:]), "line 1: process 0 completes a write that it never invoked"),
-        (format_lines(build_events(*ADD_1)), "use --model set"),
-        (LINES.encode() + b'{"f": "\xe9"}', "line 7: invalid encoding"),
-        ("[" * 100_000, "nested deeper"),
-        (LINES * 2, "line 11: more than 10 events"),
-        (b"JEPSEN\0\0\0\1\x80", "found Jepsen's binary store; use the run's history.edn"),
-        (gzip.compress(b"run/".ljust(257, b"\0") + b"ustar\0"), "found a tar archive"),
-        (b"\xc0\xe8\x02\x05\xff", "found a binary file"),
-        ("{:perf {:valid? true},\n :op {:process 1}}", "verdict file, results.edn"),
-        ("2024-01-05 10:00:00,123{GMT}\tINFO\t[main] jepsen.core: Running test", "this is a log"),
+        pytest.param("", "line 1: the file is empty", id="empty"),
+        pytest.param(LINES[:-20], "line 6: invalid JSON", id="truncated JSON line"),
+        pytest.param(json.dumps(STALE_READ)[:-1], "unterminated list", id="truncated JSON list"),
+        pytest.param(
+            "{:process 0, :type :invoke}", "line 1: an event must be an object", id="event without a function"
+        ),
+        pytest.param(EDN[:-9], "is the file truncated?", id="truncated EDN"),
+        pytest.param(
+            EDN.replace("[1 2]", "[1 2)"), "line 3: invalid EDN: mismatched closing bracket for [", id="wrong bracket"
+        ),
+        pytest.param("{:value " + "#a [" * 100_000, "nested deeper", id="deep EDN"),
+        pytest.param("0\t:invoke\t:write\t[1 3]\n", "use history.edn in the same directory", id="Jepsen text table"),
+        pytest.param(LINES + "7\n", "line 7: an event must be an object", id="number as an event"),
+        pytest.param(LINES.replace('"ok"', '"okay"'), "line 2: type is 'okay'", id="unknown type"),
+        pytest.param(LINES.replace("cas", "txn"), "line 3: f is 'txn'", id="unknown function"),
+        pytest.param(
+            LINES.replace("[1, 2]", "2"), "line 3: a cas value must be [expected, new]", id="cas without a pair"
+        ),
+        pytest.param(
+            format_lines(STALE_READ[1:]),
+            "line 1: process 0 completes a write that it never invoked",
+            id="no invocation",
+        ),
+        pytest.param(format_lines(build_events(*ADD_1)), "use --model set", id="set checked as a register"),
+        pytest.param(LINES.encode() + b'{"f": "\xe9"}', "line 7: invalid encoding", id="not UTF-8"),
+        pytest.param("[" * 100_000, "nested deeper", id="deep JSON"),
+        pytest.param(LINES * 2, "line 11: more than 10 events", id="over the patched limit"),
+        pytest.param(
+            b"JEPSEN\0\0\0\1\x80", "found Jepsen's binary store; use the run's history.edn", id="Jepsen store"
+        ),
+        pytest.param(gzip.compress(b"run/".ljust(257, b"\0") + b"ustar\0"), "found a tar archive", id="tar"),
+        pytest.param(b"\xc0\xe8\x02\x05\xff", "found a binary file", id="binary"),
+        pytest.param("{:perf {:valid? true},\n :op {:process 1}}", "verdict file, results.edn", id="Jepsen results"),
+        pytest.param(
+            "2024-01-05 10:00:00,123{GMT}\tINFO\t[main] jepsen.core: Running test", "this is a log", id="Jepsen log"
+        ),
     ],
-    ids=range(22),
 )
 def test_unreadable_history_is_a_one_line_error(
     check: Any, content: Any, cause: str, monkeypatch: pytest.MonkeyPatch
@@ -205,7 +220,7 @@ def test_run_directory_resolves_to_its_history_file(tmp_path: Path, capsys: pyte
     (tmp_path / "history-2.jsonl").write_text(LINES)
     assert "history-1.jsonl, history-2.jsonl; specify one" in check_directory().output
 
-    (tmp_path / "history.edn").write_text(EDN)
+    (tmp_path / "history.edn").write_text(EDN)  # Jepsen's own file name takes precedence.
     assert check_directory() == (VIOLATED, f"checking {tmp_path}/history.edn\n")
 
 
@@ -214,6 +229,7 @@ def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check:
     operations = [
         by_client_3("write", 40, OperationOutcome.UNKNOWN, began=1.0, ended=2.0),
         by_client_3("write", 41, OperationOutcome.DONE, began=11.8, ended=11.9),
+        # A failed cas acts as a read. This one finds the key empty, so the acknowledged write was lost.
         by_client_3("cas", (7, 8), OperationOutcome.NOT_DONE, began=12.4, ended=12.5, node="tikv2", found=(None,)),
     ]
     with HistoryWriter(tmp_path / "own.jsonl") as writer:
@@ -237,17 +253,18 @@ def test_clojure_output_beside_the_operations_is_skipped(check: Any) -> None:
      b", :at [clojure.lang.AFn$1 run "AFn.java" 22]}, :on #object[java.net.Socket 0x1f "S[a=/1]"], #_ :gone
      :more [#inst "2024-01-01" ##Inf 1/2 -1.5E-3 2.5M #"\d+" #'a/b #:x{:y 1} #_ 7]}
     """
-    assert check(nemesis + EDN).code == VIOLATED
+    assert check(nemesis + EDN).code == VIOLATED  # The stale read in EDN is still found.
 
 
 def test_edn_bank_balances_are_parsed(check: Any) -> None:
+    # One read of two accounts that hold 5 each. `5M` is a Clojure BigDecimal.
     bank = "{:process 0 :type :invoke :f :read}{:process 0 :type :ok :f :read :value {0 5, 1 5M}}"
     assert check(bank * 2, "--model", "bank").code == VALID
     assert check(bank + bank.replace("5M", "nil"), "--model", "bank").code == VIOLATED
 
 
 def call(function: str, invoked: Any, returned: Any = ..., outcome: str = "ok") -> list[tuple[Any, ...]]:
-    """Return the two events of an operation."""
+    """Return the two events of an operation. By default, the completion repeats the invoked value."""
     return [(0, "invoke", function, invoked), (0, outcome, function, invoked if returned is ... else returned)]
 
 
@@ -257,10 +274,10 @@ def read(returned: Any) -> list[tuple[Any, ...]]:
 
 TRANSFER = call("transfer", {"from": 0, "to": 1, "amount": 5})
 BALANCES = read({"0": 5, "1": 5})
-FROM_ZERO = [*read(0), *call("cas", [0, 3]), *read(3)]
+FROM_ZERO = [*read(0), *call("cas", [0, 3]), *read(3)]  # valid only if the register starts at 0
 # Each case has the events, command options, exit code and a part of the output.
 CASES = {
-    # Workloads that the selected model cannot check
+    # Other Jepsen workloads reuse `read`, `write` and `add`. They are rejected, to avoid reporting false violations.
     "long fork": ([*call("write", [["w", 0, 1]]), *read([["r", 0, 1]])], "", BAD_INPUT, "transaction steps"),
     "sequential": ([*call("write", 0), *call("read", 0, returned=[0, ["0_0"]])], "", BAD_INPUT, "with an argument"),
     "versions": (
@@ -302,7 +319,7 @@ CASES = {
         BAD_INPUT,
         "both unknown",
     ),
-    # Registers
+    # Registers, the default model. For all models, NOT_TESTED means that no read could have revealed a lost write.
     "one damaged read": ([*call("write", 1), *read(1), *read([1])], "", VIOLATED, "no client wrote it"),
     "invented value": ([*call("write", 1), *read(9)], "", VIOLATED, "no client wrote it.\n"),
     "first value": (FROM_ZERO, "", BAD_INPUT, "--initial 0"),
@@ -319,10 +336,10 @@ CASES = {
         NOT_TESTED,
         "1 acknowledged element",
     ),
-    "duplicate": ([*call("add", 1), *read([1, 1])], "--model set", VIOLATED, "1 2 times"),
+    "duplicate": ([*call("add", 1), *read([1, 1])], "--model set", VIOLATED, "1 2 times"),  # element 1, twice
     "added twice": ([*call("add", 1), *call("add", 1), *read([1, 1])], "--model set", VALID, "valid"),
     "damaged set": ([*call("add", 1), *read([1]), *read(1)], "--model set", VIOLATED, "a set must be a list"),
-    # Banks
+    # Banks. Every read must have the same accounts and total as the first.
     "bank read early": ([*BALANCES, *BALANCES, *TRANSFER], "--model bank", NOT_TESTED, "after 1 of 1"),
     "bank read once": ([*TRANSFER, *BALANCES], "--model bank", NOT_TESTED, "only once"),
     "no balance": ([*read({"0": 10, "1": None}), *BALANCES], "--model bank", VIOLATED, "read nothing in account 1"),

@@ -1,4 +1,8 @@
-"""Test in virtual time that each oracle finds its planted bug and reports no false positives."""
+"""Test in virtual time that each oracle finds its planted bug and reports no false positives.
+
+An oracle checks one cluster invariant alongside the linearizability check: equal replicas, recovery after the fault
+(SETTLED), increasing timestamps, or fresh follower reads. A planted bug is a deliberate defect in the simulator.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,10 @@ Check = Callable[..., CheckState]
 
 @pytest.fixture
 def run_check(tmp_path: Path) -> Check:
-    """Return a function that runs one fault under a slow check with all oracles."""
+    """Return a function that runs one fault, on tikv1 by default, under a slow check with all oracles.
+
+    With `concludes=False`, the check stops without being asked for oracle results, as when its console dies.
+    """
 
     async def scenario(fault: str, target: str, spec: ClusterSpec, *, reverts: bool, concludes: bool) -> CheckState:
         world = World(spec)
@@ -62,7 +69,7 @@ def run_check(tmp_path: Path) -> Check:
 
         assert final_state.phase == CheckPhase.ENDED
         assert final_state.error == ""
-        assert world.raw.committed == {}
+        assert world.raw.committed == {}  # The check has removed its keys.
         return final_state
 
     def run(
@@ -82,7 +89,8 @@ def test_faults_cause_no_false_positives(run_check: Check, fault: str) -> None:
 
 @pytest.mark.thorough
 def test_timestamps_are_followed_across_a_change_of_the_leader(run_check: Check) -> None:
-    result = run_check(FaultType.KILL, "pd-leader").oracles[0]
+    results = {result.oracle: result for result in run_check(FaultType.KILL, "pd-leader").oracles}
+    result = results[Oracle.TIMESTAMPS]
     assert result.violations == 0
     assert " and pd" in result.message  # The message names two PD members.
 
@@ -100,12 +108,13 @@ def test_timestamps_are_followed_across_a_change_of_the_leader(run_check: Check)
 def test_a_planted_bug_is_found_by_its_oracle_alone(
     run_check: Check, bug: PlantedBug, target: str, oracle: Oracle, message: str
 ) -> None:
-    state = run_check(FaultType.KILL, target, bug=bug, regions=36 if oracle is Oracle.SETTLED else 6)
+    regions = 36 if oracle is Oracle.SETTLED else 6  # SETTLED tolerates leader counts that differ by up to 10.
+    state = run_check(FaultType.KILL, target, bug=bug, regions=regions)
     (violated,) = (result for result in state.oracles if result.violations != 0)
     assert violated.oracle == oracle
-    assert violated.violations
+    assert violated.violations  # None would mean untested.
     assert message in violated.message
-    assert state.analysis.verdict is Verdict.VALID
+    assert state.analysis.verdict is Verdict.VALID  # The linearizability check alone misses the bug.
 
 
 @pytest.mark.thorough

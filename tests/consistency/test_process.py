@@ -1,4 +1,7 @@
-"""Test the recorder process over real sockets: store connectivity and key cleanup."""
+"""Test the recorder, the process that runs the consistency check's clients: store connectivity and key cleanup.
+
+`count_keys` counts the keys in the simulated cluster. `list_journal` lists the processes whose keys still need cleanup.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +33,7 @@ pytestmark = pytest.mark.thorough
 
 
 def list_completed_events(history: Path) -> list[dict[str, Any]]:
+    """Return the events that count as checked: successes, and failed swaps that report the value they found."""
     events = (json.loads(line) for path in history.iterdir() for line in path.read_text().splitlines())
     return [event for event in events if event["type"] == "ok" or "found" in event]
 

@@ -1,4 +1,8 @@
-"""Test the consistency check end to end in virtual time: it finds planted bugs and has no false positives."""
+"""Test the consistency check end to end in virtual time: it finds planted bugs and has no false positives.
+
+The check splits off one key range per store and has each store lead one, so that any store fault affects its clients.
+A planted bug is a deliberate defect in the simulator (`World`).
+"""
 
 from __future__ import annotations
 
@@ -62,7 +66,10 @@ def list_check_leaders(world: World) -> list[int]:
 
 @pytest.fixture
 def run_check(tmp_path: Path) -> Check:
-    """Return a function that runs one fault under a check, at a third of the default request rate."""
+    """Return a function that runs one fault for 25s under a check, at a third of the default request rate.
+
+    The target is tikv1, unless TARGETS_BY_ACT lists others. `is_stale` makes the clients use stale reads on purpose.
+    """
 
     async def scenario(fault: str, is_stale: bool, spec: ClusterSpec) -> CheckRun:
         world = World(spec)
@@ -89,7 +96,7 @@ def run_check(tmp_path: Path) -> Check:
 
         assert final_state.phase == CheckPhase.ENDED
         assert final_state.error == ""
-        assert world.raw.committed == {}
+        assert world.raw.committed == {}  # The check has removed its keys.
         return CheckRun(final_state, world)
 
     return lambda fault, is_stale=False, **spec: run_in_virtual_time(scenario(fault, is_stale, ClusterSpec(**spec)))
@@ -114,7 +121,8 @@ def test_disks_that_all_skip_fsync_lose_writes(run_check: Check, monkeypatch: py
 def test_partitioned_leader_leaves_writes_indeterminate_until_election(run_check: Check) -> None:
     state, _ = run_check(FaultType.ISOLATE_PEERS)
     assert state.analysis.unknown > 0
-    assert 8 < state.longest_gap_s < FAULT_S  # virtual seconds
+    # Writes resume after the election timeout of about 10s, before the revert.
+    assert 8 < state.longest_gap_s < FAULT_S
 
 
 @pytest.mark.thorough
@@ -129,6 +137,7 @@ def test_each_of_five_stores_leads_a_range(run_check: Check) -> None:
 @pytest.mark.parametrize(
     ("bug", "fault", "message"),
     [
+        # Any explanation will do here. They have the form "Client N read X, although ...".
         (PlantedBug.LOST_WRITE, FaultType.ISOLATE_PEERS, "although"),
         (PlantedBug.LOST_WRITE, FaultType.KILL, "although"),
         (PlantedBug.DEPOSED_READ, FaultType.ISOLATE_PEERS, "from tikv1"),
@@ -162,7 +171,7 @@ def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
             assert (await client.get(key)).outcome is OperationOutcome.DONE
 
             # The former leader refuses a write, and is still remembered.
-            region.leader = former
+            region.leader = former  # Make the client's cached route stale.
             assert (await client.put(key, b"1")).outcome is OperationOutcome.NOT_DONE
             assert client.find_former_leader(key) == former
 
@@ -197,6 +206,7 @@ def test_check_traffic_opens_no_incident_but_violation_does() -> None:
             await asyncio.sleep(40)
             assert session.view().incidents == ()
             assert session.consistency.state is not None
+            # Each lane is a client's timeline, in which "-" marks a request that had to wait.
             assert "-" not in "".join(lane for tick in session.consistency.state.ticks for lane in tick.lanes)
 
             # Stale reads violate consistency, which does.
@@ -213,12 +223,12 @@ def test_check_traffic_opens_no_incident_but_violation_does() -> None:
 @pytest.mark.parametrize(
     ("obstacle", "reason"),
     [
-        ("read-only", "read-only"),
-        ("/topology/tidb/tidb0:4000/info", "TiDB is registered"),
-        ("/tidb/ddl/global_schema_version", "TiDB is registered"),
-        ("txn", "ycsb uses transactions"),
-        ("unknown load", "may hold transactional data"),
-        ("no label", "chaos-console.allow"),
+        pytest.param("read-only", "read-only", id="read-only session"),
+        pytest.param("/topology/tidb/tidb0:4000/info", "TiDB is registered", id="etcd key of a running TiDB"),
+        pytest.param("/tidb/ddl/global_schema_version", "TiDB is registered", id="etcd key of a former TiDB"),
+        pytest.param("txn", "ycsb uses transactions", id="transactional workload"),
+        pytest.param("unknown load", "may hold transactional data", id="workload type hidden in a file"),
+        pytest.param("no label", "chaos-console.allow", id="one store has not opted in"),
     ],
 )
 def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
@@ -242,7 +252,7 @@ def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> Non
 
             with pytest.raises(RefusedError, match=re.escape(reason)):
                 await session.consistency.start(CheckRequest())
-            assert len(world.raft.regions) == spec.regions
+            assert len(world.raft.regions) == spec.regions  # Nothing was split.
             assert world.raw.committed == {}
             assert session.consistency.state is None
 
@@ -263,6 +273,8 @@ async def wait_for_leaders(session: Session, count: int) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("may_lead", [True, False])
 def test_fault_is_not_tested_unless_store_regains_leaders(monkeypatch: pytest.MonkeyPatch, may_lead: bool) -> None:
+    """A fault on a store that leads none of the checked keys proves nothing. `unled` lists such stores."""
+
     async def decline(*_: object) -> None:
         """PD moves no leader."""
 

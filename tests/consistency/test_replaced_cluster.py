@@ -1,4 +1,7 @@
-"""Test that the consistency check and the built-in workload stop writing if the cluster is replaced."""
+"""Test that the consistency check and the built-in workload stop writing if the cluster is replaced.
+
+`world.raw.committed` is the simulated cluster's data. The table `check_keys` lists the runs whose keys need cleanup.
+"""
 
 from __future__ import annotations
 
@@ -53,10 +56,10 @@ def replace_cluster(lab: WorldLab) -> None:
 
 
 @pytest.mark.parametrize("writer", ["check", "load"])
-def test_writer_stops_with_error_and_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, writer: str) -> None:
-
+def test_writer_stops_with_error_and_no_verdict(tmp_path: Path, writer: str) -> None:
     async def scenario(lab: WorldLab) -> Any:
         db = Database.open_in_memory(tmp_path)
+        # Start the writer and wait until it is sending requests.
         if writer == "check":
             states = WorldRecorder(lab, db, build_check_config(lab, db)).follow_states()
             while (await anext(states)).analysis.checked < 30:
@@ -88,6 +91,7 @@ def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Pat
         config = replace(build_check_config(lab, db), is_cleanup_only=True)
         await add_keys(db, config.lab, config.run, config.parts, config.cluster_id)
         replace_cluster(lab)
+        # The new cluster has a key that looks like one of the dead check's.
         lab.world.raw.committed[b"chaos-console-check.00.run.r1."] = b"1"
 
         final_state = [state async for state in WorldRecorder(lab, db, config).follow_states()][-1]
@@ -104,7 +108,7 @@ def test_another_cluster_is_not_split() -> None:
     async def scenario(lab: WorldLab) -> None:
         regions = len(lab.world.raw.raft.regions)
         with pytest.raises(ClusterReplacedError):
-            await split_ranges(lab.pd, ClusterIdentity(lab.pd, cluster_id="7"), parts=3)
+            await split_ranges(lab.pd, ClusterIdentity(lab.pd, cluster_id="7"), parts=3)  # not this cluster's ID
         assert len(lab.world.raw.raft.regions) == regions
 
     run_in_world(scenario)
@@ -118,7 +122,7 @@ def test_store_id_mismatch_detects_replacement_when_pd_is_unavailable(monkeypatc
         cluster = ClusterIdentity(lab.pd, str(lab.world.pd.id))
         client = WorldRawClient(lab)
         client.bind(cluster)
-        await client.read_region(b"key")
+        await client.read_region(b"key")  # Cache the route while PD is still available.
 
         replace_cluster(lab)
         monkeypatch.setattr(lab.pd, "members", list_no_members)

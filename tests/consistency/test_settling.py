@@ -1,4 +1,7 @@
-"""Test that the `unsettled` oracle tolerates normal TiFlash and TiDB behavior."""
+"""Test that the `unsettled` oracle tolerates normal TiFlash and TiDB behavior.
+
+It reports a violation if, after a fault, there are more learners than before or the resolved timestamp is stalled.
+"""
 
 from __future__ import annotations
 
@@ -30,16 +33,12 @@ def run_oracle(
         learners = {"tikv": 0, "tiflash": 0}
 
         async def answer(_method: str, path: str, **_: Any) -> PdResponse:
+            """Return one body that serves as PD's store list, region check and minimum resolved timestamp."""
+            tikv = {"id": 1, "state_name": "Up", "labels": []}
+            tiflash = {"id": 2, "state_name": "Up", "labels": [{"key": "engine", "value": "tiflash"}]}
             stores = [
-                {
-                    "store": {
-                        "id": number,
-                        "state_name": "Up",
-                        "labels": [{"key": "engine", "value": engine}] * (number > 1),
-                    },
-                    "status": {"learner_count": count},
-                }
-                for number, (engine, count) in enumerate(learners.items(), 1)
+                {"store": tikv, "status": {"learner_count": learners["tikv"]}},
+                {"store": tiflash, "status": {"learner_count": learners["tiflash"]}},
             ]
             resolved = int(1000 * (lab.read_wall() if timestamp_advances else began)) << LOGICAL_BITS
             count = sum(learners.values()) if path.endswith("learner-peer") else 0
@@ -50,7 +49,7 @@ def run_oracle(
             build_config(lab, Path(), Settings(), "run", range_count=3), settle_s=3, through_sql=through_sql
         )
         oracle = SettlingChecker(config, lab, None)
-        await oracle.prepare()
+        await oracle.prepare()  # takes the baseline
         learners.update(tikv=tikv_learners, tiflash=tiflash_learners)
         return await oracle.conclude()
 
@@ -59,12 +58,14 @@ def run_oracle(
 
 @pytest.mark.thorough
 def test_only_learners_on_tikv_count() -> None:
+    """TiFlash replicas are always learners."""
     assert run_oracle(tiflash_learners=1).violations == 0
     assert run_oracle(tikv_learners=1).violations == 1
 
 
 @pytest.mark.thorough
 def test_stalled_timestamp_is_not_measured_with_tidb() -> None:
+    """A long TiDB transaction can hold a lock, which legitimately holds back the resolved timestamp."""
     assert run_oracle(timestamp_advances=False).violations == 1
     result = run_oracle(timestamp_advances=False, through_sql=True)
     assert result.violations == 0

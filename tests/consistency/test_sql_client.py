@@ -2,6 +2,7 @@
 
 PD is simulated, and an ordinary table replaces TiDB's list of servers. Region splits and stale reads require TiDB.
 The `lab` fixture is the simulated cluster, and `server` is the MariaDB server that poses as its TiDB.
+The client accepts a server as part of the cluster only if its SERVER_ID is also registered with PD.
 """
 
 from __future__ import annotations
@@ -165,7 +166,7 @@ async def run_check(lab: WorldLab, settings: SqlSettings, folder: Path) -> Check
     async for state in running.follow_states():
         if state.analysis.checked >= 300:
             running.stop()
-    assert not await db.fetch_rows("SELECT 1 FROM check_keys")
+    assert not await db.fetch_rows("SELECT 1 FROM check_keys")  # No cleanup is pending.
     await db.close()
     return state
 
@@ -181,13 +182,14 @@ async def test_correct_database_passes_and_is_dropped(server: MariaDb, lab: SqlL
     assert state.analysis.verdict is Verdict.VALID
     assert verdicts == [Verdict.VALID] * 3  # one per model
     assert state.error == ""
-    assert lab.world.raw.committed == {}
+    assert lab.world.raw.committed == {}  # Nothing was written through RawKV.
     assert list_databases(server) == []
 
 
 @pytest.mark.parametrize(
     ("statement", "planted", "reason"),
     [
+        # Five accounts start with 100 each. The replacement has the same length, so the packet header stays valid.
         (b"SET balance = ", b"SET balance=1+", "read a total of 500 in 5 accounts"),
         (COMMIT_PACKET, ROLLBACK_PACKET, "acknowledged"),
     ],
@@ -221,18 +223,19 @@ async def test_endpoint_of_another_cluster_gets_no_write(server: MariaDb, lab: S
 
 
 async def test_plain_mysql_server_is_refused(mariadb: MariaDb, lab: SqlLab) -> None:
+    """Without the `server` fixture, the client looks for TiDB's real server table, which MariaDB lacks."""
     async with open_client(lab, SqlSettings(address=mariadb.address)) as client:
         with pytest.raises(PlatformError, match="is not a TiDB server; check --sql"):
             await client.check_reach()
 
 
 async def test_replaced_cluster_is_noticed_and_not_modified(server: MariaDb, lab: SqlLab) -> None:
-    cluster = ClusterIdentity(lab.pd, cluster_id="7")
+    cluster = ClusterIdentity(lab.pd, cluster_id="7")  # not the ID that PD reports
     async with open_client(lab, SqlSettings(address=server.address), cluster=cluster) as client:
         result = await client.put(b"k", b"v")
         assert result.outcome == OperationOutcome.NOT_DONE
         assert result.code == NO_SUCH_TABLE
-        assert cluster.is_gone is True
+        assert cluster.is_gone is True  # The missing table made the client recheck the cluster ID.
 
         with pytest.raises(PlatformError, match="the cluster was replaced"):
             await client.create_tables([b"a"])
@@ -245,6 +248,7 @@ async def test_replaced_cluster_is_noticed_and_not_modified(server: MariaDb, lab
 async def test_lost_connection_is_replaced(
     server: MariaDb, lab: SqlLab, cut_at: bytes, outcome: OperationOutcome
 ) -> None:
+    """A transaction that is disconnected before COMMIT rolls back. Once COMMIT is sent, it may have applied."""
     async with open_proxy(server) as proxy, open_client(lab, proxy.settings) as client:
         await client.create_tables([b"a"])
 
@@ -265,6 +269,7 @@ async def test_lost_connection_is_replaced(
 async def test_only_a_conflict_code_proves_that_a_commit_failed(
     server: MariaDb, lab: SqlLab, code: str, outcome: OperationOutcome
 ) -> None:
+    # Replace COMMIT with a statement that raises the error. Its text always suggests a conflict, and must be ignored.
     failure = f"\x03SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}, MESSAGE_TEXT = 'Write conflict, denied'".encode()
     async with open_proxy(server) as proxy, open_client(lab, proxy.settings) as client:
         await client.create_tables([b"a"])
@@ -295,7 +300,7 @@ async def test_connections_are_reused_until_they_expire(
 
 
 async def test_pool_ignores_what_the_platform_knows(server: MariaDb, lab: SqlLab) -> None:
-    """The pool still sends requests to tidb1, although the platform reports it as paused."""
+    """Like a real client, the pool still sends requests to tidb1, although the platform reports it as paused."""
     async with open_proxy(server) as first, open_proxy(server) as second:
         lab.sql_servers = (build_tidb("tidb0", first.port), replace(build_tidb("tidb1", second.port), paused=True))
         async with open_client(lab, SqlSettings(), SqlProfile(connections=12, timeout_s=3.0)) as client:
@@ -355,7 +360,7 @@ async def test_session_runs_its_workload_through_the_endpoint(server: MariaDb) -
         world = get_world_lab(session).world
         world.pd.registered[f"/tidb/server/info/{SERVER_ID}".encode()] = b"{}"
         session.resources.settings.sql.address = server.address
-        get_world_lab(session).connect_simulated_sql = None
+        get_world_lab(session).connect_simulated_sql = None  # Use real connections.
         loop = asyncio.get_running_loop()
         start_load = session.resources.start_load
 
@@ -403,10 +408,24 @@ async def test_login_and_privilege_errors_name_their_fix(
 @pytest.mark.parametrize(
     ("error", "remedy"),
     [
-        (aiomysql.OperationalError(3159, "Verbindung abgelehnt"), "TLS is required"),
-        (aiomysql.OperationalError(2013, "Lost connection"), "caching_sha2_password"),
-        (aiomysql.OperationalError(1040, "SSL denied: 3159 "), "and the TiDB log"),
-        (aiomysql.OperationalError(2003, "Can't connect"), "its SQL port is reachable"),
+        pytest.param(
+            aiomysql.OperationalError(3159, "Verbindung abgelehnt"),
+            "TLS is required",
+            id="insecure transport in another language",
+        ),
+        pytest.param(
+            aiomysql.OperationalError(2013, "Lost connection"),
+            "caching_sha2_password",
+            id="TiDB disconnects on some auth methods",
+        ),
+        pytest.param(
+            aiomysql.OperationalError(1040, "SSL denied: 3159 "),
+            "and the TiDB log",
+            id="misleading text gets the generic remedy",
+        ),
+        pytest.param(
+            aiomysql.OperationalError(2003, "Can't connect"), "its SQL port is reachable", id="cannot connect"
+        ),
     ],
 )
 async def test_login_remedy_depends_on_the_code_alone(
@@ -429,7 +448,7 @@ ENCODING_ERROR = UnicodeEncodeError("latin-1", "密码-2026", 0, 2, "out of rang
     [
         (TimeoutError(), "timeout"),
         (ConnectionResetError(), CONNECTION_LOST),
-        (IndexError(9007), "other"),
+        (IndexError(9007), "other"),  # It looks like a TiDB code, but is not from the driver.
         (aiomysql.InterfaceError(0, ""), "other"),
         (ENCODING_ERROR, "other"),
     ],

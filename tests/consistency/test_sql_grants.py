@@ -1,4 +1,4 @@
-"""Reading the output of `SHOW GRANTS`."""
+"""Test reading `SHOW GRANTS`. The check needs CREATE, DROP, SELECT, INSERT and UPDATE on `chaos_console_check_%`."""
 
 import pytest
 
@@ -22,4 +22,5 @@ def test_missing_privileges(grant, missing) -> None:
 
 
 def test_unrecognized_output_reports_nothing_missing() -> None:
+    """Every user has at least USAGE, so output without any grant proves nothing."""
     assert list_missing_privileges(["not supported"]) == []

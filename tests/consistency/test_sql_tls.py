@@ -17,11 +17,12 @@ from console.consistency.sql_pool import SqlPool
 from console.settings import SqlSettings
 
 USER = "checker"
-SSL_REQUEST_BYTES = 36
+SSL_REQUEST_BYTES = 36  # A plaintext login starts with a prefix of the same size, followed by the user name.
 TLS_HANDSHAKE_RECORD = b"\x16\x03"
 
 
 def build_greeting(*, offers_tls: bool) -> bytes:
+    """Build a MySQL handshake packet: protocol 10, version, connection ID, salt and capability flags."""
     capabilities = CLIENT.PROTOCOL_41 | CLIENT.SECURE_CONNECTION | (CLIENT.SSL if offers_tls else 0)
     body = b"\x0a8.0.11-TiDB\0" + struct.pack("<I8sxH16x13s", 1, b"saltsalt", capabilities, b"saltsaltsalt")
     return struct.pack("<I", len(body)) + body
@@ -47,7 +48,9 @@ async def capture_login(settings: SqlSettings, *, offers_tls: bool) -> tuple[byt
         return await received, classify_error(raised.value)
 
 
-@pytest.mark.parametrize("settings", [SqlSettings(USER, tls=True), SqlSettings(USER, ca=certifi.where())])
+@pytest.mark.parametrize(
+    "settings", [SqlSettings(USER, tls=True), SqlSettings(USER, ca=certifi.where())], ids=["tls", "a CA implies TLS"]
+)
 async def test_server_without_tls_receives_nothing(settings: SqlSettings) -> None:
     assert await capture_login(settings, offers_tls=False) == (b"", TLS_FAILED_CODE)
 

@@ -1,4 +1,9 @@
-"""Test the write consent rules, and that the console's writes cannot break a transactional client."""
+"""Test the write consent rules, and that the console's writes cannot break a transactional client.
+
+API V1 cannot mix raw and transactional keys, and transactional clients fail on an unencoded region boundary.
+The consistency check writes encoded RawKV keys, or uses SQL if there is a TiDB server. Canary records, which detect
+data loss, are written by go-ycsb in the workload's own mode, and are unencoded in raw mode.
+"""
 
 from __future__ import annotations
 
@@ -37,9 +42,9 @@ from tests.experiments.served import build_short_experiment
 # These are go-ycsb command lines.
 RAW = ("run", "tikv", "-p", "tikv.type=raw")
 TXN = ("run", "tikv", "-p", "tikv.type=txn")
-FROM_FILE = ("run", "tikv", "-P", "transactions.properties")
+FROM_FILE = ("run", "tikv", "-P", "transactions.properties")  # The console cannot see its mode.
 MYSQL = ("run", "mysql")
-OLD_BOUNDARY = b"chaos-console-check.00"
+OLD_BOUNDARY = b"chaos-console-check.00"  # Version 0.6.0 split regions at this unencoded key.
 
 
 def run_in_session(scenario: Callable[[Session, WorldLab], Awaitable[Any]], **options: Any) -> Any:
@@ -68,20 +73,30 @@ def run_console(*arguments: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize(
     ("client", "traits", "check_refusal", "canary_refusal"),
     [
-        # An empty refusal means consent. "declared" is --raw, and "registered" means that PD lists a TiDB server.
-        (RAW, "", "", ""),
-        (TXN, "", "uses transactions", ""),
-        (TXN, "declared", "uses transactions", ""),
-        (FROM_FILE, "", "may hold transactional data", "may hold transactional data"),
-        (FROM_FILE, "declared", "", ""),
-        (FROM_FILE, "scratch", "", "may hold transactional data"),
-        (MYSQL, "registered", "TiDB is registered", "TiDB is registered"),
-        (RAW, "registered declared scratch", "TiDB is registered", "TiDB is registered"),
-        (MYSQL, "registered tidb declared", "", "tidb0 is TiDB"),
-        (TXN, "registered tidb", "", ""),
-        (RAW, "v2 scratch", "API V2", "API V2"),
-        (MYSQL, "v2 registered tidb", "", "API V2"),
-        (RAW, "unlabeled", "no label", "no label"),
+        # An empty refusal means consent. The traits are:
+        #   declared: the user passed --raw     registered: PD lists a TiDB server     tidb: a TiDB container runs
+        #   scratch: a disposable cluster       unlabeled: no container has opted in   v2: the stores use API V2
+        pytest.param(RAW, "", "", "", id="raw client"),
+        pytest.param(TXN, "", "uses transactions", "", id="canary follows a txn client"),
+        pytest.param(TXN, "declared", "uses transactions", "", id="--raw cannot override a txn client"),
+        pytest.param(FROM_FILE, "", "may hold transactional data", "may hold transactional data", id="unknown mode"),
+        pytest.param(FROM_FILE, "declared", "", "", id="--raw settles an unknown mode"),
+        pytest.param(
+            FROM_FILE, "scratch", "", "may hold transactional data", id="scratch lab allows only encoded keys"
+        ),
+        pytest.param(MYSQL, "registered", "TiDB is registered", "TiDB is registered", id="TiDB is not reachable"),
+        pytest.param(
+            RAW,
+            "registered declared scratch",
+            "TiDB is registered",
+            "TiDB is registered",
+            id="nothing overrides a registered TiDB",
+        ),
+        pytest.param(MYSQL, "registered tidb declared", "", "tidb0 is TiDB", id="check uses SQL"),
+        pytest.param(TXN, "registered tidb", "", "", id="neither writes raw keys"),
+        pytest.param(RAW, "v2 scratch", "API V2", "API V2", id="API V2"),
+        pytest.param(MYSQL, "v2 registered tidb", "", "API V2", id="SQL works on API V2"),
+        pytest.param(RAW, "unlabeled", "no label", "no label", id="not opted in"),
     ],
 )
 def test_write_consent_depends_on_client_and_cluster(
@@ -113,6 +128,7 @@ def test_write_consent_depends_on_client_and_cluster(
 
 @given(st.integers(0, 29), st.binary(max_size=30))
 def test_tikv_truncates_each_key_to_the_start_of_its_range(part: int, suffix: bytes) -> None:
+    """Each key starts with a complete encoded key, so an automatic split cannot create an undecodable boundary."""
     key = keys.format_prefix(part, "run") + suffix
     assert find_encoded_prefix(key) == keys.format_range_start(part)
     assert keys.format_range_start(part) < key < keys.format_range_start(part + 1)
@@ -160,7 +176,7 @@ def test_unencoded_leftovers_of_an_earlier_version_are_removed() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("client", "has_tidb"), [(MYSQL, True), (FROM_FILE, False)])
+@pytest.mark.parametrize(("client", "has_tidb"), [(MYSQL, True), (FROM_FILE, False)], ids=["TiDB", "unknown mode"])
 def test_no_canary_is_written_without_consent(client: tuple[str, ...], has_tidb: bool, tmp_path: Path) -> None:
     def prepare(world: World) -> None:
         world.find_container("ycsb").command = client
@@ -174,7 +190,7 @@ def test_no_canary_is_written_without_consent(client: tuple[str, ...], has_tidb:
         server.call(prepare)
         engine = ("--docker-host", server.addresses.docker_host)
         run = run_console("experiment", "run", str(tmp_path / "run.yaml"), *engine)
-        injection = run_console("inject", "corrupt-record", "ycsb", *engine)
+        injection = run_console("inject", "corrupt-record", "ycsb", *engine)  # It needs the same consent.
 
     for result in (run, injection):
         assert result.returncode != 0
@@ -205,10 +221,12 @@ def test_api_v2_is_refused_with_the_reason() -> None:
 @pytest.mark.parametrize(("boundary", "is_refused"), [(OLD_BOUNDARY, True), (encode_key(OLD_BOUNDARY), False)])
 def test_an_app_is_refused_in_a_lab_with_old_boundaries(boundary: bytes, is_refused: bool) -> None:
     async def scenario(session: Session, lab: WorldLab) -> str:
+        """Split a region at the boundary, restart the app, and return the refusal, if any."""
         await session.application.wait_until_ready()
         lab.world.pd.split_regions([boundary])
         await asyncio.sleep(2)
         session.application._sources.pd = lab.pd
+        # The rule applies only to scratch labs, and any record marks the cluster as one.
         with mock.patch("console.session.application_controller.read_record"):
             try:
                 await session.application.start_anew()

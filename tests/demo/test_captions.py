@@ -10,6 +10,7 @@ from console.model.consistency import Analysis, CheckState, Verdict
 from console.model.fault_record import FaultRecord
 from console.util.structs import replace
 
+# When each source first showed a symptom of a fault that began at 10.0. The earliest is the console's detection.
 DETECTION_TIMES = {"docker": 10.1, "probe": 10.4, "pd": 25.7, "workload": None}
 
 
@@ -21,7 +22,8 @@ def test_detection_caption_says_whether_pd_has_noticed() -> None:
     assert describe_detection(build_record(pd=None)) == (
         "The console detected the fault in 0.1s; PD, the control plane, has not noticed yet."
     )
-    assert describe_detection(build_record()).endswith("has not noticed yet."), "a symptom is not a detection"
+    # PD's metrics show a symptom at 25.7, but only `pd_noticed` means that PD itself reported a problem.
+    assert describe_detection(build_record(pd=25.7)).endswith("has not noticed yet.")
     assert describe_detection(replace(build_record(), pd_noticed=29.0)).endswith("control plane, took 19.0s.")
 
 
@@ -33,7 +35,7 @@ def test_detection_caption_says_when_fault_is_invisible_to_pd() -> None:
     ("check", "words"),
     [
         (None, "consistency not checked"),
-        (CheckState("c"), "consistency check inconclusive"),
+        (CheckState("c"), "consistency check inconclusive"),  # no verdict yet
         (CheckState("c", analysis=Analysis(Verdict.VALID)), "no data lost or corrupted"),
         (CheckState("c", analysis=Analysis(Verdict.VIOLATED)), "consistency violation found"),
         (
@@ -56,5 +58,6 @@ def test_final_caption_summarizes_client_impact_and_consistency(check: CheckStat
 
 
 def test_changed_diagnosis_is_reported() -> None:
+    """The argument lists the successive diagnoses of one fault."""
     assert describe_diagnosis_change(["kill"]) == ""
     assert describe_diagnosis_change(["kill", "partition"]).startswith("The console first suspected kill,")

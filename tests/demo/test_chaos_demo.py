@@ -23,7 +23,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 
 
 async def add_foreign_fault(demo: GuidedDemo) -> int:
-    """Replace the demo's chapters with a fault injected from a shell."""
+    """Replace the demo's chapters: journal an active fault, as `inject` in another shell would, and end the demo."""
     resources = demo._session.resources
     now = time.time()
     lab = resources.actor.lab.id
@@ -40,27 +40,27 @@ async def add_foreign_fault(demo: GuidedDemo) -> int:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "run_demo", [lambda: asyncio.run(ChaosDemo().run()), lambda: run(["demo", "--auto"])], ids=["program", "command"]
+    "run_demo", [lambda: asyncio.run(ChaosDemo().run()), lambda: run(["demo", "--auto"])], ids=["Python API", "CLI"]
 )
 def test_the_fault_of_another_process_outlasts_the_demo(run_demo, monkeypatch):
     monkeypatch.setattr(GuidedDemo, "_play_chapters", add_foreign_fault)
     with closing(SimServer(seed=2)) as server:
         monkeypatch.setenv("DOCKER_HOST", server.start().docker_host)
-        with suppress(DemoFailedError):
+        with suppress(DemoFailedError):  # The Python API raises this for NOT_RUN.
             run_demo()
 
         (injection,) = asyncio.run(list_injections(everything=True))
         assert injection.id == "x1"
-        assert injection.state == InjectionState.VERIFIED
+        assert injection.state == InjectionState.VERIFIED  # still active
 
 
 def test_demo_report_names_chosen_target(tmp_path, monkeypatch):
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     assert run(["demo", "--auto", "--sim", "--seed", "1", "--target", "random:pd"]) == ExitCode.OK
     (report,) = (path.read_text() for path in tmp_path.glob("experiments/*/report.md"))
-    assert report.startswith("# Demo: store-kill on random:pd")
+    assert report.startswith("# Demo: store-kill on random:pd")  # store-kill is the default scenario.
     assert "--scenario store-kill --target random:pd" in report
-    assert "## Gates" not in report
+    assert "## Gates" not in report  # That section applies only to experiments.
 
 
 @pytest.mark.thorough
@@ -76,9 +76,10 @@ def test_the_report_exists_on_the_result_screen_and_is_stored_once(tmp_path):
                 await asyncio.sleep(1)
                 chapter = session.view().chapter
                 if chapter is not None and chapter.waiting:
-                    at_result = await list_run_ids(session)
+                    at_result = await list_run_ids(session)  # The last chapter to wait is the result screen.
                     session._demo.next_chapter()
-            return at_result, await list_run_ids(session), playing.result()[1]
+            _, stored_run = playing.result()
+            return at_result, await list_run_ids(session), stored_run
 
     async def list_run_ids(session) -> list[str]:
         return [row["id"] for row in await session.resources.db.fetch_rows("SELECT id FROM runs", ())]

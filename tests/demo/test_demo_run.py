@@ -23,6 +23,7 @@ async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
     demo_run = DemoRun(script.name, script.title, script.blast_radius, "chaos-console demo")
     for t, chapter, line in played.lines:
         demo_run.add_line(t, chapter.title, line)
+
     db = await Database.open_in(tmp_path)
     run = await store_demo_run(
         db, played.session, tmp_path, demo_run, DemoEnd(played.code, played.demo.deviations, played.demo.reverts)
@@ -36,8 +37,8 @@ async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
     assert row.mode == "SIMULATED"
     text = (Path(row.folder) / "report.md").read_text()
     assert "Demo: Paused store" in text
-    assert "type ✓ component ✓" in text
-    assert "within the intended radius" in text
+    assert "type ✓ component ✓" in text  # The diagnosis matches the injected fault.
+    assert "within the intended radius" in text  # Only the target was affected.
     assert "nothing was injected" not in text
     assert run.ended_wall - run.began_wall > 30, "the duration is in simulated time"
 
@@ -51,8 +52,8 @@ async def test_python_api_runs_complete_demo() -> None:
 
     assert run.status == Status.CONFIRMED
     assert run.rollback == Outcome.COMPLETE
-    assert run.intended[0].startswith("tikv")
-    assert run.deviated == run.intended
+    assert run.intended[0].startswith("tikv")  # In a demo, "random" always picks a store.
+    assert run.deviated == run.intended  # The affected components are exactly the targets.
     assert any("clients stalled for" in text for text in run.unexpected)
     assert run.advice
     assert "the cluster has recovered" in lines

@@ -1,7 +1,9 @@
 """Test the guided demo: chapters, exit codes, and reverting faults on every exit path.
 
-The default script is store-kill. With `auto=False` it waits for the presenter in each chapter, and a test can act
-at that point through `DemoSession.on_wait`.
+The default script is store-kill, whose chapters are: 1 health, 2 load, 3 fault, 4 detection, 5 regions, 6 detection
+by PD, 7 diagnosis, 8 revert and 9 result. Each chapter waits, for a timer or with `auto=False` for the presenter.
+A test can act at that point through `DemoSession.on_wait`. The fault is injected after the third wait.
+A deviation is a departure from the script, which the demo reports.
 """
 
 from __future__ import annotations
@@ -51,13 +53,14 @@ class DemoSession:
     """A fake session in which every event has happened as soon as the demo waits for it."""
 
     level: Level = Level.GREEN
+    # When each source detected the fault, which begins at 10.0 and is reverted at 30.0.
     lanes: tuple[tuple[str, float | None], ...] = (("docker", 10.2), ("probe", 10.4), ("pd", 21.0), ("workload", 11.0))
     refusal: Refusal | None = None
     outcome: Outcome = Outcome.COMPLETE
     diagnosis: Diagnosis | None = KILL_DIAGNOSIS
     load_on: bool = True
     load_tool: None = None
-    live: list[Injection] = field(default_factory=list)
+    live: list[Injection] = field(default_factory=list)  # the active faults
     injected: list[tuple[str, str]] = field(default_factory=list)
     revert_reasons: list[str] = field(default_factory=list)
     waited: int = 0
@@ -120,11 +123,11 @@ class DemoSession:
         )  # fmt: skip
 
     async def wait_until(self, done: Callable[[], bool], seconds: float) -> bool:
-        if seconds >= MAX_DEMO_S:
+        if seconds >= MAX_DEMO_S:  # Only the kill switch watcher waits this long.
             await self.switch.wait()
         return done()
 
-    def kill(self) -> None:
+    def press_kill_switch(self) -> None:
         self.disarmed = "kill switch"
         self.switch.set()
 
@@ -170,7 +173,7 @@ class DemoSession:
 
     def set_chapter(self, chapter: Chapter | None) -> None:
         self.captions.append(chapter.caption if chapter is not None else "")
-        if chapter is not None and chapter.waiting:  # the presenter goes on as soon as the chapter waits for him
+        if chapter is not None and chapter.waiting:  # The presenter continues immediately.
             self.waited += 1
             self.on_wait(self.waited)
             asyncio.get_running_loop().call_soon(self.demo.next_chapter)
@@ -214,12 +217,12 @@ async def test_demo_runs_to_its_end(auto: bool) -> None:
         "1 of 1 stores are Up, PD leader: pd0",
         "throughput is 100 ops/s",
         "kill on tikv1 for up to 300s",
-        "       pd  11.0s",
+        "       pd  11.0s",  # 21.0 - 10.0
         "rules: kill on tikv1, 90% confidence",
         "action: start it again",
         "kill on tikv1: COMPLETE in 2.0s",
         "the cluster has recovered",
-        "    reverted  20.0s",
+        "    reverted  20.0s",  # 30.0 - 10.0
         "recording: /records/x.jsonl",
     ):
         assert line in result.output
@@ -282,6 +285,7 @@ async def test_stopping_in_last_chapter_is_not_an_interruption() -> None:
 
 
 async def test_abandoned_wait_is_reported_and_is_no_failure() -> None:
+    """PD never detects the fault. The demo waits "0s" because the fake clock does not advance."""
     session = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", None), ("workload", 11.0)))
     result = await play_demo(session)
     assert result.code == ExitCode.OK
@@ -299,7 +303,7 @@ async def test_missing_client_impact_skips_only_one_wait() -> None:
 
 async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
     def raise_error(number: int) -> None:
-        if number == 5:
+        if number == 5:  # The fault is active.
             raise RuntimeError("the screen is gone")
 
     session = DemoSession(on_wait=raise_error)
@@ -311,8 +315,8 @@ async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
 
 
 async def test_timeout_is_reported_and_the_demo_continues() -> None:
-    session = DemoSession(lanes=(("docker", None), ("probe", None), ("pd", None), ("workload", None)), diagnosis=None)
-    session.load_on = False
+    undetected = (("docker", None), ("probe", None), ("pd", None), ("workload", None))
+    session = DemoSession(lanes=undetected, diagnosis=None, load_on=False)
     result = await play_demo(session)
 
     assert result.code == ExitCode.OK
@@ -340,7 +344,7 @@ async def test_going_back_to_the_fault_reverts_it_first() -> None:
 
 
 async def test_expected_refusal_does_not_end_the_demo() -> None:
-    """This demo shows the guard's refusal."""
+    """The `refused` script kills a store, and expects the quorum guard to refuse a second kill in chapter 5."""
     session = DemoSession()
     quorum_refusal = Refusal("QUORUM", "that is the majority")
 
@@ -370,12 +374,17 @@ async def test_caption_announces_no_event_early() -> None:
 
     assert captions_before_fault[-1] == f"Next: {fault_caption}"
     assert fault_caption not in session.captions
-    assert session.captions[-1] == ""
+    assert session.captions[-1] == ""  # The caption is cleared at the end.
 
 
 async def test_kill_switch_ends_the_demo() -> None:
     session = DemoSession()
-    session.on_wait = lambda number: session.kill() if number == 4 else None
+
+    def press_during_fault(number: int) -> None:
+        if number == 4:
+            session.press_kill_switch()
+
+    session.on_wait = press_during_fault
     result = await play_demo(session)
 
     assert result.code == ExitCode.INTERRUPTED
@@ -384,6 +393,7 @@ async def test_kill_switch_ends_the_demo() -> None:
 
 
 async def test_fault_stays_hidden_until_the_audience_has_guessed() -> None:
+    """The `game-master` script injects a secret fault in chapter 3, asks for a guess in 4, and reverts in 6 of 7."""
     session = DemoSession()
     diagnosis_hidden = list[bool]()
     messages = list[str]()
@@ -401,9 +411,10 @@ async def test_fault_stays_hidden_until_the_audience_has_guessed() -> None:
     assert messages == [
         "unknown fault type kil; kill?",
         "unknown component tikv; tikv1?",
-        ANSWER_FORM,
+        ANSWER_FORM,  # the usage hint, because the component is missing
         "kill tikv1: recorded",
     ]
+    # The fake session never resolves "game-master" to a real fault type, so the guess cannot match.
     assert (6, "It was game-master on tikv1, so the audience's guess, kill tikv1, was wrong.") in result.lines
 
 
@@ -419,6 +430,7 @@ async def test_caption_names_the_chosen_target() -> None:
 @pytest.mark.parametrize(
     ("stop_wait", "code"),
     [(len(CHAPTERS) - 2, ExitCode.INTERRUPTED), (len(CHAPTERS) - 1, ExitCode.OK), (len(CHAPTERS), ExitCode.OK)],
+    ids=["diagnosis chapter", "revert chapter", "result chapter"],
 )
 async def test_quitting_after_recovery_counts_as_completed(stop_wait: int, code: int) -> None:
     def quit_console(number: int) -> None:

@@ -20,7 +20,10 @@ def follow_steps(folder: Path, steps: list, **options) -> list[str]:
 
 def test_the_notes_follow_the_demo_to_its_end(tmp_path: Path) -> None:
     notes = NotesFile(tmp_path)
-    fault = Chapter(3, 7, "Fault", "A store is killed.", waiting=False, notes="Ask who sees it.", following="Detection")
+    fault = Chapter(
+        number=3, total=7, title="Fault", caption="A store is killed.", waiting=False, notes="Ask who sees it.",
+        following="Detection",
+    )  # fmt: skip
     report = Chapter(number=7, total=7, title="Report", caption="The results.")
     steps = [lambda: notes.write_chapter(fault), lambda: notes.write_chapter(report), notes.write_end]
 
@@ -42,7 +45,7 @@ def test_notes_clock_updates_in_place(tmp_path: Path) -> None:
     steps = [lambda: notes.write_chapter(chapter), lambda: None, notes.write_end]
     follow_steps(tmp_path, steps, print_clock=clock_lines.append)
 
-    assert clock_lines == ["00:00  Fault"]
+    assert clock_lines == ["00:00  Fault"]  # Only the idle step, which changes no chapter, updates the clock.
 
 
 def test_unwritable_folder_disables_only_the_notes(tmp_path: Path) -> None:
@@ -57,7 +60,9 @@ def test_unwritable_folder_disables_only_the_notes(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "content", [b"{", b"[]", b'{"number": 1}', b"\xff", b"[" * 90_000, b'{"over": ' + b" " * 200_000 + b"1}"]
+    "content",
+    [b"{", b"[]", b'{"number": 1}', b"\xff", b"[" * 90_000, b'{"over": ' + b" " * 200_000 + b"1}"],
+    ids=["truncated", "not an object", "missing fields", "not UTF-8", "deeply nested", "too large"],
 )
 def test_malformed_notes_file_is_ignored(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "demo-notes.json").write_bytes(content)

@@ -18,7 +18,7 @@ from console.session.game_master import GAME_MASTER as GAME_MASTER
 from console.ui.closing_card import ClosingCard
 from tests.faults.fixtures import KINDS
 
-# A line that each demo must print, beside ending without a deviation.
+# The start of a line that each demo must print. "rules:" introduces the rule-based diagnosis.
 EXPECTED_LINES = {
     "store-kill": "rules: kill on tikv",
     "store-pause": "rules: pause on tikv",
@@ -26,10 +26,10 @@ EXPECTED_LINES = {
     "pd-leader-kill": "rules: kill on pd",
     "pd-leader-pause": "rules: pause on pd",
     "slow-disk": "rules: disk-slow on tikv",
-    "consistency": "caught: Client ",
+    "consistency": "caught: Client ",  # The check catches deliberate stale reads.
     "refused": "refused, as expected (QUORUM)",
     "rolling-restart": "rolling-restart on tikv0",
-    "game-master": "hidden on hidden",
+    "game-master": "hidden on hidden",  # The fault type and target are secret.
     "tuning": "Simulated stall: ",
     "app": "the cluster has recovered, but the app is still down after",
 }
@@ -45,10 +45,11 @@ def test_script_plays_to_its_end(name: str) -> None:
     assert not [line for line in lines if line.startswith(("deviation", "the cluster is not healthy yet"))]
     assert any(line.startswith(EXPECTED_LINES[name]) for line in lines), lines
 
+    # Every chapter starts with an empty line.
     started_chapters = [chapter.number for _, chapter, line in played.lines if not line]
     chapter_count = len(load_scripts()[name].chapter)
     assert started_chapters == list(range(1, chapter_count + 1))
-    assert not played.frames[-1].active
+    assert not played.frames[-1].active  # A frame is a snapshot of the UI state, and `active` lists its faults.
 
 
 def test_every_script_has_a_test_case() -> None:
@@ -65,7 +66,7 @@ def test_demo_compares_detection_with_pd_and_ends_on_summary() -> None:
     assert any("control plane, took" in text for text in captions)
     assert all(text.endswith((".", "?")) and ". " not in text for text in captions), "one sentence each"
     assert all(view.cluster.consistency.is_running for view in frames if view.active)
-    assert frames[-1].focus == "card"
+    assert frames[-1].focus == "card"  # the summary pane
     assert frames[-1].chapter.caption.endswith("no data lost or corrupted.")
 
 
@@ -81,13 +82,15 @@ def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
 
     records = [view.latest_record for view in played.frames if view.latest_record]
     hidden_fault = next(record for record in records if record.title == "a hidden fault" and record.diagnosed)
-    assert any(detected_at for _, detected_at in hidden_fault.lanes)
+    assert any(detected_at for _, detected_at in hidden_fault.lanes)  # one lane per detection source
 
 
 @pytest.mark.thorough
 def test_self_ending_fault_has_ended_in_every_view() -> None:
+    """A rolling restart ends without a revert. UNSEEN would mark a fault that is active but has no symptoms."""
     frames = play_demo(load_scripts()["rolling-restart"], seed=1).frames
     card = " ".join(ClosingCard(frames[-1]).format_text().split())
+    # The summary row has the fault, its targets, its duration, the time to detect, and PD's reaction.
     assert re.search(r"rolling-restart 3 servers \d+s 0.0s ended before PD noticed", card), card
     assert "checked throughout the fault" in card
     assert not [event for event in frames[-1].timeline if "fault still active" in event.text]
@@ -97,7 +100,7 @@ def test_self_ending_fault_has_ended_in_every_view() -> None:
 def test_scripts_use_only_existing_fault_types() -> None:
     chapters = [chapter for script in load_scripts().values() for chapter in script.chapter]
     injected_types = {chapter.kind for chapter in chapters if chapter.does is ChapterAct.INJECT}
-    assert injected_types <= {*KINDS, GAME_MASTER}
+    assert injected_types <= {*KINDS, GAME_MASTER}  # all fault types, and the pseudo-type for a secret fault
 
 
 @pytest.mark.parametrize(
@@ -127,7 +130,7 @@ def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, message: 
         ('does = "dance"', "unknown choice 'dance'"),
         ('does = "injekt"', "did you mean 'inject'"),
         ('caption = "x"', "missing required field `does`"),
-        ('does = "health"\nspoken = 1', "spoken"),
+        ('does = "health"\nspoken = 1', "spoken"),  # an unknown field
         ('does = "health"\nread_s = "long"', "read_s: Expected"),
         ('does = "health"\nread_s = -1', "seconds, got -1"),
         ('does = "health"\nkind = "kill"', "kind requires an inject chapter"),
@@ -169,6 +172,8 @@ def test_tuning_demo_refuses_a_live_cluster(option: list[str]) -> None:
 
 @pytest.mark.parametrize(("option", "seed"), [(["--seed", "0"], 0), (["--seed", "7"], 7), ([], 1)])
 def test_demo_runs_the_given_seed(option: list[str], seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The default is 1, and 0 must not be taken for an unset seed."""
+
     def report_seed(_script: object, played_seed: int, **_: object) -> None:
         raise CommandError(f"seed {played_seed}", ExitCode.NOT_RUN)
 

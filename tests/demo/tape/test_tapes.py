@@ -33,7 +33,7 @@ def read_events(path: Path) -> tuple[dict[str, object], list[tuple[float, str, s
 
 
 def render_last_screen(path: Path, size: tuple[int, int]) -> str:
-    """Return the last picture, after checking that the prompt gets an empty last line and nothing has scrolled."""
+    """Return the final screen, after checking that the terminal is restored with an empty last line for the prompt."""
     columns, rows = size
     screen = pyte.Screen(columns, rows)
     stream = pyte.Stream(screen)
@@ -53,7 +53,7 @@ def test_demo_is_written_as_asciicast_v2(tmp_path: Path) -> None:
     script = load_scripts()["store-pause"]
     path = tmp_path / "x.cast"
     played = play_demo(script, seed=3)
-    sampled = replace(played, frames=list(played.frames[::16]))
+    sampled = replace(played, frames=list(played.frames[::16]))  # Render fewer frames to save time.
     record_demo(path, script, sampled, TapeFormat((80, 24)))
 
     header, events = read_events(path)
@@ -66,8 +66,8 @@ def test_demo_is_written_as_asciicast_v2(tmp_path: Path) -> None:
     assert times == sorted(times)
     assert markers == [chapter.shown_title for chapter in script.chapter]
     screen = render_last_screen(path, (80, 24))
-    assert " SIM " in screen
-    assert "7/7 Result" in screen
+    assert " SIM " in screen  # the header's mark for a simulated cluster
+    assert "7/7 Result" in screen  # the last chapter
 
 
 def test_demo_passes_its_theme_to_the_asciicast(tmp_path: Path) -> None:
@@ -87,6 +87,7 @@ def test_record_is_written_as_asciicast_v3(tmp_path: Path) -> None:
     assert header["term"] == {"cols": 100, "rows": 30, "type": "xterm-256color"}
     delays = [delay for delay, _, _ in events]  # Version 3 stores the time since the previous event.
     assert all(delay >= 0 for delay in delays)
+    # The replay runs at 30x, and the last frame is held for 3s.
     assert sum(delays) == pytest.approx(read_record(RECORD_PATH).duration / 30 + 3.0, abs=0.5)
     assert "detected" in [data for _, code, data in events if code == "m"]
     assert "REPLAY" in render_last_screen(path, (100, 30))
@@ -109,6 +110,7 @@ def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("text", ["", "120", "0x0", "120x", "39x10", "40x9", "9999x40", "-1x40", "1e2x40", "²x40"])
 def test_invalid_terminal_size_is_rejected(text: str) -> None:
+    """A size is COLUMNSxROWS, from 40x10 to 400x120."""
     with pytest.raises(SizeError):
         parse_size(text)
 
