@@ -1,4 +1,8 @@
-"""Test that the tutorial advances only when the user completes or skips a step."""
+"""Test that the tutorial advances only when the user completes or skips a step.
+
+The steps are: 1 kill a store, 2 wait for PD to notice, 3 diagnose, 4 revert, 5 pause the PD leader, 6 use the kill
+switch, 7 re-arm. The view shows the current step as its `chapter`.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +32,7 @@ async def _inject(session: Session, kind: str) -> None:
 
 
 async def _finish_lesson() -> list[str]:
+    """Perform every step, and return the titles of the completed steps."""
     async with open_virtual_session(seed=3) as session:
         tutorial = Tutorial(session)
         lesson = asyncio.create_task(tutorial.run())
@@ -43,7 +48,7 @@ async def _finish_lesson() -> list[str]:
 
         # Kill a store, diagnose it and revert.
         await _inject(session, "kill")
-        await _wait_for_step(session, 3)  # PD has reported the store by then
+        await _wait_for_step(session, 3)  # step 2 needs no user action
         session.diagnose()
         await _wait_for_step(session, 4)
         await session.operations.revert_all("", disarm=False)
@@ -66,6 +71,7 @@ def test_tutorial_step_completes_on_its_event() -> None:
 
 
 async def _skip_steps() -> list[str]:
+    """Move between steps without performing any, and return the titles of the completed steps."""
     async with open_virtual_session(seed=3) as session:
         tutorial = Tutorial(session)
         lesson = asyncio.create_task(tutorial.run())

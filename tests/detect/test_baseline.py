@@ -11,8 +11,10 @@ from hypothesis import strategies as st
 
 from console.detect.baseline import NEW_NORMAL_S, Baseline, Tuning
 
+# Anomalous after 5 consecutive values below 55% of the baseline, which is the median of the last 120 values.
 FALL = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
-RISE = Tuning(ratio=3.0, least=8.0)
+# Anomalous after 1 value that is over 3 times the baseline and at least 8 above it. A baseline needs 3 earlier values.
+RISE = Tuning(ratio=3.0, least=8.0, run=1, warm_up=3, adapts=False)
 
 
 def evaluate_values(tuning: Tuning, values: list[float]) -> tuple[Baseline, list[bool]]:
@@ -47,6 +49,7 @@ def test_drop_and_its_start_time_are_detected_at_any_scale(seed: int, level: flo
 
 
 def test_anomaly_ends_with_the_first_baseline_value() -> None:
+    """The anomaly clears once 3 of the last 5 values are normal, and its end is backdated to the first of them."""
     series, unusual = evaluate_values(FALL, [100] * 30 + [10] * 30 + [100] * 3)
     assert unusual[-3:] == [True, True, False]
     assert series.since == 60
@@ -57,16 +60,21 @@ def test_no_anomaly_during_warm_up() -> None:
     assert not any(unusual)
 
 
-@pytest.mark.parametrize(("expected", "new_value", "is_unusual"), [(1, 5, False), (1, 12, True), (100, 150, False)])
+@pytest.mark.parametrize(
+    ("baseline", "new_value", "is_unusual"),
+    [(1, 5, False), (1, 12, True), (100, 150, False)],
+    ids=["ratio only", "both", "difference only"],
+)
 def test_anomaly_requires_both_ratio_and_difference_thresholds(
-    expected: float, new_value: float, is_unusual: bool
+    baseline: float, new_value: float, is_unusual: bool
 ) -> None:
-    series, _ = evaluate_values(RISE, [expected] * 10 + [new_value])
+    series, _ = evaluate_values(RISE, [baseline] * 10 + [new_value])
     assert series.is_unusual is is_unusual
 
 
 @pytest.mark.parametrize(("new_value", "is_extreme"), [(50, False), (100, True)])
 def test_extreme_value_requires_higher_ratio(new_value: float, is_extreme: bool) -> None:
+    """The threshold is the ratio squared: 9 times the baseline of 10."""
     series, _ = evaluate_values(RISE, [10] * 10 + [new_value])
     assert series.is_extreme is is_extreme
 

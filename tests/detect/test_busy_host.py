@@ -2,6 +2,7 @@
 
 `stream.run(start, end)` yields observations of a healthy cluster between those seconds. An entry in
 `stream.broken[source, endpoint]` overrides that response. The `detection` fixture has already seen seconds 0 to 40.
+Probes run every 0.25s, and clients do 1,000 ops/s at 900us. The host counts as busy above 50% CPU `pressure`.
 """
 
 from __future__ import annotations
@@ -78,6 +79,7 @@ def test_short_freeze_after_earlier_exit_opens_no_incident(detection: Detection,
 def test_connection_close_during_timeouts_opens_no_second_incident(
     detection: Detection, stream: Stream, closed_at: float, is_reported: bool
 ) -> None:
+    """A close within 5s of the first timeout suggests an exit. A later one only means that the connection expired."""
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     feed_all(detection, [*stream.run(40, closed_at), Observation(closed_at, "tikv1", "tcp", CLOSED_ANSWER)])
     (incident,) = feed_all(detection, stream.run(closed_at, 70))
@@ -85,6 +87,7 @@ def test_connection_close_during_timeouts_opens_no_second_incident(
 
 
 def test_brief_unconfirmed_timeout_is_transient(detection: Detection, stream: Stream) -> None:
+    """Without a second source, timeouts must last 3.5s to confirm an incident."""
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     feed_all(detection, stream.run(40, 41.75))
 
@@ -213,6 +216,7 @@ def cycle_rtts(stream: Stream, start: int, end: int, rtts_ms: dict[str, tuple[fl
 def test_late_responses_blame_only_a_process_slower_than_the_others(
     rtts_before: dict[str, tuple[float, ...]], rtts_after: dict[str, tuple[float, ...]], blamed: list[str]
 ) -> None:
+    """A server is blamed if its delay, measured from its own fastest response, is over twice that of any other."""
     detection = Detection()
     stream = Stream()
     feed_all(detection, cycle_rtts(stream, start=0, end=30, rtts_ms=rtts_before))
@@ -249,6 +253,7 @@ def test_constant_delay_is_detected_as_latency_on_busy_host(seed: int) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_during_console_lag_starts_at_last_fast_response(seed: int) -> None:
+    """The delay begins at 60s, but cannot be reported until the console stops lagging at 75s."""
     detection = Detection()
     stream = Stream()
     random = Random(seed)
@@ -264,6 +269,7 @@ def test_latency_during_console_lag_starts_at_last_fast_response(seed: int) -> N
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_slow_responses_with_low_rtt_stay_unconfirmed_on_busy_host(seed: int) -> None:
+    """`path_ms` is the kernel's TCP RTT. It rules out the network, so the busy host explains the delays."""
     detection = Detection()
     stream = Stream()
     random = Random(seed)
@@ -291,16 +297,22 @@ def test_latency_incident_ends_even_if_host_gets_busier(seed: int) -> None:
 
     incidents = feed_all(detection, delay_store(stream, random, start=80, end=110, delay_ms=0, noise_ms=15))
     assert incidents[0].ended is not None
-    assert incidents[0].ended < 95
+    assert incidents[0].ended < 95  # within 15s of the end of the delay
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("pressure", "mean_us", "is_confirmed"), [(5, 4000, True), (90, 4000, False), (90, 200_000, True)]
+    ("pressure", "mean_us", "is_confirmed"),
+    [
+        pytest.param(5, 4000, True, id="idle host, 4x latency"),
+        pytest.param(90, 4000, False, id="busy host, 4x latency"),
+        pytest.param(90, 200_000, True, id="busy host, 200x latency"),
+    ],
 )
 def test_busy_host_raises_client_latency_threshold(
     detection: Detection, stream: Stream, pressure: float, mean_us: int, is_confirmed: bool
 ) -> None:
+    """The threshold is 2.5 times the baseline on an idle host, and 6.25 times on a busy one."""
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
     stream.mean_us = mean_us
 
@@ -312,11 +324,17 @@ def test_busy_host_raises_client_latency_threshold(
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pressure", "baseline_fractions", "is_confirmed"),
-    [(5, (0.45,), True), (90, (0.45,), False), (90, (0.1,), True), (90, (0.45, 0.1), True)],
+    [
+        pytest.param(5, (0.45,), True, id="idle host, halved"),
+        pytest.param(90, (0.45,), False, id="busy host, halved"),
+        pytest.param(90, (0.1,), True, id="busy host, collapsed"),
+        pytest.param(90, (0.45, 0.1), True, id="busy host, halved and then collapsed"),
+    ],
 )
 def test_halved_throughput_is_tolerated_on_busy_host(
     detection: Detection, stream: Stream, pressure: float, baseline_fractions: tuple[float, ...], is_confirmed: bool
 ) -> None:
+    """The threshold is 55% of the baseline on an idle host, and 30% on a busy one."""
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
 
     # Each throughput level lasts 20s, and the last one is the baseline again.

@@ -13,8 +13,13 @@ from tests.support.builders import build_traffic
 from .builders import run_detector
 
 
-@pytest.mark.parametrize(("engine_answered_at", "is_blamed"), [(19.0, False), (28.0, True)])
+@pytest.mark.parametrize(
+    ("engine_answered_at", "is_blamed"),
+    [(19.0, False), (28.0, True)],
+    ids=["engine silent too", "engine still responds"],
+)
 def test_missing_client_output_counts_only_if_engine_responds(engine_answered_at: float, is_blamed: bool) -> None:
+    """The client reports every second until 20s, and it is now 30s. Its output comes through host b's engine."""
     intervals = tuple(build_traffic(t=t, ops=100.0) for t in range(1, 21))
     cluster = Cluster(
         t=30.0,

@@ -1,7 +1,9 @@
 """Test detection on short streams: each signal in isolation, one incident per cause, and none in steady state.
 
 `stream.run(start, end)` yields observations of a healthy cluster between those seconds. An entry in
-`stream.broken[source, endpoint]` overrides that response. The `detection` fixture has already seen seconds 0 to 30.
+`stream.broken[source, endpoint]` overrides that response. The `detection` fixture has already seen seconds 0 to 30. In
+the stream, pd0 is the PD leader, and each store has 4 region leaders and sends a heartbeat every 10s. Data-plane mode
+hides the engine data that would reveal which fault was injected.
 """
 
 from __future__ import annotations
@@ -67,6 +69,7 @@ def test_incident_requires_more_than_one_timeout(detection: Detection, stream: S
 
 
 def test_timeouts_on_all_components_open_no_incident(detection: Detection, stream: Stream) -> None:
+    """If most servers time out together, the likely cause is the console's own host or network."""
     for name in STORES:
         stream.broken[name, "status"] = SILENT_ANSWER
     for name in MEMBERS:
@@ -98,11 +101,12 @@ def test_pd_sees_a_late_heartbeat_before_it_says_disconnected(detection: Detecti
     incident = get_only(feed_all(detection, stream.run(30, 60)))
     detected_at = {finding.symptom: finding.seen for finding in incident.findings}
     assert detected_at[Symptom.HEARTBEAT_LATE] < detected_at[Symptom.DISCONNECTED]
-    assert 42 <= detected_at[Symptom.HEARTBEAT_LATE] <= 44
+    assert 42 <= detected_at[Symptom.HEARTBEAT_LATE] <= 44  # The last one, at 30s, is overdue after 12.5s.
     assert 50 <= detected_at[Symptom.DISCONNECTED] <= 52  # PD reports Disconnected after 20s.
 
 
 def test_stores_are_not_blamed_for_a_new_pd_leader(detection: Detection, stream: Stream) -> None:
+    """A new PD leader starts with stale heartbeat times, so they are ignored for 25s."""
     for name in STORES:
         stream.stopped_beats[name] = 5.0
     stream.leader = "pd2"
@@ -166,6 +170,7 @@ def test_missing_client_output_is_blamed_on_the_client(detection: Detection, str
 
 
 def test_graceful_workload_stop_opens_no_incident(detection: Detection, stream: Stream) -> None:
+    """Exit code 143 means SIGTERM: someone stopped the client on purpose."""
     stream.broken["ycsb", "line"] = None
     stream.states["ycsb"] = "exited"
     assert feed_all(detection, [build_event(30.1, "die", "ycsb", exitCode="143"), *stream.run(30.25, 45)]) == ()
@@ -281,6 +286,8 @@ def test_failing_detector_is_reported_and_the_others_continue(monkeypatch: pytes
 
 
 def test_fold_error_is_reported_and_the_next_observation_is_folded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Folding merges an observation into the cluster snapshot. Here it fails for metrics only."""
+
     def fail(cluster: Cluster, obs: Observation) -> Cluster:
         raise ZeroDivisionError
 
@@ -297,6 +304,7 @@ def test_fold_error_is_reported_and_the_next_observation_is_folded(monkeypatch: 
 
 @pytest.mark.thorough
 def test_gap_of_years_is_processed_quickly() -> None:
+    """A recording (`sparse`) jumps ahead 3 years. Processing every tick in between would time out the test."""
     detection = Detection(sparse=True)
     feed_all(detection, Stream().run(0, 30))
     detection.advance(9e7)
@@ -308,7 +316,7 @@ def test_gradual_leader_loss_is_counted_from_initial_count(
     detection: Detection,
     stream: Stream,
 ) -> None:
-    """Three members report the same count each second; the other stores have taken over the missing leaders."""
+    """tikv0 loses its 4 leaders in three steps. The finding counts all 4, not only the last step."""
     stream.broken[("tikv0", "status")] = REFUSED_ANSWER
     for n, remaining in enumerate((3, 1, 0)):
         stream.leaders = {"tikv0": remaining, "tikv1": 8 - remaining, "tikv2": 4}

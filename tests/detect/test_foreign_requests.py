@@ -1,4 +1,8 @@
-"""Test detecting other clients and hot stores from store counters, using rates measured on real TiKV."""
+"""Test detecting other clients and hot stores from store counters, using rates measured on real TiKV.
+
+Load is foreign if store requests per client operation exceed 1.5 times the baseline for two scrapes, and total requests
+grow too. A store is hot if it gets far more than its normal share of the extra requests.
+"""
 
 from __future__ import annotations
 
@@ -77,14 +81,22 @@ def test_only_requests_above_client_rate_count_as_foreign_load(scrapes: list[Scr
     assert find_foreign_load(*scrapes) == expected
 
 
-@pytest.mark.parametrize(("requests", "expected"), [((812, 50, 0), "tikv0"), ((676, 142, 0), EVEN_LOAD)])
+@pytest.mark.parametrize(
+    ("requests", "expected"),
+    [((812, 50, 0), "tikv0"), ((676, 142, 0), EVEN_LOAD)],
+    ids=["tikv1 barely rises", "tikv1 quadruples too"],
+)
 def test_busiest_store_is_hot_only_if_other_stores_stay_near_baseline(requests: tuple[int, ...], expected: str) -> None:
     baseline = Scrape(client_ops=120, store_rps=(150, 35, 0))
     loaded = Scrape(client_ops=120, store_rps=requests)
     assert find_foreign_load(loaded, loaded, baseline=baseline) == expected
 
 
-@pytest.mark.parametrize(("check_ops", "is_foreign"), [(50, False), (20, True)])
+@pytest.mark.parametrize(
+    ("check_ops", "is_foreign"),
+    [(50, False), (20, True)],
+    ids=["faster check explains the rise", "check rate unchanged"],
+)
 def test_a_sql_check_that_speeds_up_is_not_another_client(check_ops: int, is_foreign: bool) -> None:
     """Store requests rise from 110/s to 230/s, while the consistency check goes from 20 ops/s to `check_ops`."""
     detector = ForeignLoadDetector()
@@ -117,7 +129,9 @@ def test_a_store_that_got_all_leaders_in_an_outage_is_not_hot() -> None:
     assert find_foreign_load(*scrapes, outage=first_four_scrapes) == EVEN_LOAD
 
 
-@pytest.mark.parametrize(("onset", "beginnings"), [(38, [30]), (125, [30, 125])])
+@pytest.mark.parametrize(
+    ("onset", "beginnings"), [(38, [30]), (125, [30, 125])], ids=["8s later: one incident", "95s later: two incidents"]
+)
 def test_foreign_load_does_not_inherit_start_of_much_older_slowdown(onset: float, beginnings: list[float]) -> None:
     fusion = Fusion()
     slowdown = Finding(Vantage.WORKLOAD, Symptom.FALLEN, component=None, onset=30, seen=35, text="throughput fell")

@@ -1,4 +1,8 @@
-"""Test grouping findings into incidents, using a minimal case per rule and sequences observed on real TiKV."""
+"""Test grouping findings into incidents, using a minimal case per rule and sequences observed on real TiKV.
+
+A fact is a symptom that the platform or PD reports directly. Among the others, SILENT means probe timeouts, PATCHY
+intermittent timeouts, FAR a high network RTT, and FALLEN reduced client throughput. An exit's `value` is its exit code.
+"""
 
 from __future__ import annotations
 
@@ -109,6 +113,7 @@ def test_latency_during_partition_recovery_is_new_incident() -> None:
 
 
 def test_lingering_stall_is_attributed_to_cause_for_limited_time() -> None:
+    """A stall may outlast its cause by about 25s. If it lasts longer, the remainder becomes its own incident."""
     pause = build_finding(Symptom.PAUSED, "tikv0", began=10, ended=30)
     short_stall = build_finding(Symptom.STALLED, None, began=11, ended=50)
     long_stall = build_finding(Symptom.STALLED, None, began=11, ended=200)
@@ -120,19 +125,26 @@ def test_lingering_stall_is_attributed_to_cause_for_limited_time() -> None:
 
 
 def test_peer_loss_shortly_after_restart_joins_same_incident() -> None:
+    """Peers get about 25s to reconnect after the restart at 50s. A longer loss has another cause."""
     crash = build_finding(Symptom.EXITED, "tikv1", began=30, ended=50)
     assert len(fuse(crash, build_finding(Symptom.PEERS_LOST, "tikv1", began=35, ended=60))) == 1
     assert len(fuse(crash, build_finding(Symptom.PEERS_LOST, "tikv1", began=35, ended=120))) == 2
 
 
 def test_slow_commits_during_catch_up_join_same_incident() -> None:
+    """A store counts as catching up for 45s after it resumes."""
     pause = build_finding(Symptom.PAUSED, "tikv1", began=10, ended=60)
     assert len(fuse(pause, build_finding(Symptom.COMMIT_WAITS, "tikv1", began=80, ended=90))) == 1
     assert len(fuse(pause, build_finding(Symptom.COMMIT_WAITS, "tikv1", began=130, ended=140))) == 2
 
 
 @pytest.mark.parametrize(
-    ("symptom", "onset", "incident_count"), [(Symptom.SILENT, 12, 1), (Symptom.SILENT, 14, 2), (Symptom.REFUSED, 10, 2)]
+    ("symptom", "onset", "incident_count"),
+    [
+        pytest.param(Symptom.SILENT, 12, 1, id="same symptom within 3s"),
+        pytest.param(Symptom.SILENT, 14, 2, id="same symptom more than 3s later"),
+        pytest.param(Symptom.REFUSED, 10, 2, id="different symptom at the same time"),
+    ],
 )
 def test_simultaneous_equal_symptoms_have_one_cause(symptom: Symptom, onset: float, incident_count: int) -> None:
     first = build_finding(Symptom.SILENT, "tikv0", began=10, ended=40)
@@ -148,18 +160,20 @@ def test_simultaneous_equal_symptoms_have_one_cause(symptom: Symptom, onset: flo
 def test_repeated_exits_are_one_incident_except_kills_with_slow_restart(
     down_s: int, code: int, incident_count: int
 ) -> None:
+    """Exits form a crash loop if the process restarts within 8s or exits on its own, as in a panic (code 101)."""
     exits = [build_finding(Symptom.EXITED, "tikv0", began=t, ended=t + down_s, value=code) for t in (10, 40, 70)]
     assert len(fuse(*exits)) == incident_count
 
 
 def test_incident_is_dropped_if_its_finding_had_ended_before() -> None:
+    """Until 35s, the throttling appears to outlast its quota. That must not leave a third incident behind."""
     fusion = Fusion()
     throttled = build_finding(Symptom.THROTTLED, "tikv0", began=10, ended=29)
     quota = build_finding(Symptom.CPU_LIMITED, "tikv0", began=10, ended=29)
     eviction = build_finding(Symptom.EVICTED, "tikv0", began=31, ended=90)
     changes_by_second = {
-        10: [replace(finding, cleared=None) for finding in (quota, throttled)],
-        29: [quota],
+        10: [replace(finding, cleared=None) for finding in (quota, throttled)],  # Both begin.
+        29: [quota],  # It ends.
         31: [replace(eviction, cleared=None)],
         35: [throttled],  # Its end at 29s is reported late.
     }
@@ -252,11 +266,11 @@ def test_stale_connection_error_opens_no_new_incident() -> None:
 @pytest.mark.parametrize(
     ("symptom", "seconds", "is_confirmed"),
     [
-        (Symptom.CPU_WAITS, 5, False),
-        (Symptom.CPU_WAITS, 10, True),
-        (Symptom.SILENT, 2, False),
-        (Symptom.FAR, 1, True),
-        (Symptom.PAUSED, 1, True),
+        pytest.param(Symptom.CPU_WAITS, 5, False, id="CPU waits under 8s"),
+        pytest.param(Symptom.CPU_WAITS, 10, True, id="CPU waits over 8s"),
+        pytest.param(Symptom.SILENT, 2, False, id="timeouts under 3.5s"),
+        pytest.param(Symptom.FAR, 1, True, id="kernel RTT needs no delay"),
+        pytest.param(Symptom.PAUSED, 1, True, id="fact needs no delay"),
     ],
 )
 def test_single_signal_is_confirmed_after_per_symptom_delay(symptom: Symptom, seconds: int, is_confirmed: bool) -> None:
@@ -266,6 +280,7 @@ def test_single_signal_is_confirmed_after_per_symptom_delay(symptom: Symptom, se
 
 @pytest.mark.parametrize(("is_strong", "is_confirmed"), [(True, True), (False, False)])
 def test_second_signal_confirms_unless_it_is_noise(is_strong: bool, is_confirmed: bool) -> None:
+    """Slow responses alone need 15s to confirm an incident, and these last 5s."""
     slowdown = build_finding(Symptom.CLIENT_SLOW, None, began=10, ended=13, is_strong=is_strong)
     (incident,) = fuse(build_finding(Symptom.SLOW, "tikv1", began=10, ended=15), slowdown)
     assert incident.is_confirmed == is_confirmed
@@ -283,7 +298,7 @@ def test_rolling_restart_incidents_list_earlier_restarts() -> None:
         [build_finding(Symptom.EXITED, "tikv1", began=20, ended=23)],
         [build_restart("pd0", began=20)],
         [build_restart("tikv0", began=40)],
-        [build_restart("tikv1", began=14 + ROLLING_PAUSE_S)],
+        [build_restart("tikv1", began=14 + ROLLING_PAUSE_S)],  # 1s too late, since tikv0 is back at 13s
     ],
     ids=["a fault between", "a kill", "another role", "the same again", "much later"],
 )
@@ -294,7 +309,11 @@ def test_other_sequences_are_not_rolling_restarts(later_findings: list[Finding])
 
 @pytest.mark.parametrize(
     ("symptom", "pressure", "is_info"),
-    [(Symptom.CLIENT_SLOW, 90.0, True), (Symptom.CLIENT_SLOW, 1.0, False), (Symptom.STALLED, 90.0, False)],
+    [
+        pytest.param(Symptom.CLIENT_SLOW, 90.0, True, id="slowdown on busy host"),
+        pytest.param(Symptom.CLIENT_SLOW, 1.0, False, id="slowdown on idle host"),
+        pytest.param(Symptom.STALLED, 90.0, False, id="busy host does not explain a stall"),
+    ],
 )
 def test_unexplained_slowdown_on_busy_host_has_info_severity(symptom: Symptom, pressure: float, is_info: bool) -> None:
     (incident,) = fuse(build_finding(symptom, None, began=10, ended=100))
@@ -315,7 +334,11 @@ def test_pd_config_change_does_not_inherit_start_of_earlier_slowdown(symptom: Sy
 
 @pytest.mark.parametrize(
     ("symptom", "server", "incident_count"),
-    [(Symptom.DELAYED, "pd1", 1), (Symptom.DELAYED, "pd2", 2), (Symptom.EXITED, "pd1", 2)],
+    [
+        pytest.param(Symptom.DELAYED, "pd1", 1, id="same zone and symptom"),
+        pytest.param(Symptom.DELAYED, "pd2", 2, id="outside the zone"),
+        pytest.param(Symptom.EXITED, "pd1", 2, id="different symptom"),
+    ],
 )
 def test_zone_latency_includes_a_server_that_shows_it_late(symptom: Symptom, server: str, incident_count: int) -> None:
     zone = Domain(DomainType.ZONE, "b", frozenset(("tikv1", "tikv4", "pd1")))

@@ -1,6 +1,7 @@
 """Test detecting packet loss, latency and CPU throttling from probe connections and engine counters.
 
-A busy host must not cause false positives. The `detection` fixture has already seen 30 healthy seconds of `stream`.
+A busy host must not cause false positives. The `detection` fixture has already seen 30 healthy seconds of `stream`. The
+symptom FAR means a high network RTT, and PATCHY means intermittent timeouts.
 """
 
 from __future__ import annotations
@@ -135,14 +136,21 @@ ENDING_DELAY_MS = (*DELAYED_PATH_MS[:11], 69.0, 67.0, 6.0)
 
 
 @pytest.mark.parametrize(
-    ("path_rtts_ms", "is_queued"),
-    [(DELAYED_PATH_MS, False), (QUEUED_PATH_MS, True), (FULL_QUEUE_MS, True), (ENDING_DELAY_MS, False)],
-    ids=["latency", "a cap", "a low cap", "a latency ends"],
+    ("path_rtts_ms", "symptoms"),
+    [
+        pytest.param(DELAYED_PATH_MS, {Symptom.FAR}, id="latency"),
+        pytest.param(QUEUED_PATH_MS, {Symptom.FAR, Symptom.QUEUED}, id="cap"),
+        pytest.param(FULL_QUEUE_MS, {Symptom.FAR, Symptom.QUEUED}, id="low cap"),
+        pytest.param(ENDING_DELAY_MS, {Symptom.FAR}, id="latency that ends"),
+    ],
 )
 def test_queueing_is_distinguished_from_latency_by_round_trip_times(
-    detection: Detection, stream: Stream, path_rtts_ms: tuple[float, ...], is_queued: bool
+    detection: Detection, stream: Stream, path_rtts_ms: tuple[float, ...], symptoms: set[Symptom]
 ) -> None:
-    """The RTTs were measured on busy live clusters, with 50ms latency and with caps of 1,000 and 200 kbit/s."""
+    """Added latency is nearly constant. With queueing, at least 30% of the RTTs are over 25% off the median.
+
+    The RTTs were measured on busy live clusters, with 50ms latency and with caps of 1,000 and 200 kbit/s.
+    """
     answers = (build_answer(path_ms=rtt_ms) for rtt_ms in path_rtts_ms)
     incidents = feed_all(detection, add_direct_answers(stream, start=30, end=37, tikv2=lambda _: next(answers)))
-    assert list_symptoms(incidents, "tikv2") == ({Symptom.FAR, Symptom.QUEUED} if is_queued else {Symptom.FAR})
+    assert list_symptoms(incidents, "tikv2") == symptoms

@@ -1,4 +1,7 @@
-"""Test that store latency metrics distinguish a slow store from a busy shared host."""
+"""Test that store latency metrics distinguish a slow store from a busy shared host.
+
+A store is slow above 3.2 times its baseline latency. Only a strong finding can open an incident.
+"""
 
 from __future__ import annotations
 
@@ -57,11 +60,13 @@ def test_store_far_slower_than_its_busy_host_is_named() -> None:
 
 
 def test_busy_host_raises_the_slow_disk_threshold() -> None:
+    """Above 50% CPU pressure, the threshold is about 10 times the baseline, or 41ms."""
     assert not list_findings(scrape_appends(t=30, append_ms={"tikv1": 30}, pressure=80))
     assert list_findings(scrape_appends(t=30, append_ms={"tikv1": 80}, pressure=80)) == SLOW_DISK_ON_TIKV1
 
 
 def test_sparse_writes_are_ignored_unless_extremely_slow() -> None:
+    """Below 2 appends/s, the mean is unreliable, so the threshold is 7 times higher, or 90ms."""
     assert not list_findings(scrape_appends(t=30, append_ms={"tikv1": 30}, count=0.5))
     assert list_findings(scrape_appends(t=30, append_ms={"tikv1": 4600}, count=0.2)) == SLOW_DISK_ON_TIKV1
 
@@ -77,6 +82,8 @@ def test_slow_disk_finding_gives_the_write_latency() -> None:
 
 
 def test_slow_commit_finding_ends_when_store_stops_committing() -> None:
+    """Only leaders commit, so a store that lost its leaders would never report a normal latency again."""
+
     def scrape_commits(t: float, count: float, ms: float) -> Cluster:
         metrics = StoreMetrics(t, {}, {"commit_n": count, "commit_s": count * ms / 1000})
         return Cluster(t=t, stores={"tikv1": Store("tikv1", metrics=metrics)})

@@ -10,6 +10,7 @@ REFUSED = (
 
 
 def test_client_error_counts_only_when_repeated_during_session():
+    """A session starts by reading the log tail, so lines within 0.5s of the first one may be of any age."""
     detection = Detection()
     detection.feed(Observation(0.5, "ycsb", "line", REFUSED))
     assert not detection.incidents

@@ -40,6 +40,7 @@ def test_lowered_store_limit_is_reported_with_its_old_value() -> None:
     ids=["unchanged", "raised and reset", "reset", "tuned", "restored", "always low", "not reported"],
 )
 def test_tuned_store_limit_is_not_reported(rates: tuple[float | None, ...]) -> None:
+    """A limit is a fault only while it is below both 5 peers/min and 20% of the highest value seen."""
     assert list_limit_findings(*rates) == []
 
 
@@ -70,7 +71,10 @@ FAST_WITHOUT_LEADERS = StoreState(slow_score=1, leaders=0)
 
 
 def list_evictions(*states: StoreState, slow_ids: list[int] | None, ledger: Ledger | None = None) -> list[str]:
-    """Return the findings after tikv1 goes through these states. Old PD versions report no `slow_ids`."""
+    """Return the findings after tikv1 goes through these states.
+
+    `slow_ids` lists the stores that PD reports as evicted for slowness. It is None for an old PD without that list.
+    """
     detector, ledger = SlowHoldDetector(), ledger or Ledger()
     for t, (score, leaders) in enumerate(states):
         stores = {
@@ -108,10 +112,10 @@ def test_eviction_is_not_reported_while_its_cause_is_active() -> None:
 def test_each_testing_scheduler_gets_separate_finding() -> None:
     detector = PdConfigDetector()
     ledger = Ledger()
-    added = ("balance-leader-scheduler", "random-merge-scheduler", "shuffle-leader-scheduler")
+    default, merge, shuffle = "balance-leader-scheduler", "random-merge-scheduler", "shuffle-leader-scheduler"
 
-    run_detector(detector, ledger, Cluster(t=1.0, schedulers=added))
+    run_detector(detector, ledger, Cluster(t=1.0, schedulers=(default, merge, shuffle)))
     assert {finding.fault for finding in ledger.active.values()} == {"random-merge", "shuffle-leader"}
 
-    run_detector(detector, ledger, Cluster(t=2.0, schedulers=added[:2]))
+    run_detector(detector, ledger, Cluster(t=2.0, schedulers=(default, merge)))
     assert {finding.fault for finding in ledger.active.values()} == {"random-merge"}

@@ -1,4 +1,7 @@
-"""Test that frequent PD leader changes are diagnosed as unstable leadership, and occasional ones are not."""
+"""Test that frequent PD leader changes are diagnosed as unstable leadership, and occasional ones are not.
+
+Leadership is unstable after 4 transfers within 5 minutes. A change is a transfer only if the old leader was healthy.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,7 @@ def run_terms(stream: Stream, pipeline: DiagnosisPipeline, leaders: str, term_s:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("term_s", "changes"), [(4, 5), (30, 6), (60, 6)])
 def test_unstable_leadership_is_one_incident_that_names_the_leaders(term_s: int, changes: int) -> None:
+    """The leader changes 6 times. A change counts once it has held for 4s, so with 4s terms the last is pending."""
     stream = Stream()
     pipeline = DiagnosisPipeline()
     end = run_terms(stream, pipeline, leaders="0120102", term_s=term_s)
@@ -30,11 +34,11 @@ def test_unstable_leadership_is_one_incident_that_names_the_leaders(term_s: int,
     (diagnosis,) = [entry.diagnosis for entry in pipeline.diagnosed if entry.incident.ended is None]
     assert (diagnosis.fault, diagnosis.component) == (FaultType.UNSTABLE_LEADER, "pd")
     assert "pd0, pd1" in diagnosis.narrative
-    assert f"changed {changes} times" in diagnosis.narrative  # counted over the last five minutes
+    assert f"changed {changes} times" in diagnosis.narrative
 
     # The incident ends after two minutes without a leader change.
     incident_count = len(pipeline.diagnosed)
-    run_terms(stream, pipeline, leaders="2" * 13, term_s=10, start=end)
+    run_terms(stream, pipeline, leaders="2", term_s=130, start=end)
     assert all(entry.incident.ended is not None for entry in pipeline.diagnosed)
     assert len(pipeline.diagnosed) == incident_count
 
@@ -52,6 +56,7 @@ def test_election_after_a_long_outage_is_not_a_transfer() -> None:
     pipeline = DiagnosisPipeline()
     run_terms(stream, pipeline, leaders="0", term_s=10)
 
+    # PD has no leader for 25s, which is longer than the 20s that a failover can take. Then pd1 wins.
     no_leader = {"status": 503, "body": "no leader"}
     stream.broken = {(f"pd{n}", kind): no_leader for n in range(3) for kind in ("stores", "members")}
     run_terms(stream, pipeline, leaders="0", term_s=25, start=30)
@@ -81,7 +86,7 @@ def test_failovers_are_not_unstable_leadership() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("absence_s", "transfers"), [(40, 1), (200, 2)])
+@pytest.mark.parametrize(("absence_s", "transfers"), [(40, 1), (200, 2)], ids=["back within 180s", "back after 180s"])
 def test_transfer_back_belongs_to_the_first_transfer(absence_s: int, transfers: int) -> None:
     stream = Stream()
     pipeline = DiagnosisPipeline()
@@ -99,6 +104,7 @@ def test_stale_response_with_old_leader_is_not_a_leader_change() -> None:
     pipeline = DiagnosisPipeline()
     run_terms(stream, pipeline, leaders="0", term_s=20)
 
+    # pd1 takes over at 40s, but pd0 claims to be the leader for another 2s.
     stream.broken["pd0", "members"] = {"status": 200, "body": {"leader": "pd0", "n": 3}}
     run_terms(stream, pipeline, leaders="1", term_s=2, start=40)
     stream.broken.clear()

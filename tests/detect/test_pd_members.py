@@ -14,6 +14,7 @@ from .builders import Stream
 
 @pytest.mark.parametrize(("is_reporter_healthy", "expected"), [(True, {"pd0", "pd2"}), (False, set())])
 def test_health_report_counts_only_if_the_reporter_passes_it(is_reporter_healthy: bool, expected: set[str]) -> None:
+    """Before PD 8.5.5, a member without a leader reports every member as unhealthy, including itself."""
     pipeline = DiagnosisPipeline()
     for observation in Stream().run(0, 3):
         pipeline.feed(observation)
@@ -28,6 +29,7 @@ def test_health_report_counts_only_if_the_reporter_passes_it(is_reporter_healthy
 
 @pytest.mark.parametrize("symptom", [Symptom.REFUSED, Symptom.SILENT])
 def test_failed_request_to_a_member_is_not_a_pd_report(symptom: Symptom) -> None:
+    """Both findings come from polling PD, but the console only infers the first. PD itself states the second."""
     failed_request = Finding(Vantage.PD, symptom, "pd0", onset=10.0, seen=10.2, text="")
     report = Finding(Vantage.PD, Symptom.UNHEALTHY, "pd0", onset=11.0, seen=11.0, text="")
     incident = Incident("i1", began=10.0, opened=10.2, findings=(failed_request, report), components=("pd0",))

@@ -1,4 +1,8 @@
-"""Test detection and diagnosis together on short streams: gray failures, planned operations and a stalled console."""
+"""Test detection and diagnosis together on short streams: gray failures, planned operations and a stalled console.
+
+`stream.run(start, end)` yields observations of a healthy cluster at 1,000 ops/s between those seconds. An entry in
+`stream.broken[source, endpoint]` overrides that response.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +16,14 @@ from console.model.observation import Observation
 
 from .builders import OK_ANSWER, REFUSED_ANSWER, STORES, Stream, build_event
 
-SLOW_ANSWER = {"status": 200, "body": "", "rtt_ms": 55.0}
+SLOW_ANSWER = {"status": 200, "body": "", "rtt_ms": 55.0}  # The baseline is 1ms.
 
 
-def build_metrics(n: int, **more: float) -> dict[str, float]:
-    """Return the counters of a healthy store at its n-th scrape; `more` is added to each scrape's growth."""
+def build_metrics(**more: float) -> dict[str, float]:
+    """Return a healthy store's gauges and counter growth for one scrape. `_s` is total seconds, and `_n` a count.
+
+    `more` adds to the append, commit and wait counters, and overrides any other value.
+    """
     increments = {
         "append_s": 1.0,
         "append_n": 1000.0,
@@ -25,7 +32,7 @@ def build_metrics(n: int, **more: float) -> dict[str, float]:
         "wait_s": 0.1,
         "wait_n": 1000.0,
     }
-    counters = {k: (v + more.get(k, 0.0)) * n for k, v in increments.items()}
+    counters = {k: v + more.get(k, 0.0) for k, v in increments.items()}
     rest = {k: v for k, v in more.items() if k not in increments}
     return {"process_start_time_seconds": 1.0, "pd_failures": 0.0, "cores": 4.0, "available": 1e9, **counters, **rest}
 
@@ -36,14 +43,13 @@ class ScrapedStream(Stream):
     def __init__(self) -> None:
         super().__init__()
         self.extra: dict[str, dict[str, float]] = {}
-        self._n = 0
         self._counters: dict[str, dict[str, float]] = {n: {} for n in STORES}
 
     def observe_at(self, t: float) -> Iterator[Observation]:
         yield from super().observe_at(t)
         if t % 5 == 0:
             for name in STORES:
-                fresh = build_metrics(1, **self.extra.get(name, {}))
+                fresh = build_metrics(**self.extra.get(name, {}))
                 total = self._counters[name]
                 for key, value in fresh.items():
                     grows = key.endswith(("_s", "_n", "_failures", "_errors")) or key.startswith("net_")
@@ -93,7 +99,7 @@ def test_slow_appends_and_commits_are_diagnosed_as_slow_disk() -> None:
     stream = ScrapedStream()
     pipeline = start_pipeline(stream, healthy_s=60)
 
-    stream.extra["tikv2"] = {"append_s": 150.0, "commit_s": 150.0}
+    stream.extra["tikv2"] = {"append_s": 150.0, "commit_s": 150.0}  # 150ms more per write
     stream.ops = 300
     feed_all(pipeline, stream.run(60, 80))
 
@@ -102,6 +108,7 @@ def test_slow_appends_and_commits_are_diagnosed_as_slow_disk() -> None:
 
 @pytest.mark.thorough
 def test_full_disk_is_diagnosed() -> None:
+    """A store checks its disk space only once a minute, so the incident is backdated to the client stall."""
     stream = ScrapedStream()
     pipeline = start_pipeline(stream, healthy_s=60)
 
@@ -154,6 +161,7 @@ def test_sequential_graceful_restarts_are_a_rolling_restart() -> None:
 
 @pytest.mark.thorough
 def test_port_closed_before_the_exit_event_belongs_to_the_operation() -> None:
+    """tikv1 refuses a probe 0.25s before its exit event. That must not interrupt the rolling restart."""
     stream = Stream()
     pipeline = start_pipeline(stream, healthy_s=30)
 
@@ -175,7 +183,7 @@ def test_sequential_kills_are_not_a_rolling_restart() -> None:
     pipeline = start_pipeline(stream, healthy_s=30)
 
     for n, name in enumerate(STORES):
-        feed_all(pipeline, restart_store(stream, name, t=30.0 + 25 * n, code="137"))
+        feed_all(pipeline, restart_store(stream, name, t=30.0 + 25 * n, code="137"))  # SIGKILL
 
     assert len(pipeline.diagnosed) == 3
     assert all(entry.diagnosis.fault == "kill" and not entry.incident.restarted_before for entry in pipeline.diagnosed)

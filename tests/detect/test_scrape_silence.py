@@ -1,4 +1,8 @@
-"""Test distinguishing a failed store from a status port that is blocked by the console's own metrics scrape."""
+"""Test distinguishing a failed store from a status port that is blocked by the console's own metrics scrape.
+
+TiKV's status port is single-threaded, and a scrape takes seconds on a busy host (CPU pressure above 50%). There,
+timeouts are tolerated for 9s, or for 60s if the store still uses CPU or sends heartbeats.
+"""
 
 from __future__ import annotations
 
@@ -97,12 +101,13 @@ def test_long_scrape_is_tolerated_if_store_shows_activity(
 @pytest.mark.thorough
 @pytest.mark.parametrize("baseline_ms", [1.0, 300.0])
 def test_flapping_link_is_detected_at_any_baseline_latency(baseline_ms: float) -> None:
+    """A scrape cannot explain even brief connect timeouts, because the kernel would still accept connections."""
     detection = observe_minute(is_silent=lambda t: t % 10 < 5, is_partitioned=True, baseline_ms=baseline_ms)
     assert Symptom.SILENT in list_symptoms(detection)
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("since", "is_lost"), [(57, False), (45, True)])
+@pytest.mark.parametrize(("since", "is_lost"), [(57, False), (45, True)], ids=["silent for 3s", "silent for 15s"])
 def test_store_health_agrees_with_incidents(since: int, is_lost: bool) -> None:
     detection = observe_minute(is_silent=lambda t: t >= since)
     assert evaluate_store(detection.cluster, "tikv1").failing is is_lost
@@ -129,10 +134,15 @@ def test_latency_ends_at_first_fast_responses_on_busy_host() -> None:
 
 @pytest.mark.parametrize(
     ("silent", "is_lost"),
-    [(range(1, 5), False), (range(5), True), (range(1, 14), True), (range(30, 34), True)],
-    ids=["first scrape", "never answered", "too long", "no metrics at all"],
+    [
+        pytest.param(range(1, 5), False, id="responded once, then silent for 4s"),
+        pytest.param(range(5), True, id="never responded"),
+        pytest.param(range(1, 14), True, id="silent for more than 9s"),
+        pytest.param(range(30, 34), True, id="grace period is over"),
+    ],
 )
 def test_previously_responsive_store_has_grace_period_for_first_scrape(silent: range, is_lost: bool) -> None:
+    """The store serves no metrics, and times out during the `silent` seconds. The grace period is the first 15s."""
     detection = Detection()
     stream = Stream()
     stream.stopped_beats["tikv1"] = silent.start

@@ -1,7 +1,8 @@
 """Test detection based on PD's slow scores.
 
 Scores range from 1 (healthy) to 100. A score takes minutes to fall after a fault, so a rise marks the start of an
-incident but a high value never keeps one open.
+incident but a high value never keeps one open. A strong finding can open an incident, and a weak one needs confirmation
+from another signal.
 """
 
 from __future__ import annotations
@@ -57,6 +58,7 @@ def test_rising_score_opens_a_slow_disk_finding_and_falling_ends_it() -> None:
     assert finding is not None
     assert finding.is_strong
 
+    # The finding ends after 25s without a rise.
     falling = [report_scores(t=30, tikv1=61), report_scores(t=40, tikv1=58), report_scores(t=50, tikv1=55)]
     assert evaluate_scores(*rising, *falling) is None
 
@@ -71,11 +73,13 @@ def test_rising_score_is_ignored_if_appends_are_normal() -> None:
 
 
 def test_scores_rising_on_all_stores_are_ignored() -> None:
+    """That points to a slow shared host, not to one disk."""
     assert evaluate_scores(report_scores(t=0, tikv1=1), report_scores(t=10, tikv0=8, tikv1=9, tikv2=16)) is None
 
 
 @pytest.mark.parametrize(("before", "is_strong"), [(1, True), (82, False)])
 def test_already_high_score_needs_confirmation(before: int, is_strong: bool) -> None:
+    """A score that is already high rises on any brief delay. The store has no appends that could disprove it."""
     clusters = [report_scores(t=10.0 * n, tikv1=before, appends_per_s=0) for n in range(5)]
     finding = evaluate_scores(*clusters, report_scores(t=50, tikv1=97, appends_per_s=0))
     assert finding is not None
@@ -84,6 +88,7 @@ def test_already_high_score_needs_confirmation(before: int, is_strong: bool) -> 
 
 @pytest.mark.parametrize(("pressure", "is_strong"), [(5.0, True), (95.0, False)])
 def test_score_with_stale_metrics_needs_confirmation_on_busy_host(pressure: float, is_strong: bool) -> None:
+    """The normal appends are 20s old. Metrics expire after 16s, so they no longer disprove the score."""
     before = report_scores(t=10, tikv1=1, appends_per_s=70)
     later = report_scores(t=30, tikv1=85)
     stale_stores = {name: replace(store, metrics=before.stores[name].metrics) for name, store in later.stores.items()}
@@ -118,6 +123,7 @@ def report_link_scores(t: float, scores: dict[int, dict[int, int]], *more: Obser
 
 
 def test_link_score_needs_confirmation_if_store_has_link_metrics() -> None:
+    """The store's own link metrics take precedence. `net_n/0` counts its probes to store 0."""
     detector = SlowScoreDetector()
     ledger = Ledger()
     run_detector(detector, ledger, report_link_scores(t=0, scores=HEALTHY_LINKS))
@@ -146,11 +152,14 @@ def test_high_link_scores_identify_affected_store() -> None:
 
 @pytest.mark.parametrize(("append_ms", "is_found"), [(80.0, True), (2.5, False)])
 def test_disk_slow_from_the_start_is_found_by_comparing_stores(append_ms: float, is_found: bool) -> None:
+    """tikv1 has no healthy baseline, so its rising score counts only if its appends far exceed the others' 2ms."""
+
     def report(t: float, score: int) -> Cluster:
         cluster = report_scores(t=t, tikv1=score)
         stores = {}
         for name, store in cluster.stores.items():
-            rates = {"append_n": 100.0, "append_s": (append_ms if name == "tikv1" else 2.0) / 10}
+            latency_ms = append_ms if name == "tikv1" else 2.0
+            rates = {"append_n": 100.0, "append_s": 100 * latency_ms / 1000}
             stores[name] = replace(store, metrics=StoreMetrics(t, {"append_n": 1.0}, rates))
         return replace(cluster, stores=stores)
 

@@ -44,4 +44,5 @@ def test_unrelated_signal_does_not_set_start_time() -> None:
 
 
 def test_stop_incident_starts_at_exit_in_data_plane_mode() -> None:
+    """Data-plane mode (`blind`) hides the engine's signal events, so only the exit is visible."""
     assert evaluate_exit(SIGTERM, exit_code="0", blind=True) == ("stop", EXITED_AT)

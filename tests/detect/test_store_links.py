@@ -1,4 +1,8 @@
-"""Test that broken links between stores are attributed to the partitioned store."""
+"""Test that broken links between stores are attributed to the partitioned store.
+
+Stores probe each other. The metric `net_n/ID` counts the probes to a peer, and `net_s/ID` sums their seconds. If only
+slow probes are counted, a link is slow from 2 probes/s, and lost if they also average at least 1.5s.
+"""
 
 from __future__ import annotations
 
@@ -88,6 +92,7 @@ def test_occasional_slow_link_probes_are_ignored() -> None:
 
 
 def test_fewer_slow_link_probes_after_overload_is_not_a_partition() -> None:
+    """A falling count means a lost link only if every probe is counted. Here it means recovery."""
     starved = [scrape_slow_probes(t=5.0 * n, rate=1.6, latency_ms=250) for n in range(6)]
     assert not any(list_reported(*starved, scrape_slow_probes(t=30, rate=0.2, latency_ms=160)))
 
@@ -95,6 +100,7 @@ def test_fewer_slow_link_probes_after_overload_is_not_a_partition() -> None:
 def test_stale_peer_report_does_not_prolong_partition() -> None:
     isolated = scrape_slow_probes(t=30, rate=9.7, latency_ms=3200)
     healed = scrape_slow_probes(t=35, rate=0.0, latency_ms=0.0)
+    # tikv2 has not been scraped again, so it still reports the partition.
     healed = replace(healed, stores={**healed.stores, "tikv2": isolated.stores["tikv2"]})
 
     assert is_reported_after(*QUIET_LINKS, isolated)

@@ -22,6 +22,7 @@ def test_detectors_run_after_their_dependencies() -> None:
 @pytest.mark.parametrize("symptom", Symptom)
 @pytest.mark.parametrize("is_past", [False, True])
 def test_symptom_description_is_one_plain_clause(symptom: Symptom, is_past: bool) -> None:
+    """No template syntax, such as `[is|was]` or `{value}`, and no clause separator may remain."""
     finding = Finding(
         Vantage.PROBE, symptom, "tikv1", onset=0, seen=0, text="", value=58.3, baseline=1.66, other="tikv2"
     )

@@ -27,6 +27,7 @@ def test_unexpected_stop_reason_is_named(reason: str) -> None:
 
 
 def test_enum_case_is_ignored() -> None:
+    """Structured outputs do not guarantee the case of enum values. `fill_schema` builds an otherwise valid answer."""
     bundle = build_kill_bundle()
     raw = fill_schema(build_answer_schema(), bundle.text) | {"fault": "Kill", "severity": "CRITICAL"}
     raw["hypotheses"] = [raw["hypotheses"][0] | {"fault": "Pause"}]
@@ -41,4 +42,5 @@ def test_enum_case_is_ignored() -> None:
 
 
 def test_hypotheses_do_not_end_in_free_text() -> None:
+    """A model may end a list after one item if the items end in free text, so a number comes last."""
     assert list(build_answer_schema()["properties"]["hypotheses"]["items"]["properties"])[-1] == "probability"

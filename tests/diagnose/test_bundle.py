@@ -18,6 +18,7 @@ def build_cluster(t: float, probe: Probe) -> Cluster:
 
 
 def test_baseline_latency_predates_incident() -> None:
+    """The probe's own rolling baseline has drifted to 88.7ms, so it is not used, even if there is no history."""
     history = BaselineHistory()
     for t in range(90, 130):
         history.add_sample(build_cluster(t, Probe(Reach.OK, rtt_ms=4.0 if t < INCIDENT.began else 90.0)))
@@ -40,8 +41,9 @@ def test_times_are_relative_and_invalid_metrics_are_omitted() -> None:
     text = build_bundle(INCIDENT, cluster).text
     for part in ("Now is +20.0", "silent since +1.0", "docker: nothing since +12.0", "held back by its CPU quota"):
         assert part in text
-    for part in ("188", "1.4", "b: CPU"):
-        assert part not in text
+    assert "188" not in text, "throttled time is summed over threads, so it is not a real percentage"
+    assert "1.4" not in text, "the RTT of a silent port is stale"
+    assert "b: CPU" not in text, "the statistics of an exited container are stale"
 
 
 def test_component_order_does_not_reveal_suspect() -> None:

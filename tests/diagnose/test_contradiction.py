@@ -14,6 +14,7 @@ from console.session.deciding_tests import run_deciding_test
 
 
 def test_exclusive_hypotheses_carry_the_deciding_test() -> None:
+    """A port probe decides: a paused process still accepts connections, and a partitioned one does not."""
     ambiguity = find_ambiguity(
         [
             Hypothesis("pause", "tikv1", confidence=0.6),
@@ -37,7 +38,14 @@ def test_exclusive_hypotheses_carry_the_deciding_test() -> None:
         [Hypothesis("kill", "tikv0,tikv1", confidence=0.9), Hypothesis("pause", "tikv1", confidence=0.9)],
         [Hypothesis("cpu", "tikv1", confidence=0.6), Hypothesis("unknown", "tikv1", confidence=0.4)],
     ],
-    ids=["nothing", "no rival", "unknown leads", "majority", "parts of a whole", "only doubt"],
+    ids=[
+        "no hypotheses",
+        "rival below 10%",
+        "unknown ranks first",
+        "kill explains the quorum loss",
+        "rival is part of a joint failure",
+        "unknown is not a rival",
+    ],
 )
 def test_clear_ranking_has_no_ambiguity(ranked: list[Hypothesis]) -> None:
     assert find_ambiguity(ranked) is None
@@ -73,8 +81,6 @@ async def test_every_signature_names_a_test_and_a_known_probe(signature: Signatu
     assert signature.confirm
     assert signature.confirm in result
 
-    fallback = await run_probe("unknown")
-    if signature.probe:
-        assert result != fallback
-    else:
-        assert result == fallback
+    manual_instructions = await run_probe("unknown")
+    was_probed = result != manual_instructions
+    assert was_probed == bool(signature.probe)

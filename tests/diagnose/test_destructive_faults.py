@@ -37,6 +37,7 @@ def test_destructive_fault_is_diagnosed_at_its_store(kind: FaultType) -> None:
     diagnosed_faults = [
         diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed if diagnosed.diagnosis.component == "tikv1"
     ]
+    # The fault catalog also accepts an equivalent diagnosis for a fault that looks like another type.
     assert any(is_correct_diagnosis(fault, kind) for fault in diagnosed_faults), diagnosed_faults
 
     undo()

@@ -1,4 +1,7 @@
-"""The diagnosis explains an outage with the election settings, and short outages are measured correctly."""
+"""The diagnosis explains an outage with the election settings, and short outages are measured correctly.
+
+`ClusterSpec()` has TiKV's defaults, so an election takes 10 to 20 ticks of 1s. With `TUNED`, it takes 2-4s.
+"""
 
 import asyncio
 from typing import NamedTuple
@@ -38,6 +41,8 @@ class FaultResult(NamedTuple):
 def run_fault(
     spec: ClusterSpec, kind: str, seconds: float, target: str = STORE, after_revert_s: float = 0.0
 ) -> FaultResult:
+    """Inject a fault in the simulator for `seconds`. With `after_revert_s`, revert it and observe that much longer."""
+
     async def run() -> FaultResult:
         async with open_virtual_session(spec.seed, cluster=spec) as session:
             await asyncio.sleep(WARM_UP_S + spec.seed * PHASE_STEP_S % 1)
@@ -70,15 +75,18 @@ def test_ongoing_stall_gets_no_comparison() -> None:
 
 
 def test_election_timeout_does_not_explain_stall_on_paused_store() -> None:
+    """Connections to a paused store hang instead of breaking, so the stall far outlasts the election."""
     assert "(10 ticks × 200ms). That does not account for this " in run_fault(TUNED, "pause", seconds=30).narrative
 
 
 def test_pd_settings_account_for_a_tso_outage() -> None:
+    """A PD failover takes 2 to 3 election intervals, plus the lease."""
     narrative = run_fault(TUNED, "kill", seconds=12, target="pd-leader").narrative
     assert "PD takes 4–5s to elect a new leader (1s election interval, 2s lease). That accounts for" in narrative
 
 
 def test_pd_failover_has_one_duration() -> None:
+    """The narrative gives the measured TSO outage, and omits the slightly different time without a leader."""
     (diagnosis,) = run_fault(ClusterSpec(), "kill", seconds=20, target="pd-leader").view.verdicts.values()
     assert "(former PD leader) was killed" in diagnosis.sections.headline
     assert "blocking transactions for" in diagnosis.narrative
@@ -93,7 +101,7 @@ def test_pd_failover_has_one_duration() -> None:
         (ClusterSpec(), "isolate-clients", 12, 0),
         (ClusterSpec(), "pause", 8, 8),
     ],
-    ids=["unread settings", "no election", "reverted first"],
+    ids=["settings unknown without metrics", "fault causes no election", "reverted before the election"],
 )
 def test_settings_are_not_cited(spec: ClusterSpec, kind: str, seconds: float, after_revert_s: float) -> None:
     narrative = run_fault(spec, kind, seconds=seconds, after_revert_s=after_revert_s).narrative
@@ -112,6 +120,7 @@ def test_short_outage_is_measured(seed: int) -> None:
 
 @pytest.mark.parametrize(("fault", "is_explained"), [("pause", True), ("partition", True), ("kill", False)])
 def test_stall_behind_an_unresponsive_tidb_server_is_explained(fault: str, is_explained: bool) -> None:
+    """Only faults that leave connections open make queries hang. The store pause just supplies a client stall."""
     view = run_fault(ClusterSpec(), "pause", seconds=6).view
     tidb = replace(view.cluster.instances["tikv0"], service="tidb0", role=Role.TIDB)
     cluster = replace(view.cluster, instances={**view.cluster.instances, "tidb0": tidb})

@@ -1,4 +1,7 @@
-"""Test deriving clues from findings and cluster state, and that every clue can be produced."""
+"""Test deriving clues from findings and cluster state, and that every clue can be produced.
+
+A clue is a fact that the diagnosis rules weigh. Findings last from `INCIDENT_START` to `NOW` unless `cleared`.
+"""
 
 from __future__ import annotations
 
@@ -58,9 +61,11 @@ EXAMPLES: dict[Clue, Evidence] = {
     Clue.HEARTBEATS_FRESH: collect_evidence(cluster=build_store_cluster()),
     Clue.LEADERS_STAYED: collect_evidence(cluster=build_store_cluster()),
     Clue.CLIENTS_FINE: collect_evidence(cluster=Cluster(t=NOW, workload=Workload(intervals=STEADY_INTERVALS))),
+    # Below 6% of the baseline. A trickle is also at least 10 ops/s, and EVEN is a trickle that barely varies.
     Clue.NEXT_TO_NOTHING: collect_after_rates(2.0),
     Clue.TRICKLE: collect_after_rates(20.0, 20.0, 40.0, 40.0),
     Clue.EVEN: collect_after_rates(20.0),
+    # Above 6%, the variation decides: under 3%, over 45%, or in between.
     Clue.PLATEAU: collect_after_rates(500.0),
     Clue.RAGGED: collect_after_rates(900.0, 900.0, 60.0, 60.0),
     Clue.PART: collect_after_rates(450.0, 450.0, 550.0, 550.0),
@@ -85,6 +90,7 @@ def test_recovery_symptoms_yield_no_clues() -> None:
 
 
 def test_queueing_clue_supersedes_delay_clue() -> None:
+    """A full queue also delays responses, so the delay adds no information."""
     evidence = collect_evidence(build_finding(Symptom.QUEUED), build_finding(Symptom.DELAYED))
     assert set(evidence.clues) == {Symptom.QUEUED}
 
@@ -97,6 +103,7 @@ def test_clue_counts_as_missing_only_if_observable() -> None:
 
 
 def test_store_that_returns_before_its_zone_is_judged_by_its_own_outage() -> None:
+    """tikv1 is back after 31s, while pd1 stays down."""
     findings = (build_finding(Symptom.UNREACHABLE, cleared=INCIDENT_START + 31), build_finding(Symptom.SILENT, "pd1"))
     incident = Incident("i1", INCIDENT_START, INCIDENT_START + 0.5, findings, ("pd1", "tikv1"))
     cluster = build_store_cluster(leader_changed=INCIDENT_START + 14)
@@ -104,5 +111,6 @@ def test_store_that_returns_before_its_zone_is_judged_by_its_own_outage() -> Non
     evidence = gather_evidence(incident, cluster, "tikv1", blind=False)
 
     assert evidence.elapsed == 31
+    # PD's heartbeat data is stale for 25s after its leader change at 14s, which covers the rest of tikv1's outage.
     assert Clue.HEARTBEATS_FRESH not in evidence.clues
     assert gather_evidence(incident, cluster, "pd1", blind=False).elapsed == NOW - INCIDENT_START

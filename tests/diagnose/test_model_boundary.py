@@ -1,4 +1,8 @@
-"""Test that prompts are fenced and size-limited, and that any response is parsed or gives a one-line error."""
+"""Test that prompts are fenced and size-limited, and that any response is parsed or gives a one-line error.
+
+A bundle is the evidence sent to the model. Its fence is a random token in the enclosing tags, which cluster data cannot
+forge. `build_answer` returns a valid answer that diagnoses a kill, with the given fields replaced.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +61,7 @@ def test_external_text_stays_within_the_fence_and_the_budget(name: str) -> None:
     assert before == build_user_text(build_kill_bundle()).partition("<")[0], "no cluster data precedes the tag"
     assert after == ""
     assert not set(within) & set("<>\x1b\u202e")
-    assert "hunter" not in within
+    assert "hunter" not in within  # Each of the PASSWORD_TEXTS contains the password "hunter2".
     assert measure_size(prompt) <= TOKEN_BUDGET * CHARS_PER_TOKEN
     assert "tikv1" in within, "a long name does not displace other names"
 
@@ -66,7 +70,7 @@ def test_external_text_stays_within_the_fence_and_the_budget(name: str) -> None:
 def test_each_prompt_gets_a_new_fence() -> None:
     first = build_kill_bundle()
     second = build_kill_bundle()
-    assert first == second
+    assert first == second  # Equality ignores the fence.
     assert first.fence != second.fence
     assert first.fence not in build_system_prompt(FAULTS)
 
@@ -74,6 +78,7 @@ def test_each_prompt_gets_a_new_fence() -> None:
 @parametrize_first_quick("name", filter(None, HOSTILE_NAMES))
 def test_component_name_is_shell_quoted_in_command(name: str) -> None:
     bundle = build_named_bundle(name)
+    # The model sees only a sanitized alias, but the command needs the real name.
     alias = next(key for key, known in bundle.components.items() if known.name == name)
 
     diagnosis = parse_answer(json.dumps(build_answer(component=alias)), bundle).diagnosis
@@ -128,6 +133,7 @@ DEEP_LIST = "[" * 3000 + "]" * 3000
     ],
 )
 def test_answer_of_any_depth_and_size_is_bounded(text: str) -> None:
+    """Either outcome is acceptable: a short error, or a narrative truncated to 4,000 characters."""
     outcome = read_outcome(text)
     if isinstance(outcome, str):
         assert len(outcome) < 300
@@ -160,6 +166,7 @@ events = st.dictionaries(fields, anything | st.dictionaries(fields, anything, ma
 @settings(max_examples=300)
 @given(st.lists(events, max_size=5), st.lists(st.sampled_from(EVENT_TYPES), min_size=5, max_size=5))
 def test_events_of_any_types_are_accepted_or_a_one_line_error(payloads: list[dict[str, Any]], kinds: list[str]) -> None:
+    """The Messages and Chat Completions parsers raise only DiagnosisError, and their state stays serializable."""
     message = Message()
     with contextlib.suppress(DiagnosisError):
         for event, kind in zip(payloads, kinds, strict=False):
@@ -236,6 +243,7 @@ async def start_server(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callabl
 async def test_endless_response_is_truncated(
     start_server: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int, is_local: bool
 ) -> None:
+    """The client must give up at its size limit. The message depends on which layer reaches the limit first."""
     model = ModelClient(ModelSettings(base_url=await start_server(write, status), is_local=is_local))
 
     with pytest.raises(DiagnosisError) as failed:

@@ -51,18 +51,20 @@ def diagnose_fault(fault: str, target: str) -> tuple[Diagnosis, Diagnosis]:
     world.advance(world.now + QUIET_S)
 
     leader = pipeline.cluster.leader
-    names = {"pd-leader": leader, "pd-follower": min(pipeline.cluster.members.keys() - {leader})}.get(target, target)
-    observer.note_input()
+    follower = min(pipeline.cluster.members.keys() - {leader})
+    names = {"pd-leader": leader, "pd-follower": follower}.get(target, target)
+    observer.note_input()  # An idle console would poll less often.
     containers = [container for container in world.engine.containers.values() if container.service in names.split(",")]
     undo = ACT_BY_NAME[fault](world, containers, 1.0)  # full severity
+    # A store checks its disk space only once a minute, and a rolling restart has three steps.
     world.advance(world.now + DURING_S * (3 if fault in ("disk-full", "rolling-restart") else 1))
     during = pipeline.diagnosed[-1].diagnosis
-    number = len(pipeline.diagnosed) - 1
+    during_index = len(pipeline.diagnosed) - 1
 
     undo()
     world.advance(world.now + AFTER_S * (3 if fault == "disk-full" else 1))
-    # PD keeps a store that was slow without leaders, which is an incident of its own.
-    return during, pipeline.diagnosed[number if fault == "disk-slow" else -1].diagnosis
+    # After disk-slow, PD keeps evicting the store's leaders. That opens a newer incident, which is skipped here.
+    return during, pipeline.diagnosed[during_index if fault == "disk-slow" else -1].diagnosis
 
 
 def format_text(title: str, narrative: str, *advice: str) -> str:
@@ -117,11 +119,13 @@ def test_narrative_is_short_during_and_after_the_fault(fault: str, target: str) 
 
 @pytest.mark.parametrize("fault", load_signatures())
 def test_first_sentence_stays_short_with_three_components(fault: str) -> None:
+    """Check the default templates and each variant that a clue selects. `{c}` stands for the component names."""
     signature = load_signatures()[fault]
     words = {"c": "a, b and c", "has": "have", "was": "were", "age": "28s", "lasted": "28s"}
     for adapted in (signature, *(signature.adapt_to([clue]) for clue in signature.when)):
         for template in (adapted.during, adapted.after):
-            message = re.sub(r": \{crash_log\}\..*", ".", template).format(**words)  # those are the server's own
+            # A quoted crash log is the server's text, so the limits apply only up to it.
+            message = re.sub(r": \{crash_log\}\..*", ".", template).format(**words)
             assert len(message.split()) <= MAX_FIRST_WORDS
             assert ":" not in message
-            assert message.index(".") == len(message) - 1
+            assert message.index(".") == len(message) - 1, "a single sentence"

@@ -46,6 +46,10 @@ def test_recreated_container_replaces_the_old_one() -> None:
 
 @parametrize_first_quick(("service", "code"), [("tikv1", "0"), ("tikv1", "137"), ("ycsb", "137"), ("ycsb", "1")])
 def test_planned_operation_has_info_severity(service: str, code: str) -> None:
+    """A new container ID marks a planned change, even if the old container was killed (137) or failed (1).
+
+    `Stream` yields observations of a healthy cluster, and `stream.broken[source, endpoint]` overrides a response.
+    """
     pipeline = DiagnosisPipeline()
     stream = Stream()
     rows = [build_row("old" if name == service else name, name, "running") for name in stream.states]
@@ -54,7 +58,7 @@ def test_planned_operation_has_info_severity(service: str, code: str) -> None:
         pipeline.feed(obs)
 
     # Compose recreates the container. No container list is polled during that second.
-    if service != "ycsb":
+    if service != "ycsb":  # The client has no status port.
         stream.broken[service, "status"] = REFUSED_ANSWER
     stream.broken["docker", "containers"] = None
     for obs in sorted([*recreate_container(30.0, service, code), *stream.run(30.1, 31)], key=lambda o: o.t):

@@ -1,6 +1,7 @@
 """Test the diagnosed fault, component and times for recordings of a real cluster.
 
-See docs/reference/recording-format.md.
+A vantage is a source of observations. Data-plane mode (`blind`) hides the engine's command events, paused states,
+networks and statistics. `reveal` adds the injected fault and a score. See docs/reference/recording-format.md.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ RECORDINGS = {
     ),
     "kill_pd_leader": ExpectedDetection("kill", "pd0", began=15.15, ended=46.65, within={"docker": 0.3, "pd": 0.5}),
 }
-ONSET_TOLERANCE_S = 0.8  # the engine took so long to take a network away
+ONSET_TOLERANCE_S = 0.8  # the time that the engine took to disconnect a network
 END_TOLERANCE_S = 6.0
 
 
@@ -61,7 +62,7 @@ def test_record_gives_fault_component_and_times(name: str, blind: bool) -> None:
     assert incident["confidence"] > 0.9
     for vantage, seconds in expected.within.items():
         if blind and vantage == "docker" and expected.fault in ("pause", "partition"):
-            assert vantage not in incident["detected_s"], "the data plane has no such flag"
+            assert vantage not in incident["detected_s"], "in data-plane mode, the engine reports only exits"
         else:
             assert expected.began <= incident["detected_s"][vantage] <= expected.began + seconds
     assert report["score"]["right"] is True
@@ -72,7 +73,7 @@ def test_record_gives_fault_component_and_times(name: str, blind: bool) -> None:
 def test_steady_state_raises_nothing(name: str, blind: bool) -> None:
     report = replay_recording(name, blind=blind)
     assert report["incidents"] == []
-    assert report["throughput"]["median_ops"] > 5000
+    assert report["throughput"]["median_ops"] > 5000  # The recording does contain client load.
 
 
 @pytest.mark.thorough
@@ -145,6 +146,7 @@ def test_ground_truth_is_reported_only_on_request() -> None:
 
 @pytest.mark.thorough
 def test_narrative_lists_the_symptoms_if_no_signature_fits() -> None:
+    """Without the engine's throttling counters, the CPU quota shows only as reduced throughput."""
     incident = replay_recording("cpu_quota_leader", blind=True)["incidents"][0]
     assert incident["confidence"] < 0.5
     assert "ops/s (baseline " in incident["narrative"]

@@ -1,7 +1,8 @@
 """Regression tests for cases found in evaluation runs, each reduced to a short sparse stream.
 
-`stream.run(start, end)` yields observations of a healthy cluster between those seconds, with pd0 as the PD leader.
-An entry in `stream.broken[source, endpoint]` overrides that response. See docs/internals/evaluation.md.
+`stream.run(start, end)` yields observations of a healthy cluster between those seconds, with pd0 as the PD leader. An
+entry in `stream.broken[source, endpoint]` overrides that response. See docs/internals/evaluation.md. Clients do 1,000
+ops/s, and each store has 4 leaders. With `blind`, the engine reports only starts and exits.
 """
 
 from __future__ import annotations
@@ -105,10 +106,12 @@ def test_pd_health_is_stale_once_another_member_hangs() -> None:
 
 def test_late_findings_of_the_old_leader_join_the_same_incident() -> None:
     recorder, stream = start_recorder(blind=True)
+    # pd0 freezes. Its followers hang too, because they forward requests to it.
     for member in MEMBERS:
         set_pd_answer(stream, member, HUNG_ANSWER)
     recorder.feed(stream.run(42, 52))
 
+    # pd1 takes over, and only pd0 still hangs.
     stream.leader = "pd1"
     for member, kind in list(stream.broken):
         if member != "pd0":
@@ -203,6 +206,7 @@ def test_flat_throughput_is_diagnosed_as_cap_on_only_serving_store() -> None:
 
 
 def test_trickling_link_suggests_loss_and_not_partition() -> None:
+    """Throughput falls to an uneven 1% of the baseline. A partition would leave under 10 ops/s."""
     recorder = Recorder()
     stream = Stream()
     bytes_sent = dict[str, float]()
@@ -227,7 +231,11 @@ def test_gap_in_recording_opens_no_incident() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("store_factor", "client_factor", "is_overload"), [(1.6, 0.7, True), (0.05, 0.01, False)])
+@pytest.mark.parametrize(
+    ("store_factor", "client_factor", "is_overload"),
+    [(1.6, 0.7, True), (0.05, 0.01, False)],
+    ids=["store traffic rises while the client slows", "both nearly idle"],
+)
 def test_store_traffic_above_client_traffic_is_diagnosed_as_overload(
     store_factor: float, client_factor: float, is_overload: bool
 ) -> None:
@@ -238,11 +246,12 @@ def test_store_traffic_above_client_traffic_is_diagnosed_as_overload(
     client_bytes = 0.0
 
     def add_client_stats(observed: Iterable[Observation], load: float, client_load: float) -> Iterator[Observation]:
+        """Add the bytes that the stores receive and that the client sends, as multiples of their normal rates."""
         nonlocal client_bytes
         for obs in add_shared_stats(observed, ONLY_TIKV2_SERVES, bytes_sent, load):
             if obs.src == "docker" and obs.kind.startswith("stats/"):
                 yield Observation(obs.t, obs.src, obs.kind, {**obs.data, "rx_bytes": obs.data["tx_bytes"]})
-                if "tikv2" in obs.kind:
+                if "tikv2" in obs.kind:  # once per round, after the last store
                     client_bytes += 2e6 * client_load
                     client_stats = {"cpu_total_ns": 0, "tx_bytes": int(client_bytes)}
                     yield Observation(obs.t, "docker", "stats/lab-ycsb-1", client_stats)
@@ -288,6 +297,7 @@ def test_leader_loss_and_pending_peers_of_a_live_store_are_a_peer_partition() ->
 
 
 def test_briefly_lagging_peers_open_no_incident() -> None:
+    """The peers are pending for 4.5s, which is below the 5s threshold."""
     recorder = Recorder()
     stream = Stream()
     recorder.feed(stream.run(0, 60))

@@ -56,6 +56,7 @@ def test_failed_pd_leader_is_never_described_as_follower(fault: str) -> None:
 
 
 def test_failover_to_previous_leader_is_described_as_takeover() -> None:
+    """With this seed, the first leader wins the election after its successor stops."""
     simulation = Simulation(seed=3)
     first_leader = simulation.pipeline.cluster.leader
     simulation.inject("leader-transfer", first_leader, seconds=20)
@@ -73,6 +74,7 @@ def test_member_stopped_long_after_transfer_is_described_as_follower() -> None:
 
 
 def test_crash_loop_is_diagnosed_by_its_exits_and_not_by_its_port() -> None:
+    """The simulated crash loop kills the store 5 times, 4s apart."""
     diagnoses = Simulation().inject("crash-loop", "tikv1", seconds=20)
 
     narratives = [diagnosis.narrative for diagnosis in diagnoses if diagnosis.fault == FaultType.CRASH_LOOP]
@@ -88,6 +90,7 @@ def test_packet_loss_with_steady_rate_is_not_diagnosed_as_cap(seed: int, severit
 
 
 def test_ambiguous_packet_loss_mentions_bandwidth_cap() -> None:
+    """Loss and a cap can both leave a low, steady send rate. Without kernel counters, neither can be ruled out."""
     last = Simulation(seed=2).inject("loss", "tikv1", seconds=30)[-1]
     assert last.confidence < SURE_CONFIDENCE
     assert last.narrative.endswith("It may also be a bandwidth cap.")

@@ -1,4 +1,8 @@
-"""Test rule-based diagnosis: scores are monotonic in evidence and independent of names and unavailable signals."""
+"""Test rule-based diagnosis: scores are monotonic in evidence and independent of names and unavailable signals.
+
+A fault's signature scores its prior, plus a weight for each clue present, minus a penalty for each overdue clue whose
+signal is available. `Stream` yields observations of a healthy cluster, and `stream.broken` overrides responses.
+"""
 
 from __future__ import annotations
 
@@ -97,7 +101,14 @@ def start_pipeline(blind: bool = False) -> DiagnosisPipeline:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("code", "fault"), [("137", "kill"), ("0", "stop"), ("143", "stop")])
+@pytest.mark.parametrize(
+    ("code", "fault"),
+    [
+        pytest.param("137", "kill", id="SIGKILL"),
+        pytest.param("0", "stop", id="clean exit"),
+        pytest.param("143", "stop", id="SIGTERM"),
+    ],
+)
 def test_exit_code_distinguishes_a_kill_from_a_stop(code: str, fault: str) -> None:
     pipeline = start_pipeline()
     stream = Stream()
@@ -128,6 +139,7 @@ def test_exit_and_return_is_diagnosed_as_restart() -> None:
 
 @pytest.mark.thorough
 def test_refusing_store_is_diagnosed_as_partition_in_data_plane_mode() -> None:
+    """The engine's network data is hidden, but the container still runs, so an exit cannot explain the refusals."""
     pipeline = start_pipeline(blind=True)
     stream = Stream()
 
@@ -237,6 +249,7 @@ def test_hypotheses_include_components_without_direct_evidence() -> None:
 def test_small_delays_on_an_overloaded_host_count_as_one_source(
     pressure: float, symptom: Symptom, value: float | None, is_capped: bool
 ) -> None:
+    """Host load can cause delays under 1s in both the probes and PD. With one source, confidence is capped at 0.8."""
     findings = (
         Finding(Vantage.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=value),
         Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False),
@@ -254,20 +267,21 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
 @pytest.mark.parametrize(
     ("pressure", "symptom", "delay_ms", "impact", "fault"),
     [
-        (0.0, Symptom.DISK_WAITS, 14.0, Symptom.STALLED, "unknown"),
-        (0.0, Symptom.DISK_WAITS, 14.0, Symptom.FALLEN, "disk-slow"),
-        (0.0, Symptom.DISK_WAITS, 2000.0, Symptom.STALLED, "disk-slow"),
-        (90.0, Symptom.SLOW, 50.0, None, "unknown"),
-        (90.0, Symptom.SLOW, 50.0, Symptom.STALLED, "unknown"),
-        (90.0, Symptom.SLOW, 50.0, Symptom.FALLEN, "loss"),
-        (0.0, Symptom.SLOW, 50.0, None, "loss"),
+        pytest.param(0.0, Symptom.DISK_WAITS, 14.0, Symptom.STALLED, "unknown", id="14ms cannot explain a stall"),
+        pytest.param(0.0, Symptom.DISK_WAITS, 14.0, Symptom.FALLEN, "disk-slow", id="14ms explains a slowdown"),
+        pytest.param(0.0, Symptom.DISK_WAITS, 2000.0, Symptom.STALLED, "disk-slow", id="2s explains a stall"),
+        pytest.param(90.0, Symptom.SLOW, 50.0, None, "unknown", id="busy host without client impact"),
+        pytest.param(90.0, Symptom.SLOW, 50.0, Symptom.STALLED, "unknown", id="busy host with a stall"),
+        pytest.param(90.0, Symptom.SLOW, 50.0, Symptom.FALLEN, "loss", id="busy host with a slowdown"),
+        pytest.param(0.0, Symptom.SLOW, 50.0, None, "loss", id="idle host"),
     ],
 )
 def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
     pressure: float, symptom: Symptom, delay_ms: float, impact: Symptom | None, fault: str
 ) -> None:
+    """A stall needs a delay of at least 200ms. On a busy host, a delay without client impact is only noise."""
     findings = [Finding(Vantage.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=delay_ms)]
-    if symptom is Symptom.SLOW:
+    if symptom is Symptom.SLOW:  # Slow responses indicate packet loss if they have a long tail.
         findings.append(
             Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False)
         )
@@ -280,6 +294,7 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
 
 
 def test_low_confidence_hypothesis_is_only_listed_as_a_possibility() -> None:
+    """Below 50% confidence, a hypothesis is more likely wrong than right."""
     cluster = start_pipeline().cluster
     incident = Incident(
         "i1",

@@ -1,4 +1,7 @@
-"""Test that every inferred signature can rank first, and that invalid signatures are rejected."""
+"""Test that every inferred signature can rank first, and that invalid signatures are rejected.
+
+A signature assigns weights to the clues for one fault. Faults that are only ever reported directly have no weights.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,8 @@ from console.tikv.names import guess_role
 
 LATE_S = 120.0  # by then all expected clues have had time to appear
 HEALTHY = "running answering heartbeats-fresh"
-# The component and the clues with which each fault is the answer, where no fact states it.
+# For each fault, a component and the clues that make it rank first. `silent` means probe timeouts, `far` a high RTT,
+# and `fallen` reduced throughput, whose pattern is `ragged` (erratic), `even` (low and steady) or `part` (moderate).
 WINNING_EVIDENCE = {
     FaultType.KILL: ("tikv1", "refused closed client-refused"),
     FaultType.STOP: ("pd1", "refused closed closing"),
@@ -62,6 +66,7 @@ def rank_faults(component: str, clues: str, signals: set[Signal]) -> list[Ranked
 
 @pytest.mark.parametrize("fault", [f for f, s in load_signatures().items() if s.weights and f != FaultType.ONE_WAY])
 def test_every_signature_can_win(fault: str) -> None:
+    """The engine signal is excluded, or a pause or partition would be penalized for not being reported by it."""
     assert fault in WINNING_EVIDENCE, f"add the evidence for {fault} to WINNING_EVIDENCE in this file"
     best, second = rank_faults(*WINNING_EVIDENCE[fault], set(Signal) - {Signal.ENGINE})[:2]
     assert best.fault == fault
@@ -88,7 +93,7 @@ def test_every_diagnosis_has_a_signature() -> None:
     [
         ({"weights": {"sillent": 4}}, "sillent"),
         ({"wieghts": {}}, "wieghts"),
-        ({"like": ["nobody"]}, "nobody"),
+        ({"like": ["nobody"]}, "nobody"),  # unknown shared weight group
         ({"severity": "grave"}, "grave"),
         ({"when": {"on-pd": {"acton": "x"}}}, "acton"),
     ],
@@ -102,6 +107,6 @@ def test_the_command_prints_two_signatures_side_by_side(capsys: pytest.CaptureFi
     assert run(["dev", "signatures", "latency", "loss"]) == ExitCode.OK
     rows = [row.split() for row in capsys.readouterr().out.splitlines()]
     assert rows[0] == ["CLUE", "LATENCY", "LOSS"]
-    assert ["far", "10", "[-4]", "-2"] in rows
+    assert ["far", "10", "[-4]", "-2"] in rows  # Latency gets +10, or -4 if the clue is missing. Loss gets -2.
 
-    assert run(["dev", "signatures", "eviction"]) == ExitCode.USAGE
+    assert run(["dev", "signatures", "eviction"]) == ExitCode.USAGE  # PD reports it, so it has no weights.

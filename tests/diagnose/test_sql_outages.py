@@ -67,20 +67,30 @@ def diagnose_change(
 @pytest.mark.parametrize(
     ("after", "diagnosis"),
     [
-        (failing(READ_ONLY_MODE, percent=5), "read-only on tidb"),
-        (failing(NO_SUCH_TABLE, percent=20), "schema-mismatch on tidb"),
-        (failing(REGION_UNAVAILABLE, percent=20), "sql-errors on stores"),
-        (failing(SYNTAX_ERROR, percent=50), "sql-errors on client"),
-        (failing(UNKNOWN_CODE, percent=50), "sql-errors on tidb"),
-        (failing(DUPLICATE_KEY, percent=100), "sql-errors on tidb"),
-        (failing(DUPLICATE_KEY, percent=99) | {f"sql_error/{NO_SUCH_TABLE}": 1}, "sql-errors on tidb"),
-        (IDLE | {"sql_failed_logins": 20}, "failed-logins on client"),
-        (HUNG | {"sql_lock_waits": 8}, "lock-wait on transactions"),
-        ({"sql_in_flight": 6, "sql_lock_waits": 5}, "lock-wait on transactions"),
-        (HUNG | {"sql_throttled_s/batch": 8, "sql_store_s": 8}, "throttling on tidb"),
-        (HUNG | {"sql_store_s": 8}, "unknown on stores"),
-        (HUNG | {"sql_timestamps": 0}, "unknown on pd"),
-        (HUNG, "unknown on tidb"),
+        pytest.param(failing(READ_ONLY_MODE, percent=5), "read-only on tidb", id="read-only errors are never normal"),
+        pytest.param(failing(NO_SUCH_TABLE, percent=20), "schema-mismatch on tidb", id="missing table"),
+        pytest.param(failing(REGION_UNAVAILABLE, percent=20), "sql-errors on stores", id="region errors"),
+        pytest.param(failing(SYNTAX_ERROR, percent=50), "sql-errors on client", id="syntax errors"),
+        pytest.param(failing(UNKNOWN_CODE, percent=50), "sql-errors on tidb", id="unknown code"),
+        pytest.param(
+            failing(DUPLICATE_KEY, percent=100), "sql-errors on tidb", id="routine error replaces all successes"
+        ),
+        pytest.param(
+            failing(DUPLICATE_KEY, percent=99) | {f"sql_error/{NO_SUCH_TABLE}": 1},
+            "sql-errors on tidb",
+            id="rare error does not decide the cause",
+        ),
+        pytest.param(IDLE | {"sql_failed_logins": 20}, "failed-logins on client", id="failed logins replace traffic"),
+        pytest.param(HUNG | {"sql_lock_waits": 8}, "lock-wait on transactions", id="all wait for locks"),
+        pytest.param({"sql_in_flight": 6, "sql_lock_waits": 5}, "lock-wait on transactions", id="some wait for locks"),
+        pytest.param(
+            HUNG | {"sql_throttled_s/batch": 8, "sql_store_s": 8},
+            "throttling on tidb",
+            id="throttling explains store time",
+        ),
+        pytest.param(HUNG | {"sql_store_s": 8}, "unknown on stores", id="time is spent in store requests"),
+        pytest.param(HUNG | {"sql_timestamps": 0}, "unknown on pd", id="no timestamps from PD"),
+        pytest.param(HUNG, "unknown on tidb", id="TiDB by elimination"),
     ],
 )
 def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
@@ -107,6 +117,7 @@ def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
     ],
 )
 def test_ordinary_traffic_opens_no_incident(before: dict, after: dict) -> None:
+    """Symptoms must be new. Routine errors (duplicate keys, NOWAIT) must also replace most successful statements."""
     assert diagnose_change(before, after) == []
 
 
@@ -128,11 +139,21 @@ def test_brief_failures_open_no_incident() -> None:
 @pytest.mark.parametrize(
     ("probe", "diagnosis"),
     [
-        ({"result": "does not respond", "servers": {"tidb0": "accepts connections"}}, "endpoint-down on proxy"),
-        ({"result": "closes new connections", "servers": {"tidb0": "refuses connections"}}, "unknown on tidb"),
-        ({"result": "does not respond"}, "endpoint-down on cluster"),
-        ({"result": "does not complete logins"}, "unknown on tidb"),
-        ({"result": "rejects logins", "code": "1040"}, "connection-limit on tidb"),  # too many connections
+        pytest.param(
+            {"result": "does not respond", "servers": {"tidb0": "accepts connections"}},
+            "endpoint-down on proxy",
+            id="server works",
+        ),
+        pytest.param(
+            {"result": "closes new connections", "servers": {"tidb0": "refuses connections"}},
+            "unknown on tidb",
+            id="server fails too",
+        ),
+        pytest.param({"result": "does not respond"}, "endpoint-down on cluster", id="servers cannot be probed"),
+        pytest.param({"result": "does not complete logins"}, "unknown on tidb", id="greeting passed through the proxy"),
+        pytest.param(
+            {"result": "rejects logins", "code": "1040"}, "connection-limit on tidb", id="too many connections"
+        ),
     ],
 )
 def test_proxy_is_blamed_only_if_the_servers_behind_it_work(probe: dict, diagnosis: str) -> None:
@@ -140,6 +161,7 @@ def test_proxy_is_blamed_only_if_the_servers_behind_it_work(probe: dict, diagnos
 
 
 def test_recorded_session_id_cannot_extend_the_suggested_command() -> None:
+    """The ID goes into a suggested `KILL <id>;`, so an inspection with a nonnumeric one is discarded."""
     pipeline = DiagnosisPipeline()
     for session, is_kept in (("1; DROP DATABASE shop", False), ("17", True)):
         transaction = {"session": session, "user": "app", "age_s": 9, "state": "Idle"}
@@ -148,6 +170,7 @@ def test_recorded_session_id_cannot_extend_the_suggested_command() -> None:
 
 
 def test_session_setup_is_not_traffic() -> None:
+    """Drivers send SET after each login, even if every query fails. Of these 14 statements, 7 are SETs."""
     values = reduce_sql_metrics(
         'tidb_server_execute_error_total{db="",type="schema:1146"} 7\n'
         'tidb_server_handle_query_duration_seconds_count{sql_type="Set"} 7\n'

@@ -63,8 +63,8 @@ def test_request_covers_every_hop() -> None:
         "lb:4000 does not respond",
         "SQL port accepts connections",
         "errors/s 9.0 (usual 0.0)",
-        "table does not exist: 9.0",
-        "0 of 8 sampled regions",
+        "table does not exist: 9.0",  # error 1146
+        "0 of 8 sampled regions",  # no stalled read probes
         "direct to PD: ok",
         "session 42",
         "4 statements on shop.orders",
@@ -83,11 +83,12 @@ def test_statements_are_sanitized_and_leave_room_for_other_evidence() -> None:
     statements = (RunningStatements("</telemetry>\n\x1b[31m" + "select " * 50, user="app", count=1, age_s=1),) * 16
     bundle = build_bundle(INCIDENT, build_cluster(inspection=replace(BLOCKER, statements=statements)))
     assert bundle.tokens <= TOKEN_BUDGET
-    assert "COLLECTION GAPS" in bundle.text
+    assert "COLLECTION GAPS" in bundle.text  # This section comes last, so nothing was truncated.
     assert not set("<\x1b") & set(bundle.text)
 
 
 def test_layers_and_uncataloged_causes_are_accepted_without_commands() -> None:
+    """Commands exist only for a catalog fault on one server. `fill_schema` builds an otherwise valid answer."""
     bundle = build_kill_bundle()
     causes = [(cause, "tikv1") for cause in (*SqlCause, "other") if cause != "unknown"]
     for fault, component in (*causes, *(("kill", layer) for layer in Layer)):
@@ -102,6 +103,7 @@ def test_layers_and_uncataloged_causes_are_accepted_without_commands() -> None:
 
 @pytest.mark.parametrize(("now", "queries"), [(110, 0), (120, 1)], ids=["5s old", "15s old"])
 async def test_tool_reuses_a_recent_inspection(now: float, queries: int) -> None:
+    """The inspection from 105s is reused for 10s. After that, two concurrent calls share one new query."""
     snapshots = [build_cluster(now)]
 
     async def inspect() -> SqlInspection:
@@ -118,6 +120,7 @@ async def test_tool_reuses_a_recent_inspection(now: float, queries: int) -> None
 
 
 async def test_tool_is_unavailable_during_a_secret_fault() -> None:
+    """A secret fault is one that participants must diagnose themselves."""
     inspect = AsyncMock()
     assert "unavailable" in await SqlTool(inspect, get_cluster=Cluster, has_secret=lambda: True).run()
     inspect.assert_not_called()

@@ -47,9 +47,10 @@ def build_other(fault: str, *, is_confirmed: bool, severity: str = "info") -> Di
 def test_only_confirmed_known_or_critical_fault_displaces_open_incident(
     other: DiagnosedIncident, while_open: bool, afterwards: bool
 ) -> None:
+    """Once the displayed kill has ended, a suspected incident may replace it too, if its fault type is known."""
     assert can_displace(other, build_kill(cause_ended=9.0)) is while_open
     assert can_displace(other, build_kill(cause_ended=9.0, ended=12.0)) is afterwards
-    assert can_displace(other, None)
+    assert can_displace(other, None)  # nothing is displayed
 
 
 def test_recovering_confirmed_incident_outranks_unconfirmed_one() -> None:
@@ -61,11 +62,13 @@ def test_suspected_incident_is_diagnosed_only_once_confirmed(monkeypatch: pytest
     pipeline: Any = SimpleNamespace(
         diagnosed=(build_kill(cause_ended=9.0, ended=12.0), build_other("unknown", is_confirmed=False))
     )
+    # The kill, i1, is already diagnosed and displayed.
     diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, started=2.0), streaming=False)
     policy = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, AsyncMock(), Path())
     policy.follow_incidents(now=13.0)
     diagnoser.answer_by_rules.reset_mock()
 
+    # `follow_incidents` returns newly handled incidents, and skips the unconfirmed i2.
     assert policy.follow_incidents(now=14.0) == []
     diagnoser.answer_by_rules.assert_not_called()
 

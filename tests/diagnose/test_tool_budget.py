@@ -1,4 +1,7 @@
-"""Test the model's tools: offered only if allowed, limited in number, read-only, fenced, shown and saved."""
+"""Test the model's tools: offered only if allowed, limited in number, read-only, sanitized, shown and saved.
+
+`endpoint` is a mock model API. In its "looks" scenario, it calls the offered tools in turn for as long as it may.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ async def diagnose_with_tools(
 
 async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEndpoint) -> None:
     """The tool budget stops a model that calls tools endlessly before the timeout does."""
-    endpoint.behaviour.default = "looks"  # The mock calls a tool whenever it is allowed to.
+    endpoint.behaviour.default = "looks"
 
     chunks, tool_calls = await diagnose_with_tools(endpoint, limit=3)
 
@@ -91,6 +94,13 @@ async def _inspect_component(component: str) -> ComponentDetails:
     return ComponentDetails(component, "", ("one", "token=sk-ant-secretsecret \x1b[31mred", "three"))
 
 
+def build_model_tools() -> ModelTools:
+    """Return tools for a cluster with an unreachable pd0, a tikv1 with three log lines, and a mock SQL inspection."""
+    directory = ComponentAddresses({"pd0": "http://127.0.0.1:1"})
+    directory.instances["tikv1"] = Mock(InstanceFacts)
+    return ModelTools(PdClient(directory.list_members), directory, _inspect_component, AsyncMock(return_value="fixed"))
+
+
 @pytest.mark.parametrize(
     ("name", "arguments", "message"),
     [
@@ -99,7 +109,7 @@ async def _inspect_component(component: str) -> ComponentDetails:
         ("pd_query", {"path": "stores"}, "pd0: ConnectError"),
         ("region_check", {"region": "1; DROP"}, "a number is expected"),
         ("log_tail", {"component": "../etc"}, "no such component; there are tikv1"),
-        ("sql_inspect", {"sql": "SELECT 1"}, "fixed"),
+        ("sql_inspect", {"sql": "SELECT 1"}, "fixed"),  # The model's SQL is ignored, and the fixed inspection runs.
         ("exec", {"command": "rm"}, "no such tool"),
     ],
 )
@@ -113,9 +123,3 @@ async def test_log_tail_is_truncated_sanitized_and_redacted() -> None:
     assert "one" not in output
     assert "secretsecret" not in output
     assert "\x1b" not in output
-
-
-def build_model_tools() -> ModelTools:
-    directory = ComponentAddresses({"pd0": "http://127.0.0.1:1"})
-    directory.instances["tikv1"] = Mock(InstanceFacts)
-    return ModelTools(PdClient(directory.list_members), directory, _inspect_component, AsyncMock(return_value="fixed"))

@@ -20,6 +20,7 @@ from .docker_cli import run_docker
 
 pytestmark = pytest.mark.thorough
 
+# A TiKV panic with 8,000 stack frames and no timestamp, which the server adds. SNAPSHOT_WORDS is its summary.
 LONG_PANIC = SNAPSHOT_PANIC.replace("   1: <unknown>", "   1: a frame\\n" * 8000).partition("] ")[2]
 # The first process panics on request, and the next one only logs its start.
 SERVER = """exec >>"$1"; echo Welcome to TiKV
@@ -44,9 +45,14 @@ def image() -> Iterator[str]:
     run_docker("rmi", name)
 
 
-@pytest.mark.parametrize("log", ["/dev/stdout", "/data/tikv.log"])
-async def test_long_panic_is_read_after_restart_but_not_after_later_kill(image: str, log: str) -> None:
-    option = [] if log == "/dev/stdout" else [f"--log-file={log}"]
+@pytest.mark.parametrize(
+    ("log", "option"),
+    [("/dev/stdout", []), ("/data/tikv.log", ["--log-file=/data/tikv.log"])],
+    ids=["stdout", "log file"],
+)
+async def test_long_panic_is_read_after_restart_but_not_after_later_kill(
+    image: str, log: str, option: list[str]
+) -> None:
     limits = ("--memory=64m", "--network=none", "--restart=on-failure:1")
     run_docker("run", "-d", "--name", image, *limits, image, "/bin/sh", "-c", SERVER, "tikv-server", log, *option)
     engine = Engine(find_endpoint(ENGINE_URL))
@@ -65,6 +71,7 @@ async def test_long_panic_is_read_after_restart_but_not_after_later_kill(image: 
         assert crash_log is not None
         assert crash_log.summary == SNAPSHOT_WORDS
 
+        # The panic is still in the log, but it belongs to the first process.
         await engine.kill(image)
         assert await read_crash_log(engine, restarted) is None
     finally:

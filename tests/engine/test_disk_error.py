@@ -19,6 +19,7 @@ from .realbed import RealBed
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]
 STORE = "tikv9"
+# Each start appends one byte, so "after start 2" proves that the file survived the restart.
 SYNC_LOOP = """
 import os, time
 with open("/wal", "a") as wal:
@@ -56,10 +57,11 @@ async def test_syncs_fail_and_the_revert_restarts_the_store_with_its_data(
     undo = await kind.plan(lab, store, InjectionSpec(f"eio-{bed.token}", params={}, duration_s=120))
     try:
         await kind.apply(lab, undo)
-        await wait_for_log("[Errno 5]")
+        await wait_for_log("[Errno 5]")  # EIO
         assert (await bed.run_docker("wait", store.id)).strip() == "1"
         assert await kind.check_effect(lab, undo) == f"{STORE} exited"
 
+        # `verify` checks a revert, so it must fail while the fault is active.
         helper_removed, store_running, *_ = await kind.verify(lab, undo)
         assert not (helper_removed.ok and store_running.ok)
     finally:

@@ -35,14 +35,14 @@ EXPERIMENT_NAMES = WITHOUT_TIDB if ALL_EXPERIMENTS else list(SAMPLE)
 
 
 async def _run_experiment(name: str, lab: Shipped, home: Path) -> Run:
-    """Run one experiment in a session of its own, after the one that it widens, if any."""
+    """Run one experiment in its own session."""
     experiment = load_experiment(name)
     settings = Settings(safety=SafetySettings(limit=experiment.max_targets))
     options = Options(project=lab.project, address=lab.docker_host, home=home, settings=settings)
     session = await open_session(options)
     try:
         await session.start()
-        if experiment.widens:  # the smaller experiment comes first
+        if experiment.widens:  # A wider blast radius requires a confirmed run with fewer targets first.
             smaller = await run_experiment(
                 RunHarness(session, home), load_experiment("domain-n-1"), lambda event, message: None
             )
@@ -68,7 +68,7 @@ async def test_experiment_runs_to_its_stated_result(
     # Some experiments cannot run here, or are not expected to be confirmed.
     if run.refused == "UNAVAILABLE" or "requires a spare store" in run.why:
         pytest.skip(run.why)
-    if run.experiment.stale_reads:
+    if run.experiment.stale_reads:  # It deliberately reads from followers, so the check must fail.
         assert run.why.startswith("consistency violation")
         return
     missed = [(v.criterion, v.actual) for v in run.verdicts if v.passed is not True]

@@ -1,6 +1,7 @@
 """Test a full session on a real engine while external Docker commands change the cluster.
 
-`bed` is a cluster of mock servers on a real Docker engine.
+`bed` is a cluster of mock servers on a real Docker engine. `sessions()` opens a console on it. With `blind`, the
+console ignores the engine's command events and paused states.
 """
 
 from __future__ import annotations
@@ -33,8 +34,7 @@ def list_open_incidents(session: Session) -> list[Incident]:
 async def open_steady_session(
     bed: RealBed, sessions: Sessions, *, blind: bool = False, record: bool = False
 ) -> Session:
-    """Open a session and wait until it has seen a healthy cluster under load. On a busy machine there may have been
-    incidents before; all of them have ended."""
+    """Open a session, and wait until it sees a healthy cluster under load with no open incident."""
     await bed.recreate_with("ycsb")  # a new client: its log must not hold messages of earlier tests
     session = await sessions(blind=blind, record=record)
     await wait_until_observed(session)
@@ -51,11 +51,16 @@ async def open_steady_session(
 
 
 @pytest.mark.parametrize(
-    ("command", "target", "blind"),
-    [("kill", "tikv1", False), ("pause", "tikv2", True), ("kill", "pd1", False), ("kill", "tikv2", True)],
+    ("command", "undo_command", "target", "blind"),
+    [
+        ("kill", "start", "tikv1", False),
+        ("pause", "unpause", "tikv2", True),
+        ("kill", "start", "pd1", False),
+        ("kill", "start", "tikv2", True),
+    ],
 )
 async def test_external_docker_command_is_an_incident(
-    bed: RealBed, sessions: Sessions, command: str, target: str, blind: bool
+    bed: RealBed, sessions: Sessions, command: str, undo_command: str, target: str, blind: bool
 ) -> None:
     """`docker kill` or `pause` in another terminal opens an incident on its target, which ends with the fault."""
     session = await open_steady_session(bed, sessions, blind=blind)
@@ -68,7 +73,7 @@ async def test_external_docker_command_is_an_incident(
     assert await session.wait_until(is_found, DEADLINE_S), session.view().incidents
     assert session.view().injections == ()
 
-    await bed.run_docker({"kill": "start", "pause": "unpause"}[command], bed.name(target))
+    await bed.run_docker(undo_command, bed.name(target))
 
     assert await session.wait_until(lambda: not list_open_incidents(session), seconds=90), list_open_incidents(session)
 
@@ -81,7 +86,7 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
     await bed.run_docker("kill", bed.name("tikv1"))
 
     async def find_ticket(session: Session) -> Ticket | None:
-        """Return the ticket of the death once this session has written its own incident to it."""
+        """Return the ticket for tikv1's exit, once this session has linked its own incident to it."""
         entries = await session.lookups.tickets.list_tickets()
         return next((t for t in entries if (t.component, t.symptom) == ("tikv1", "exited") and t.incidents), None)
 
@@ -104,7 +109,7 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
 
 
 async def test_session_survives_hostile_responses(bed: RealBed, sessions: Sessions, tmp_path: Path) -> None:
-    """Hostile names, log lines and PD answers: the session survives, shows none of them raw, and still sees a death."""
+    """With hostile labels, log lines and PD responses, the session sanitizes its output and still detects a kill."""
     name = "\x1b]0;owned\x07[bold]tikv9[/bold]\u202e"
     await bed.add_guest("tikv9", {"com.docker.compose.service": name, "[red]evil[/]": "\x1b[2J"})
     await bed.recreate_with("pd2", "STANDIN_HOSTILE=1")
@@ -125,6 +130,7 @@ async def test_session_survives_hostile_responses(bed: RealBed, sessions: Sessio
     texts = [event.text for event in view.timeline] + [f.text for i in view.incidents for f in i.findings]
     assert not [text for text in texts if set(text) & UNSAFE_CHARACTERS]
 
+    # An uncompressed recording must still be valid JSON Lines. All tests keep their state under `tmp_path`.
     await session.close("seen enough")
     (record,) = (tmp_path / "state" / "records").rglob("*.jsonl*")
     for row in record.read_text(errors="strict").splitlines() if record.suffix == ".jsonl" else ():

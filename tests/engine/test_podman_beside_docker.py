@@ -48,10 +48,11 @@ def two() -> Iterator[TwoEngineBed]:
 
 @pytest_asyncio.fixture
 async def bed(two: TwoEngineBed) -> JoinedBed:
+    """Override the fixture of the imported fault test, adjusting its expectations to Podman."""
     joined = JoinedBed(two)
-    joined.cannot = {**joined.cannot, **dict.fromkeys(("cpu", "memory"), "Podman updates no container")}
-    joined.lost_port = (*joined.lost_port, "silent")  # Podman holds the port of a container without a network
-    joined.events_wait_s = 5.0  # it lists no event if the end has passed
+    joined.cannot = {**joined.cannot, **dict.fromkeys(("cpu", "memory"), "Podman updates no container")}  # skipped
+    joined.lost_port = (*joined.lost_port, "silent")  # Podman keeps a disconnected container's port open.
+    joined.events_wait_s = 5.0  # Podman lists no events if the query's end time has already passed.
     await joined.wait_until_well()
     return joined
 

@@ -1,4 +1,7 @@
-"""Test faults, rebuilding and removal of a scratch lab on a real engine, with shell scripts as mock servers."""
+"""Test faults, rebuilding and removal of a scratch lab on a real engine, with shell scripts as mock servers.
+
+A scratch lab is a disposable cluster for faults that destroy data. In a lab with one store, tikv0 is listed last.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ case $CONFIG in *leak*) exec dd if=/dev/zero of=/dev/null bs=400M count=1;; esac
 cd "$DATA"; [ -d snap ] || { mkdir snap raft-engine; seq 5000 >raft-engine/1.raftlog; }
 seq 5000 | cmp -s - raft-engine/1.raftlog || echo the log is damaged
 exec sleep 600"""
-# It sends the start of a MySQL greeting, followed by its name.
+# It sends the first 5 bytes of a MySQL greeting, followed by its name.
 SQL_SERVER = rb"""#!/bin/sh
 printf '\006\000\000\000\012%s' "${DATA##*/}" >/tmp/greeting
 exec nc -ll -p 4000 -e cat /tmp/greeting"""
@@ -73,7 +76,7 @@ async def skip_step(*_: object) -> None:
 
 
 async def check_fixed_address(lab: DockerLab, address: str) -> None:
-    """The store is known by its address through a kill and a partition, and has it again after a revert or a repair."""
+    """Check that the address resolves to tikv0 during a kill or partition, and is restored by a repair or revert."""
     store = (await lab.list_instances())[-1]
     partition = Partition()
     undo = await partition.plan(lab, store, InjectionSpec("test", params={}, duration_s=60))
@@ -140,6 +143,7 @@ async def test_sql_lab_has_a_proxy_that_is_not_a_target(
     image: str, monkeypatch: pytest.MonkeyPatch, has_fixed_addresses: bool
 ) -> None:
     monkeypatch.setattr(lifecycle, "advance_lab", skip_step)
+    # Make every subnet count as too small for fixed addresses.
     if not has_fixed_addresses:
         monkeypatch.setattr("console.platforms.docker.fixed_addresses.MAX_PREFIX_BITS", 0)
     request = lifecycle.ScratchRequest(ScratchSpec(stores=2, tidb=2, zones=2), "docker")
@@ -147,6 +151,7 @@ async def test_sql_lab_has_a_proxy_that_is_not_a_target(
     lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())
     try:
         instances = {instance.service: instance for instance in await lab.list_instances()}
+        # The servers of each role alternate between the zones. HAProxy is not listed, but balances connections.
         zones = {"pd0": "a", "pd1": "b", "pd2": "a", "tikv0": "a", "tikv1": "b", "tidb0": "a", "tidb1": "b"}
         assert list(record.spec.server_names) == list(zones)
         assert {name: instance.zone for name, instance in instances.items()} == zones
@@ -156,6 +161,7 @@ async def test_sql_lab_has_a_proxy_that_is_not_a_target(
         await Partition().apply(lab, undo)
         await Partition().revert(lab, undo)
         if has_fixed_addresses:
+            # Without fixed addresses, the engine may assign a new one.
             reconnected = await lab.inspect_instance(instances["tidb0"].id)
             assert reconnected.own_addresses == instances["tidb0"].own_addresses
     finally:

@@ -71,6 +71,8 @@ async def test_excessive_open_file_limit_is_a_one_line_error(unstarted_lab: Ship
     for expected in ("tikv0", "rlimit", "NOFILE=", f"`chaos-console down --volumes --project {unstarted_lab.project}`"):
         assert expected in line
     assert not line.endswith("…")
+
+    # The failed start leaves resources behind, and the suggested command removes them.
     assert unstarted_lab.list_remains()
     assert (await shell.run("down", "--volumes", "--project", unstarted_lab.project)).code == 0
     assert unstarted_lab.list_remains() == ""
@@ -84,6 +86,7 @@ async def test_lab_works_with_the_older_compose(unstarted_lab: Shipped, tmp_path
     )
     if old is None or await plugin.wait():
         pytest.skip("one Compose is installed here, and the other tests are run with it")
+    # Hide `docker compose` by putting only `docker-compose` on PATH.
     bin_dir = tmp_path / "bin"
     bin_dir.mkdir()
     (bin_dir / "docker-compose").symlink_to(old)

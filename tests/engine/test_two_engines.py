@@ -1,6 +1,7 @@
 """Test a cluster that spans two real engines, one of which is killed during a fault or frozen.
 
-`two` is a cluster with tikv0 on the first engine and tikv1 on the second.
+`two` is a cluster with tikv0 on the first engine and tikv1 on the second. `session` is a console connected to both,
+with a limit of 2 targets. `SECOND_HOST` lists the second engine's servers.
 """
 
 from __future__ import annotations
@@ -63,9 +64,10 @@ async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineBe
     results = {result.component: result for result in await session.operations.revert_all("enough", disarm=False)}
     assert results["tikv0"].outcome == Outcome.COMPLETE, results
     assert results["tikv1"].outcome == Outcome.FAILED, results
-    assert "b: " in results["tikv1"].detail
+    assert "b: " in results["tikv1"].detail  # The error names the engine.
     assert two.read_status("tikv0") == "running"
 
+    # The console retries the failed revert once the engine is back.
     await asyncio.to_thread(two.second.start)
     assert await session.wait_until(lambda: not session.view().active, TIMEOUT_S), session.view().active
     assert two.read_status("tikv1") == "running"
@@ -84,7 +86,7 @@ async def test_frozen_engine_leaves_its_containers_unobserved(session: Session, 
     two.second.signal(signal.SIGSTOP)
     try:
         assert await session.wait_until(lambda: read_states() == {"unobservable"}, TIMEOUT_S)
-        await asyncio.sleep(10)
+        await asyncio.sleep(10)  # time for a false incident to open
         assert not [incident for incident in session.view().incidents if incident.id not in before]
     finally:
         two.second.signal(signal.SIGCONT)

@@ -1,4 +1,8 @@
-"""Test campaign files: validation errors with file, line and field, matrix expansion, ordering and budgets."""
+"""Test campaign files: validation errors with file, line and field, matrix expansion, ordering and budgets.
+
+The library experiment domain-n-1 (`EXPERIMENT_TEXT`) kills one store for 40s, and domain-n-2 affects two. A fault may
+last at most 600s.
+"""
 
 from __future__ import annotations
 
@@ -223,7 +227,7 @@ def test_fault_parameter_can_be_matrix_axis() -> None:
 @FEWER_EXAMPLES
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.sampled_from(["", *"abcde"])), max_size=9))
 def test_wider_experiment_runs_after_the_narrower_one(pairs: list[tuple[str, str]]) -> None:
-    """The order is otherwise that of the file, and no run is lost if two experiments widen each other."""
+    """Each pair is a title and the narrower experiment that it widens, if any. Cycles must not lose any run."""
     original = load_experiment()
     widens = dict(pairs)  # the title of the narrower experiment, by title
     items = [
@@ -252,7 +256,12 @@ def _is_circular(title: str, widens: dict[str, str]) -> bool:
 
 # -- budget -----------------------------------------------------------------------------------------------------------
 
-SLO_LIMITS = Slo(availability_percent=99.9, window_s=86400, limits=SteadyStateLimits(), throughput_percent=50.0)
+SLO_LIMITS = Slo(
+    availability_percent=99.9,
+    window_s=86400,
+    limits=SteadyStateLimits(latency_ms=200.0, errors_percent=0.1, coverage_percent=100.0),
+    throughput_percent=50.0,
+)
 
 
 def build_sample(t: float, phase: str = "fault", **more: Any) -> Sample:
@@ -282,7 +291,7 @@ def test_second_is_bad_if_any_metric_is_outside_its_limit() -> None:
 
     bad_s, unknown_s = budget.calculate_seconds_outside(samples, SLO_LIMITS)
 
-    # Seconds 2-5 are bad and 7 is unknown. The last sample is bad for 5s of its 13s gap; the other 8s are unknown.
+    # Seconds 2-5 are bad and 7 is unknown. A sample covers at most 5s, so the last 13s are 5 bad and 8 unknown.
     assert bad_s == pytest.approx(4 + 5)
     assert unknown_s == pytest.approx(1 + 8)
 
@@ -326,4 +335,5 @@ def test_bad_and_unknown_seconds_never_exceed_the_time(steps: list[tuple[float, 
     ],
 )
 def test_budget_is_checked_before_each_run(limits: Budget, spent: CampaignSpending, message: str) -> None:
+    """The next run needs 52s (12s baseline, 40s fault) and 40 target-seconds. An empty message means that it fits."""
     assert budget.find_budget_excess(limits, spent, load_experiment()) == message

@@ -164,7 +164,11 @@ async def test_configuration_is_substituted_and_stdout_cannot_forge_the_result()
 
 
 class ActivityWorld(FakeWorld):
-    """A fake world in which foreign activities succeed, except for those in `broken`."""
+    """A mock cluster on which third-party activities succeed, unless they are named in `broken`.
+
+    `calls` lists each activity by name, each steady-state check as "hypothesis", and the console's own revert as "put
+    back". `states` supplies the results of the steady-state checks.
+    """
 
     broken: tuple[str, ...] = ()
 
@@ -218,6 +222,7 @@ async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> No
     run = evaluate_run(run_state, RUN_SETTING)
     assert (run.exit_code, run.why) == (ExitCode.REFUSED, "no steady state before injection: probe right-version: 2.7")
 
+    # The journal matches results to the file's probes by position, and omits those that were not evaluated.
     before = build_journal(run)["steady_states"]["before"]
     assert [(p["activity"]["name"], p["tolerance_met"]) for p in before["probes"]] == [("file-exists", False)]
 

@@ -63,7 +63,7 @@ async def run_chaos(*args: str, cwd: Path) -> tuple[int, str]:
 @pytest.mark.thorough
 async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: Path) -> None:
     """`chaos run` checks the steady state before and after, and its fault is in the console's journal, reverted."""
-    path = library.find_experiment("tier-control-plane")
+    path = library.find_experiment("tier-control-plane")  # one action, which stops a PD follower, and one rollback
     assert path is not None
     code, output = await run_chaos("run", "--journal-path", str(tmp_path / "journal.json"), str(path), cwd=tmp_path)
     assert code == 0, output
@@ -79,7 +79,7 @@ async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: 
 
 @pytest.mark.thorough
 def test_guard_refusal_fails_the_activity(cluster: SimServer) -> None:
-    """The activity fails with the guard's message, and there is nothing to revert."""
+    """Stopping all three PD members exceeds the default limit of one target, so there is nothing to revert."""
     from chaoslib.exceptions import ActivityFailed
 
     from console.experiments.chaostoolkit.actions import inject, revert_all

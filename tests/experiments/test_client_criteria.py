@@ -1,4 +1,8 @@
-"""Test that criteria and outage reports include only client impact that was actually measured."""
+"""Test that criteria and outage reports include only client impact that was actually measured.
+
+`counted_by` is the source of the metrics: the client, TiDB, the consistency check or the stores' request counters. Read
+probes are the console's own reads of sampled regions.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from tests.support.builders import build_run_measures
 
 NO_READS = {}  # read probe rounds by second; an empty round is healthy
 NO_STALL = {t: {} for t in range(1, 41)}
-STALL = NO_STALL | build_stall(first=32, last=37)
+STALL = NO_STALL | build_stall(first=32, last=37)  # 6s, inclusive
 LOAD_BY_SOURCE = {
     "client": {},
     "check": {"by_check": True},
@@ -35,14 +39,16 @@ def build_measures(counted_by: str, rounds: dict, ops: float = 90.0) -> RunMeasu
 @pytest.mark.parametrize(
     ("counted_by", "probe_rounds", "passed"),
     [
-        ("client", NO_READS, True),
-        ("client", STALL, True),  # its keys lie in other regions
-        ("check", NO_STALL, True),
-        ("check", STALL, False),
-        ("stores", NO_READS, None),  # None means not measured.
-        ("tidb", STALL, True),
-        ("stores", NO_STALL, None),
-        ("stores", STALL, False),
+        # The client and TiDB measure real traffic, whose keys may lie outside the stalled regions.
+        pytest.param("client", NO_READS, True, id="client without probes"),
+        pytest.param("client", STALL, True, id="client overrides stalled probes"),
+        pytest.param("tidb", STALL, True, id="TiDB overrides stalled probes"),
+        pytest.param("check", NO_STALL, True, id="check with healthy probes"),
+        pytest.param("check", STALL, False, id="stalled probes override check"),
+        # Store counters cannot show a client's worst case, so the result is None (not measured) or a failure.
+        pytest.param("stores", NO_READS, None, id="stores without probes"),
+        pytest.param("stores", NO_STALL, None, id="stores with healthy probes"),
+        pytest.param("stores", STALL, False, id="stalled probes override stores"),
     ],
 )
 def test_worst_case_criteria_need_client_metrics_to_pass(

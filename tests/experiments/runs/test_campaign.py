@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 import yaml
@@ -30,99 +30,92 @@ FAILED_RUN = {"status": Status.FAILED}
 REJECTED_RUN = {"status": Status.REJECTED}
 
 
+class Ending(NamedTuple):
+    state: str
+    code: ExitCode
+    run_count: int
+    reason: str = ""
+    remaining_state: ItemState = ItemState.SKIPPED  # of the experiments that never started
+
+
 @pytest.mark.parametrize(
-    ("run_results", "fields", "state", "code", "run_count", "reason"),
+    ("run_results", "fields", "expected"),
     [
-        pytest.param({}, {}, "done", ExitCode.OK, 3, "", id="all confirmed"),
-        pytest.param({"domain-n-1": REJECTED_RUN}, {}, "done", ExitCode.CHECK_FAILED, 3, "", id="one rejected"),
+        pytest.param({}, {}, Ending("done", ExitCode.OK, run_count=3), id="all confirmed"),
+        pytest.param(
+            {"domain-n-1": REJECTED_RUN}, {}, Ending("done", ExitCode.CHECK_FAILED, run_count=3), id="one rejected"
+        ),
         pytest.param(
             {"domain-n-1": FAILED_RUN, "tier-client": REJECTED_RUN},
             {},
-            "done",
-            ExitCode.NOT_RUN,
-            3,
-            "",
-            id="one failed",
+            Ending("done", ExitCode.NOT_RUN, run_count=3),
+            id="failure outranks rejection",
         ),
         pytest.param(
             {"domain-n-1": {**FAILED_RUN, "refused": "UNAVAILABLE"}},
             {},
-            "done",
-            ExitCode.REFUSED,
-            3,
-            "",
+            Ending("done", ExitCode.REFUSED, run_count=3),
             id="one refused",
         ),
         pytest.param(
             {"domain-n-1": REJECTED_RUN},
             {"stop_on": ["rejected"]},
-            "stopped",
-            ExitCode.CHECK_FAILED,
-            2,
-            "stop_on rejected",
+            Ending("stopped", ExitCode.CHECK_FAILED, run_count=2, reason="stop_on rejected"),
             id="stop on rejected",
         ),
         pytest.param(
             {"tier-client": {**FAILED_RUN, "rollback": Outcome.PARTIAL}},
             {},
-            "stopped",
-            ExitCode.ROLLBACK,
-            1,
-            "rollback PARTIAL",
-            id="rollback",
+            Ending("stopped", ExitCode.ROLLBACK, run_count=1, reason="rollback PARTIAL"),
+            id="incomplete rollback always stops",
         ),
         pytest.param(
-            {}, {"budget": {"time": 120}}, "stopped", ExitCode.CHECK_FAILED, 2, "time budget: 120 of 120s", id="time"
+            {},
+            {"budget": {"time": 120}},
+            Ending("stopped", ExitCode.CHECK_FAILED, run_count=2, reason="time budget: 120 of 120s"),
+            id="time budget",
         ),
         pytest.param(
             {"domain-n-1": {**FAILED_RUN, "refused": "NOT_STEADY"}},
             {},
-            "interrupted",
-            ExitCode.REFUSED,
-            4,
-            "NOT_STEADY",
-            id="not steady",
+            Ending(
+                "interrupted", ExitCode.REFUSED, run_count=4, reason="NOT_STEADY", remaining_state=ItemState.PLANNED
+            ),
+            id="second experiment is tried 3 times and stays resumable",
         ),
     ],
 )
 async def test_each_campaign_outcome_has_its_exit_code(
-    campaign_session: CampaignSession,
-    run_results: dict[str, Any],
-    fields: dict[str, Any],
-    state: str,
-    code: int,
-    run_count: int,
-    reason: str,
+    campaign_session: CampaignSession, run_results: dict[str, Any], fields: dict[str, Any], expected: Ending
 ) -> None:
-    """Check the ending, its exit code, and the state of the runs that were left out."""
     campaign_session.ends = run_results
     await begin_campaign(campaign_session, build_campaign(**fields))
 
     final_state = await create_runner(campaign_session).run()
 
-    assert final_state.value == state
+    assert final_state.value == expected.state
 
     record = await read_campaign_record(campaign_session)
-    assert record.campaign.state.value == state
-    assert choose_exit_code(record) == code
-    assert len(campaign_session.started) == run_count
-    assert reason in record.campaign.reason
+    assert record.campaign.state.value == expected.state
+    assert choose_exit_code(record) == expected.code
+    assert len(campaign_session.started) == expected.run_count
+    assert expected.reason in record.campaign.reason
 
     remaining_states = {item.state for item in record.items if item.name not in campaign_session.started}
-    assert remaining_states <= ({ItemState.PLANNED} if state == "interrupted" else {ItemState.SKIPPED})
+    assert remaining_states <= {expected.remaining_state}
 
     text = build_report(record)
     for part in ("Budget", "Matrix", "Trend", "Skipped or Unfinished"):
         assert f"## {part}" in text
 
     data = to_data(record)
-    assert data["exit_code"] == code
+    assert data["exit_code"] == expected.code
     assert len({item["seq"] for item in data["items"]}) == 3
     assert json.dumps(data)
 
 
 async def test_error_budget_stops_the_campaign(campaign_session: CampaignSession) -> None:
-    """Each run has 25 bad seconds and 43.2 are allowed, so that the budget is used up after two runs."""
+    """A 99.9% SLO allows 86.4 bad seconds a day, and the budget is 50% of that. Two runs of 25 exceed it."""
     campaign_session.bad_s = 25
     slo = {"slo": {"availability": 99.9, "window": 86400}, "error_budget": 50}
     await begin_campaign(campaign_session, build_campaign(budget=slo))
@@ -223,6 +216,7 @@ async def test_the_trend_compares_the_same_experiment(campaign_session: Campaign
     await create_runner(campaign_session, "c2").run()
     text = build_report(await read_campaign_record(campaign_session, "c2"))
 
+    # Every mock run recovers in 20s and has no detection time. The first number counts the earlier measurements.
     assert "| N-1: single store failure | recovery | 1 | 20.0 | 20.0 | 20.0 | 20.0 | unchanged |" in text
     assert "| Tier failure: client | detection | 0 | - | - | - | - | not measured |" in text
 
@@ -232,13 +226,13 @@ async def test_the_trend_compares_the_same_experiment(campaign_session: Campaign
     [(20, 20.4, "unchanged"), (20, 18.5, "unchanged"), (20, 15, "better"), (2, 3, "worse")],
 )
 def test_trend_says_better_or_worse(before: float, now: float, message: str) -> None:
+    """Shorter durations are better. A change under 10% or under 0.5s does not count."""
     assert describe_trend(before, now) == message
 
 
 @pytest.mark.thorough
 def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
-    """The first process gets SIGKILL during its first run. A second one is refused before that, and afterwards reports
-    the run and repeats it."""
+    """A campaign that gets SIGKILL during a run repeats that run when it is resumed."""
     home, file = tmp_path / "state", tmp_path / "c.yaml"
     (tmp_path / "one.yaml").write_text(
         yaml.safe_dump(build_short_experiment("tier-control-plane", duration=30, baseline_s=8))
@@ -253,7 +247,7 @@ def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
         first = runner.start("experiment", "campaign", "run", str(file), "--sim", "--speed", "5", "--yes")
 
         def check_resume_is_refused() -> None:
-            code, output = runner.run("experiment", "campaign", "resume", "2")  # a prefix of the campaign ID
+            code, output = runner.run("experiment", "campaign", "resume", "2")  # ID prefix: IDs start with the year
             assert code == ExitCode.REFUSED
             assert "another process" in output
 

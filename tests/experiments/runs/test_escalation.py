@@ -1,4 +1,7 @@
-"""Test that an incomplete rollback is escalated and its ticket stays open."""
+"""Test that an incomplete rollback is escalated and its ticket stays open.
+
+`build_run` returns a run whose revert ended as "kill: PARTIAL", with the on-call contact "ann, 555-0100".
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,8 @@ from .finished_runs import build_run
 
 
 async def test_incomplete_rollback_creates_held_ticket(tmp_path: Path) -> None:
+    """A held ticket stays open until someone resolves it. A second incomplete rollback updates the same ticket."""
     async with open_database(tmp_path) as db:
-        # `build_run` returns a run with a partial rollback, whose on-call contact is ann.
         await escalate_run(db, "lab/1", tmp_path, build_run("r1", ended=1000.0))
         await escalate_run(db, "lab/1", tmp_path, build_run("r2", ended=2000.0))
         (ticket,) = await tickets.list_tickets(db, unresolved=True)

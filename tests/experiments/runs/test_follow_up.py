@@ -16,6 +16,7 @@ from tests.experiments.fake_world import FakeWorld, run_experiment
 
 @pytest.fixture
 def run() -> Run:
+    """A finished run on a mock cluster. Its gates are the pass/fail checks on the run itself, such as its rollback."""
     return asyncio.run(run_experiment(FakeWorld()))
 
 
@@ -48,7 +49,7 @@ def test_only_reports_with_passed_gates_reach_the_outbox(run: Run, tmp_path: Pat
     failed_run = replace(run, gates=(GateResult("rollback", mandatory=True, passed=False, message="it is not back"),))
 
     assert not copy_to_outbox(failed_run, folder, tmp_path / "outbox")
-    assert not copy_to_outbox(replace(run, gates=()), folder, tmp_path / "outbox")
+    assert not copy_to_outbox(replace(run, gates=()), folder, tmp_path / "outbox"), "an unchecked run has not passed"
     assert not (tmp_path / "outbox").exists()
 
     passed_run = replace(

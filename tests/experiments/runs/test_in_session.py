@@ -34,7 +34,7 @@ class ExperimentSession:
 
     read_only: str = ""
     limit: int = 1
-    has_actor: bool = True
+    has_actor: bool = True  # The actor injects faults. A session that knows only PD has none.
     t: float = 5.0
     cluster: Cluster = field(default_factory=Cluster)
     notes: list[str] = field(default_factory=list)
@@ -74,7 +74,10 @@ def create_experiments(session: ExperimentSession) -> LibraryExperiments:
 
 @dataclass
 class Execution:
-    """A fake execution of a run: `while_running` is called during it, and `error` ends it."""
+    """Replaces `run_experiment`: emits a step and a sample, calls `while_running`, waits for `hold`, then ends.
+
+    It raises `error` if that is set, and otherwise returns the confirmed run r1.
+    """
 
     while_running: Callable[[], Any] = lambda: None
     error: Exception | None = None
@@ -166,7 +169,7 @@ async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> No
     assert in_progress.phase == "fault"
     assert in_progress.steps == ((5.0, "injected", "kill on tikv1"),), "run output is sanitized"
     assert next(gauge for gauge in in_progress.gauges if gauge.name == "throughput").live == 100.0
-    assert len(in_progress.gates) == 5
+    assert len(in_progress.gates) == 5  # While it runs, the console lists its own five mandatory gates.
 
     run = experiments.run
     assert run is not None
@@ -179,27 +182,36 @@ async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> No
 
 
 async def test_operator_approves_an_experiment_that_changes_data(execution: Execution) -> None:
-    """The operator's name is added to those in the file."""
+    """The operator is added only if the file already names approvers, as an experiment that changes data does."""
     session = ExperimentSession()
     for name in ("data-no-loss-on-crash", ONE_TARGET):
         create_experiments(session).begin(name)
     await session.wait_until_ended()
 
-    assert "ann, in the UI" in execution.approved[0]
-    assert execution.approved[1] == ""
+    data_approvers, other_approvers = execution.approved
+    assert "ann, in the UI" in data_approvers
+    assert other_approvers == ""
 
 
 @pytest.mark.parametrize(
     ("session", "name", "reason"),
     [
-        (ExperimentSession(), "no\x1b[31m-such", "unknown experiment no-such"),
-        (ExperimentSession(has_actor=False), ONE_TARGET, "only PD is known"),
-        (
+        pytest.param(
+            ExperimentSession(), "no\x1b[31m-such", "unknown experiment no-such", id="unknown name is sanitized"
+        ),
+        pytest.param(ExperimentSession(has_actor=False), ONE_TARGET, "only PD is known", id="cannot inject"),
+        pytest.param(
             ExperimentSession(read_only="console b holds this lab"),
             ONE_TARGET,
             "this console is read-only: console b holds this lab",
+            id="read-only",
         ),
-        (ExperimentSession(limit=1), MANY_TARGETS, f"{MANY_TARGETS} requires 2 targets; the limit is 1"),
+        pytest.param(
+            ExperimentSession(limit=1),
+            MANY_TARGETS,
+            f"{MANY_TARGETS} requires 2 targets; the limit is 1",
+            id="too many targets",
+        ),
     ],
 )
 def test_refused_start_gives_its_reason(
@@ -255,9 +267,11 @@ def test_session_without_a_database_has_no_experiments(db: object, install_count
 
 async def test_report_delivery_is_noted_in_timeline(execution: Execution) -> None:
     session = ExperimentSession()
-    experiments = LibraryExperiments(
-        cast(Session, session), HOME_FOLDER, cast(Database, None), lambda run: [f"sent {run.id}"]
-    )
+
+    def deliver_report(run: Run) -> list[str]:
+        return [f"sent {run.id}"]
+
+    experiments = LibraryExperiments(cast(Session, session), HOME_FOLDER, cast(Database, None), deliver_report)
     experiments.begin(ONE_TARGET)
     await session.wait_until_ended()
 

@@ -19,6 +19,7 @@ from tests.trials.virtual_commands import WARM_UP_S, break_server_start
 
 @pytest.mark.thorough
 def test_failed_revert_of_failed_injection_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The kill takes effect but returns an error, so it counts as not applied. Restarting the store then fails too."""
     kill = _WorldControl.kill
 
     async def kill_and_fail(control, instance) -> None:

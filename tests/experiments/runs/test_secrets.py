@@ -1,4 +1,8 @@
-"""Test that experiment secrets never appear in terminal output, files, the database or recordings."""
+"""Test that experiment secrets never appear in terminal output, files, the database or recordings.
+
+Secrets are all `secrets` values, plus `configuration` entries with names such as `dbpass`. A very short secret cannot
+be redacted by searching for it, so the entire output of an activity that receives one is redacted.
+"""
 
 from __future__ import annotations
 
@@ -74,6 +78,7 @@ SECRET_EXPERIMENT: dict[str, Any] = {
         "blast_radius": {"max_targets": 1}, "baseline_s": 4, "canary": False, "rollback_plan": ["nothing"],
     }],
 }  # fmt: skip
+# Short secrets could match by chance, so they are listed with the text that would surround them.
 LEAKED_FORMS = ("zq-91-x", INLINE_SECRET, "db=[y]", "pin=[x7]", "short=[q9]", "and x7", "'pin': 'x7'", '"q9"', "'q9'")
 
 
@@ -120,6 +125,7 @@ def test_inline_secret_is_redacted_and_resolved_again() -> None:
     assert restored["secrets"] == SECRET_EXPERIMENT["secrets"]
     assert restored["configuration"] == {"api_key": "abc", "address": "here"}
 
+    # The original file no longer has the redacted values.
     with pytest.raises(KeyError):
         restore_inline_secrets(redacted, {**SECRET_EXPERIMENT, "secrets": {}})
 
@@ -133,6 +139,7 @@ def test_activity_that_uses_a_short_secret_is_recognized() -> None:
     assert secrets.values == ["long-enough", "y"]
     assert secrets.has_short_secret({"provider": {**echo, "arguments": ["-u", "${dbpass}"]}})
     assert not secrets.has_short_secret({"provider": {**echo, "arguments": "${port} ${token}"}})
+    # A Python activity can read the entire configuration, including `dbpass`.
     assert secrets.has_short_secret({"provider": {"type": "python", "module": "m", "func": "f"}})
     assert not secrets.has_short_secret({"ref": "x"})
 
@@ -147,6 +154,7 @@ def insert_confirmed_run(connection: sqlite3.Connection, experiment: str, *, dry
 
 
 async def test_dry_run_does_not_permit_more_targets(tmp_path: Path) -> None:
+    """A wider experiment requires a confirmed narrower one. A dry run injected nothing, so it does not count."""
     db = await Database.open(tmp_path / "console.db")
     await db.close()
     with sqlite3.connect(tmp_path / "console.db") as connection:

@@ -29,7 +29,7 @@ RUN_LOCATION = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
 
 
 async def store_run(db: Database, folder: Path) -> Any:
-    """Store a confirmed run with all its rows and files, and its reverted injection."""
+    """Store the confirmed run r1 with all its rows and files, and its reverted injection."""
     run = await run_experiment(FakeWorld())
     await started_runs.add_begun_run(db, run.id, run.experiment, RUN_LOCATION, run.began_wall, str(folder))
     target = Target("tikv1", "c1", "lab-tikv1-1", "x")
@@ -78,7 +78,7 @@ async def test_damaged_file_fails_only_its_own_check(
     await store_run(db, folder)
 
     assert await check_run(db) == {"injections": True, "files": True, "report": True, "audit log": True}
-    assert len(REPORT_FILES) == 5
+    assert len(REPORT_FILES) == 5  # two reports, the samples, the recovery data and the plot
 
     damage(folder)
     passed_by_check = await check_run(db)
@@ -130,17 +130,38 @@ HEALTHY_CLUSTER = Cluster(
 @pytest.mark.parametrize(
     ("cluster", "failing", "unknown"),
     [
-        (HEALTHY_CLUSTER, set(), set()),
-        (replace(HEALTHY_CLUSTER, regions=Regions(total=12, counts={"miss-peer": 2})), {"regions"}, set()),
-        (replace(HEALTHY_CLUSTER, regions=Regions()), set(), {"regions"}),
-        (replace(HEALTHY_CLUSTER, probes=HEALTHY_PROBES | {"tikv0": {"status": LOST_PROBE}}), {"tikv0"}, set()),
-        (
+        pytest.param(HEALTHY_CLUSTER, set(), set(), id="pending peers are tolerated"),
+        pytest.param(
+            replace(HEALTHY_CLUSTER, regions=Regions(total=12, counts={"miss-peer": 2})),
+            {"regions"},
+            set(),
+            id="missing peers",
+        ),
+        pytest.param(replace(HEALTHY_CLUSTER, regions=Regions()), set(), {"regions"}, id="no region data"),
+        pytest.param(
+            replace(HEALTHY_CLUSTER, probes=HEALTHY_PROBES | {"tikv0": {"status": LOST_PROBE}}),
+            {"tikv0"},
+            set(),
+            id="store refuses connections",
+        ),
+        pytest.param(
             replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", replace(UP_STORE, state="Down"))}),
             {"tikv0"},
             set(),
+            id="PD reports the store as Down",
         ),
-        (replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", None)}), set(), {"tikv0"}),
-        (replace(HEALTHY_CLUSTER, probes=HEALTHY_PROBES | {"pd0": {"ping": LOST_PROBE}}), {"pd0"}, set()),
+        pytest.param(
+            replace(HEALTHY_CLUSTER, stores={"tikv0": Store("tikv0", None)}),
+            set(),
+            {"tikv0"},
+            id="PD has not reported the store",
+        ),
+        pytest.param(
+            replace(HEALTHY_CLUSTER, probes=HEALTHY_PROBES | {"pd0": {"ping": LOST_PROBE}}),
+            {"pd0"},
+            set(),
+            id="PD member refuses connections",
+        ),
     ],
 )
 def test_verification_checks_the_present_cluster(cluster: Cluster, failing: set[str], unknown: set[str]) -> None:
@@ -178,12 +199,16 @@ def test_error_lines_are_grouped_by_time() -> None:
 
 
 @pytest.mark.parametrize(
-    ("message", "skew"),
-    [("1970-01-01T00:01:40.123456789Z", 0.123456), ("1970-01-01T00:00:00Z", -100.0), ("", None), ("soon", None)],
+    ("timestamp", "unix_s"),
+    [
+        ("1970-01-01T00:01:40.123456789Z", pytest.approx(100.123456)),
+        ("1970-01-01T00:00:00Z", 0.0),
+        ("", None),
+        ("soon", None),
+    ],
 )
-def test_verification_reads_the_engine_clock(message: str, skew: float | None) -> None:
-    clock = _parse_time(message)
-    assert clock == (None if skew is None else pytest.approx(100.0 + skew))
+def test_verification_reads_the_engine_clock(timestamp: str, unix_s: object) -> None:
+    assert _parse_time(timestamp) == unix_s
 
 
 def test_unknown_run_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
@@ -192,15 +217,16 @@ def test_unknown_run_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> Non
     assert "experiment runs" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("passed", [True, False])
-def test_a_rollback_is_confirmed_only_if_no_check_fails(passed, monkeypatch, capsys) -> None:
+@pytest.mark.parametrize(("passed", "exit_code"), [(True, ExitCode.OK), (False, ExitCode.CHECK_FAILED)])
+def test_a_rollback_is_confirmed_only_if_no_check_fails(passed, exit_code, monkeypatch, capsys) -> None:
     async def check_run(*_):
         return [CheckResult("stores", passed, "")]
 
     monkeypatch.setattr("console.cli.verify._check_run", check_run)
     code = run_command(["verify", "run7", "--confirm"])
-    assert code == (ExitCode.OK if passed else ExitCode.CHECK_FAILED)
+    assert code == exit_code
 
+    # Only a successful confirmation is written to the audit log.
     capsys.readouterr()
     run_command(["audit", "search", "confirm"])
     assert ("run7" in capsys.readouterr().out) is passed
