@@ -1,4 +1,8 @@
-"""Test the consistency check in experiments: gate, criteria, reports, and the exploration with random faults."""
+"""Test the consistency check in experiments: gate, criteria, reports, and the exploration with random faults.
+
+`run_experiment` kills a store on a mock cluster ("world") for 40s, after a 12s baseline. CHECK_FAILED means that the
+cluster is at fault, NOT_RUN that the run is inconclusive, and REFUSED that nothing was injected.
+"""
 
 from __future__ import annotations
 
@@ -54,31 +58,37 @@ STALE_READ = Operation(
 )
 VIOLATED = Analysis(Verdict.VIOLATED, "Client 3 read 41.", (STALE_READ,), checked=4812, unknown=7)
 
+# Oracles are additional invariant checks. This one compares replicas; `violations=None` means that it could not run.
 UNEQUAL = (OracleResult(Oracle.REPLICAS, violations=1, message="tikv1 lacks a key"),)
 UNTESTED = (OracleResult(Oracle.REPLICAS, violations=None, message="tikv1 is silent"),)
 
 
 @dataclass
 class CheckedWorld(FakeWorld):
-    """A fake world whose consistency check tests `rate` operations/s, or is refused with the reason `no_check`."""
+    """A mock cluster whose consistency check returns `analysis`, `oracles` and a longest write gap of 12.5s.
+
+    Inherited: `halt_at` is when the kill switch is pressed, and `canary` is the result of the data integrity check.
+    """
 
     analysis: Analysis = VALID
-    rate: int = 100
-    no_check: str = ""
+    checked_ops_per_s: int = 100
+    check_refusal: str = ""
     oracles: tuple[OracleResult, ...] = tuple(
         OracleResult(oracle, violations=0, message="all is well") for oracle in Oracle
     )
 
     async def start_check(self) -> CheckState | Refusal:
         self.calls.append("check")
-        return Refusal("NO_CHECK", self.no_check) if self.no_check else CheckState("c1", CheckPhase.RECORDING)
+        return Refusal("NO_CHECK", self.check_refusal) if self.check_refusal else CheckState("c1", CheckPhase.RECORDING)
 
     def set_stale_reads(self, on: bool) -> None:
         self.calls.append(f"stale {on}")
 
     async def stop_check(self) -> CheckState | None:
         self.calls.append("check ended")
-        ticks = tuple(CheckTick(t, t + 1, ("rwca",) * CLIENTS, tested=self.rate) for t in range(int(self.t)))
+        ticks = tuple(
+            CheckTick(t, t + 1, ("rwca",) * CLIENTS, tested=self.checked_ops_per_s) for t in range(int(self.t))
+        )
         return CheckState(
             "c1", CheckPhase.ENDED, analysis=self.analysis, longest_gap_s=12.5, ticks=ticks, oracles=self.oracles
         )
@@ -116,14 +126,14 @@ class CheckedWorld(FakeWorld):
             id="violation outranks the kill switch",
         ),
         pytest.param(
-            {"rate": 0},
+            {"checked_ops_per_s": 0},
             {"consistency": True},
             ExitCode.NOT_RUN,
             "not tested: 0 operations overlapped the fault",
             id="no operations",
         ),
         pytest.param(
-            {"rate": 0},
+            {"checked_ops_per_s": 0},
             {"success_criteria": ["violations = 0"]},
             ExitCode.NOT_RUN,
             "could not be measured",
@@ -144,7 +154,7 @@ class CheckedWorld(FakeWorld):
             id="lost canary records",
         ),
         pytest.param(
-            {"no_check": "a TiDB has registered"},
+            {"check_refusal": "a TiDB has registered"},
             {"consistency": True},
             ExitCode.REFUSED,
             "a TiDB has registered",
@@ -194,6 +204,7 @@ async def test_stale_reads_are_limited_to_fault_and_marked_in_report() -> None:
     run = await run_experiment(world, build_experiment(consistency="stale-reads"))
 
     calls = [call for call in world.calls if call not in ("hypothesis", "canary written")]
+    # "put back" is the revert.
     assert calls == ["check", "inject kill n-1", "stale True", "stale False", "put back", "check ended"]
     assert [gate.name for gate in run.gates if gate.mandatory and not gate.passed] == ["No Data Corruption"]
 
@@ -280,12 +291,12 @@ def test_seed_repeats_the_schedule_and_a_failing_one_is_saved(explore: Any, tmp_
     assert result["exit_code"] == ExitCode.CHECK_FAILED
     assert saved.raw == second
     assert saved.consistency is True
-    # The method ends with four faults, with reverts in between.
+    # A round has any background faults first, then four faults with reverts in between.
     assert [step.injects for step in saved.method][-7:] == [True, False] * 3 + [True]
     assert first["method"] != second["method"]
 
-    # The same seed gives the same second round. It tests no operations this time, so nothing is saved.
-    again = explore([CheckedWorld(rate=0) for _ in range(3)], "--seed", "7")
+    # The same seed gives the same second round. Three inconclusive rounds end the exploration without a finding.
+    again = explore([CheckedWorld(checked_ops_per_s=0) for _ in range(3)], "--seed", "7")
     assert again["exit_code"] == ExitCode.NOT_RUN
     assert again["saved"] is None
     assert again["rounds"][1]["experiment"] == second
@@ -293,11 +304,14 @@ def test_seed_repeats_the_schedule_and_a_failing_one_is_saved(explore: Any, tmp_
 
 @pytest.mark.thorough
 def test_shrinking_preserves_original_failure(explore: Any) -> None:
+    """The original failure needs a merge and a kill. Shrinking must not follow the unrelated violation of a pause."""
+
     def choose_world(experiment: Any) -> CheckedWorld:
         kinds = {step.kind for step in experiment.method}
         if {"random-merge", "kill"} <= kinds:
             return CheckedWorld(oracles=UNEQUAL)
-        return CheckedWorld(analysis=VIOLATED if "try" in experiment.title and "pause" in kinds else VALID)
+        is_shrinking = "try" in experiment.title
+        return CheckedWorld(analysis=VIOLATED if is_shrinking and "pause" in kinds else VALID)
 
     kinds = [word for kind in ("kill", "pause", "random-merge", "shuffle-leader") for word in ("--fault", kind)]
     result = explore(choose_world, "--seed", "7", "--oracle", "unequal_replicas", *kinds)
@@ -314,6 +328,7 @@ def test_exploration_respects_guard_and_campaign_budget(explore: Any, tmp_path: 
     result = explore([], "--read-only")
     assert result["exit_code"] == ExitCode.REFUSED
 
+    # The budget is too small for even one round, which has four faults of 10s to 30s each.
     (tmp_path / "c.yaml").write_text(
         "title: T\nexperiments: [tier-client]\nbudget: {blast_radius: {target_seconds: 40}}"
     )

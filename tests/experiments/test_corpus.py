@@ -1,5 +1,8 @@
-"""Compare the console with the released `chaos` on small files: validity, status, deviation, and the order in which
-activities and controls were called, which the modules of `corpus/` write to a call log."""
+"""Compare the console with Chaos Toolkit's `chaos` command on the small experiment files in `corpus/`.
+
+Both must agree on validity, status, deviation and call order. Activities and controls append their calls to the file
+named by $DIARY, which is the "call log".
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,7 @@ ROOT = Path(__file__).parents[2]
 CHAOS_COMMAND = Path(sys.executable).parent / "chaos"
 VALID_FILES = sorted((CORPUS_FOLDER / "valid").iterdir())
 INVALID_FILES = sorted((CORPUS_FOLDER / "invalid").iterdir())
+# The console requires this extension in every file. `chaos` ignores it.
 CONSOLE_BLOCK = {
     "name": "chaos-console", "version": 1, "experiment_type": "Infrastructure", "target_component": "tikv1",
     "hypothesis": "When it is done, the system should go on.", "environment": "test", "duration": 1,
@@ -169,14 +173,16 @@ async def test_corpus_file_runs_as_with_chaostoolkit(
     assert (run.status is Status.REJECTED) == deviated, run.why
 
 
-@pytest.mark.parametrize("dry", ["actions", "probes", "activities", "pause"])
+@pytest.mark.parametrize(
+    ("dry", "skips_actions"), [("actions", True), ("probes", False), ("activities", True), ("pause", False)]
+)
 async def test_dry_runs_skip_the_same_activities_as_chaostoolkit(
-    dry: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    dry: str, skips_actions: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = CORPUS_FOLDER / "valid" / "controls.yaml"
     run, console_calls, chaos_calls = await run_with_both(path, tmp_path, monkeypatch, "--dry", dry, dry=dry)
     assert console_calls == chaos_calls
-    assert (dry in ("actions", "activities")) == (f"a dry run ({dry})" in run.why)
+    assert (f"a dry run ({dry})" in run.why) is skips_actions
 
 
 @pytest.mark.parametrize("strategy", ["continuously", "during-method-only"])
@@ -196,7 +202,7 @@ async def test_fail_fast_ends_the_method_without_a_deviation(
     overrides = {"hypothesis": strategy, "fail_fast": True, "frequency_s": 0.2}
     run, console_calls, chaos_calls = await run_with_both(path, tmp_path, monkeypatch, *options, **overrides)
 
-    assert "two" not in console_calls
+    assert "two" not in console_calls  # The hypothesis fails while "one" runs.
     assert "two" not in chaos_calls
     assert remove_repeats(console_calls) == remove_repeats(chaos_calls)
     assert (run.status, run.exit_code) == (Status.REJECTED, ExitCode.CHECK_FAILED)
@@ -215,6 +221,7 @@ DRIFTING_HYPOTHESIS = {
 
 
 def build_slow_action(word: str) -> dict[str, Any]:
+    """Build an action that logs "begun", which fails `DRIFTING_HYPOTHESIS`, and logs `word` 1s later."""
     script = f'echo begun >> "$DIARY"; sleep 1; echo {word} >> "$DIARY"'
     return {"type": "action", "name": word, "provider": {"type": "process", "path": "sh", "arguments": ["-c", script]}}
 
@@ -230,7 +237,7 @@ async def test_failed_continuous_probe_is_reported_and_does_not_end_the_run(
     run, console_calls, chaos_calls = await run_with_both(path, tmp_path, monkeypatch)
 
     assert remove_repeats(console_calls) == remove_repeats(chaos_calls)
-    assert run.status is Status.CONFIRMED
+    assert run.status is Status.CONFIRMED  # Without --fail-fast, checks during the method do not affect the verdict.
     assert any("checks during the method" in message for message in run.unexpected)
     assert build_journal(run)["steady_states"]["during"]
 

@@ -1,4 +1,7 @@
-"""Test a crash from the simulated server's log to diagnosis, ticket, replay, and the verdicts that it rejects."""
+"""Test that a server crash is diagnosed, ticketed and replayed, and that it fails the running check.
+
+A simulated TiKV panic logs `SNAPSHOT_WORDS`: "failed to get snapshot after 5 times (raft.rs:701)".
+"""
 
 from __future__ import annotations
 
@@ -85,7 +88,7 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
     unexpected = await session.list_crashes(since=0.0, allows_kills=False)
     assert unexpected[1].summary == "tikv1 crashed: it exited with code 137, not caused by an injected fault"
 
-    # An injected fault explains the kill, but not the panic.
+    # An `OrderedEnd` is a period in which an injected fault may end the process. It explains the kill, not the panic.
     injected = OrderedEnd("tikv1", since=0.0, until=session.now())
     assert await session.list_crashes(0.0, [injected], allows_kills=False) == unexpected[:1]
 
@@ -99,7 +102,7 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
     (ticket,) = (ticket for ticket in similar if ticket.symptom == "crashed")
     assert any(line.startswith("log of tikv1: ") and "[FATAL]" in line for line in ticket.evidence)
 
-    # Replaying the recording gives the same diagnoses.
+    # Replaying the recording gives the same diagnoses, even if most platform reports are ignored (`blind`).
     await session.close("the record is read")
     for blind in (False, True):
         replay = DiagnosisPipeline(blind=blind)
@@ -109,6 +112,7 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
 
 
 async def test_pd_panic_is_reported(server: SimServer, session: Session) -> None:
+    """A simulated PD panic logs a Go stack trace for a nil pointer at cluster.go:1712."""
     server.call(lambda world: panic(world.engine, world.find_container("pd2")))
     assert await session.wait_until(lambda: session.view().cluster.crashes, TIMEOUT_S)
 
@@ -121,7 +125,7 @@ async def test_pd_panic_is_reported(server: SimServer, session: Session) -> None
 
 @pytest.fixture
 def buggy_cluster(tmp_path: Path) -> Iterator[tuple[SimServer, ConsoleRunner]]:
-    """A simulator whose stores panic on a snapshot and restart, and a CLI runner for it."""
+    """A simulator, and a CLI runner for it. A store panics and restarts when a rejoining store needs its snapshot."""
     with SimServer(seed=3, speed=10.0, warmup=30.0, bug=PlantedBug.SNAPSHOT_PANIC) as started:
         for store in started.call(lambda world: list(world.stores.values())):
             store.container.limits.restart_policy = "always"
@@ -132,6 +136,7 @@ def buggy_cluster(tmp_path: Path) -> Iterator[tuple[SimServer, ConsoleRunner]]:
 def test_a_crash_after_the_revert_rejects_the_experiment(
     buggy_cluster: tuple[SimServer, ConsoleRunner], tmp_path: Path
 ) -> None:
+    """domain-n-1 kills one store. The revert restarts it, which triggers the snapshot panic."""
     _, runner = buggy_cluster
     file = tmp_path / "kill.json"
     file.write_text(json.dumps(build_short_experiment("domain-n-1", duration=2)))

@@ -1,4 +1,8 @@
-"""Test drafting experiments from a prompt. Stated values are imported, and missing ones are reported as gaps."""
+"""Test drafting experiments from a prompt. Stated values are imported, and missing ones are reported as gaps.
+
+A gap is a field that is missing or was not understood. A note marks a value that was inferred, or text that was only
+copied to the description.
+"""
 
 from __future__ import annotations
 
@@ -56,12 +60,13 @@ def test_free_form_prompt_becomes_an_experiment() -> None:
     assert [step.kind for step in experiment.method] == ["pause"]
     assert experiment.rollback_plan == ("unpause it", "wait for steady state")
     assert len(draft.gaps) == 1
-    assert "boss" in draft.gaps[0]
-    assert "happy" in draft.notes[0]
+    assert "boss" in draft.gaps[0]  # "the boss calls" is not a measurable abort condition.
+    assert "happy" in draft.notes[0]  # An expected output without a number is not a criterion.
 
 
 @pytest.mark.parametrize("path", library.list_files(), ids=lambda path: path.stem)
 def test_brief_survives_the_round_trip(path: Path) -> None:
+    """A brief is the prompt that the console writes for an experiment, so drafting from it restores the fields."""
     experiment = check_experiment(read_document(path))
     assert isinstance(experiment, Experiment)
     extension = draft_experiment(build_brief(experiment, None)).data["extensions"][0]
@@ -75,7 +80,11 @@ def test_brief_survives_the_round_trip(path: Path) -> None:
     assert not list_manual_steps(experiment)
 
 
-@pytest.mark.parametrize("text", ["", "#", "x" * 100_000, "# a\n" * 5000, "\x1b[2J \ud800", "Duration: 9999 min"])
+@pytest.mark.parametrize(
+    "text",
+    ["", "#", "x" * 100_000, "# a\n" * 5000, "\x1b[2J \ud800", "Duration: 9999 min"],
+    ids=["empty", "empty heading", "long line", "many headings", "unprintable", "only a duration"],
+)
 def test_missing_fields_are_gaps_and_not_guessed(text: str) -> None:
     draft = draft_experiment(text)
     assert any(gap.startswith("method: no fault specified; use one of ") for gap in draft.gaps)
@@ -159,12 +168,12 @@ def test_every_section_is_imported_or_reported(text: str) -> None:
     assert experiment.method[0].kind == "kill"
     assert experiment.hypothesis.endswith("Go on serving.")
     assert experiment.criteria == ("detection <= 60s", "recovery < 120s")
-    assert experiment.abort_if == ("moving > 120s",)
+    assert experiment.abort_if == ("moving > 120s",)  # `moving` is the metric for rebalancing time.
     assert experiment.abort_after == ("errors > 50%",)
     assert experiment.context == {"monitoring": ("the board",)}
-    assert list_manual_steps(experiment) == ["Tell the night shift"]
+    assert list_manual_steps(experiment) == ["Tell the night shift"]  # The revert restarts the store.
     assert len(draft.gaps) == 1
-    assert "Nobody complains" in draft.gaps[0]
+    assert "Nobody complains" in draft.gaps[0]  # not measurable
     assert "Rack 10 only" in experiment.description
     assert "A cake" in experiment.description
     assert draft.notes
@@ -243,4 +252,4 @@ def test_prompt_with_deliverables_becomes_valid_experiment() -> None:
     assert experiment.criteria == ("recovery < 60s",)
     assert experiment.abort_after == ("errors >5%",)
     assert "A full report; N-1 pass or fail" in experiment.description
-    assert sum("not specified" in note for note in draft.notes) == 2
+    assert sum("not specified" in note for note in draft.notes) == 2  # The type and the blast radius were inferred.

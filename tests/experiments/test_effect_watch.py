@@ -20,7 +20,10 @@ REFUSED_LINE = '[2026/01/01] [INFO] ["[health check] check health error"] [store
 
 
 def watch_kill(lines, *, regions=12, has_log=True):
-    """Return the effects of a store that is down for 30s. `lines` maps each second to a client log line."""
+    """Return the effects of killing tikv1. `lines` maps each second to a log line of the client, ycsb.
+
+    In `Stream`, each of three stores has 4 leaders and 12 replicas. `regions` is the total that PD reports.
+    """
     stream = Stream()
     cluster = Cluster()
     watch = EffectWatch()
@@ -44,6 +47,7 @@ def evaluate(criterion, run):
 
 def test_bursts_of_errors_since_the_injection_are_added_up():
     run = watch_kill(dict.fromkeys((1, 11, 12, 30), REFUSED_LINE))  # Second 1 is before the injection.
+    # The last columns are the line count, and the times of the first and last error since the injection.
     assert "| tikv1 | refused | failed at once | 3 | 1.0s | 20.0s |" in build_connections_section(run)
     assert evaluate("logged_secrets = 0", run) is True
 
@@ -61,7 +65,7 @@ def test_log_criteria_are_not_measured_without_a_log():
 
 def test_store_table_shows_down_store_and_redistributed_load():
     text = "\n".join(build_stores_section(watch_kill({})))
-    assert "| tikv1 | down | 4 → - |" in text
+    assert "| tikv1 | down | 4 → - |" in text  # leaders before → during the fault
     assert "| tikv0 | healthy | 4 → 6 |" in text
 
 
@@ -69,4 +73,5 @@ def test_store_table_shows_down_store_and_redistributed_load():
     ("regions", "spare"), [(12, 0), (16, 2)], ids=["stores hold every region", "stores lack some regions"]
 )
 def test_store_with_every_region_is_not_a_spare(regions, spare):
+    """A store never holds two replicas of a region, so the two survivors are spares only if they lack some regions."""
     assert evaluate(f"spare_stores = {spare}", watch_kill({}, regions=regions)) is True

@@ -1,4 +1,8 @@
-"""Test experiments that define a scratch lab, without running real TiKV."""
+"""Test experiments that define a scratch lab, without running real TiKV.
+
+A scratch lab is a throwaway cluster, described by the file's `lab` section. Each bundled "finding" experiment uses one
+to reproduce a TiKV problem.
+"""
 
 from __future__ import annotations
 
@@ -44,8 +48,9 @@ def test_finding_has_control_experiment_and_is_documented(name: str) -> None:
 def test_scratch_lab_experiment_rejects_conflicting_options(
     option: str, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The experiment creates its own cluster, so it can neither use another one nor run read-only."""
     monkeypatch.setattr("console.cli.experiment_files._list_complaints", lambda *_: [])  # It starts a process.
-    assert run(["experiment", "run", FINDINGS[0], option]) == code
+    assert run(["experiment", "run", "finding-online-lease", option]) == code
     assert "scratch lab" in capsys.readouterr().err
 
 
@@ -62,6 +67,7 @@ def test_archived_experiment_preserves_lab_spec() -> None:
         ({"set_online": ["pd:lease=3"]}, "not a raftstore setting"),
         ({"set_online": ["tikv7:raftstore.raft-store-max-leader-lease=1s"]}, "tikv7"),
     ],
+    ids=["lab section removed", "PD setting", "store outside the three-store lab"],
 )
 def test_online_changes_are_limited_to_the_stores_of_a_scratch_lab(changes: dict, message: str) -> None:
     document = dict(load_experiment("finding-online-lease").raw)

@@ -29,7 +29,7 @@ def test_a_killed_run_is_listed_and_reverted(tmp_path: Path) -> None:
     file.write_text(yaml.safe_dump(build_short_experiment("infra-dependency-timeout", duration=60)))
     with serve_cluster(home) as runner:
         console = runner.start("experiment", "run", str(file), "--live")
-        runner.kill_at(console, "injected")
+        runner.kill_at(console, "injected")  # sends SIGKILL once this word is printed
 
         def list_states() -> list[str]:
             with sqlite3.connect(home / "console.db") as db:
@@ -60,8 +60,8 @@ def test_a_killed_run_is_listed_and_reverted(tmp_path: Path) -> None:
         checks = {check["check"]: check["passed"] for check in verified["checks"]}
         assert code == ExitCode.OK, output
         assert checks["injections"] is True, output
-        assert checks["files"] is None, output
-        assert checks["traces"] is True, output
+        assert checks["files"] is None, output  # skipped, because no report files were written
+        assert checks["traces"] is True, output  # The fault left nothing behind.
         assert all(checks[name] for name in ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2"))
 
 
@@ -74,15 +74,18 @@ def load_short_experiment() -> Experiment:
 
 
 @pytest.mark.parametrize(
-    ("process", "alive"),
+    ("process", "alive", "status"),
     [
-        pytest.param(THIS_PROCESS, True, id="running"),
-        pytest.param(replace(THIS_PROCESS, start="1"), False, id="PID reused"),
-        pytest.param(replace(THIS_PROCESS, boot="another boot"), False, id="rebooted"),
-        pytest.param(replace(THIS_PROCESS, pid=2**22 - 3, start=""), False, id="exited"),
+        pytest.param(THIS_PROCESS, True, "RUNNING", id="running"),
+        pytest.param(replace(THIS_PROCESS, start="1"), False, "INTERRUPTED", id="PID reused"),
+        pytest.param(replace(THIS_PROCESS, boot="another boot"), False, "INTERRUPTED", id="rebooted"),
+        pytest.param(replace(THIS_PROCESS, pid=2**22 - 3, start=""), False, "INTERRUPTED", id="exited"),
     ],
 )
-async def test_run_status_follows_its_process(tmp_path: Path, process: ProcessIdentity, alive: bool) -> None:
+async def test_run_status_follows_its_process(
+    tmp_path: Path, process: ProcessIdentity, alive: bool, status: str
+) -> None:
+    """A process counts as alive only if its PID, start time and boot ID all match."""
     db = await Database.open(tmp_path / "console.db")
     location = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
     await started_runs.add_begun_run(db, "r1", load_short_experiment(), location, 1.0, "/nowhere")
@@ -90,8 +93,9 @@ async def test_run_status_follows_its_process(tmp_path: Path, process: ProcessId
     (run,) = await started_runs.list_unfinished_runs(db)
 
     assert run.process.alive == alive
-    assert run.status == ("RUNNING" if alive else "INTERRUPTED")
+    assert run.status == status
 
+    # A recorded failure ends the run, even if its process is alive.
     await started_runs.record_failure(db, "r1", "interrupted")
     (run,) = await started_runs.list_unfinished_runs(db)
     assert (run.status, run.why) == ("INTERRUPTED", "interrupted")

@@ -1,4 +1,8 @@
-"""Test the status of a run while it runs: baseline, live value and delta, criteria and gates."""
+"""Test the status of a run while it runs: baseline, live value and delta, criteria and gates.
+
+The experiment kills tikv1, one of three stores, and requires "throughput >= 50%". The mock client runs at 1,000 ops/s
+with 1.5ms latency, and loses the fraction `loss` during the fault. Gates are checks that apply to every run.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ def get_last_during_fault(statuses: list[LiveStatus]) -> LiveStatus:
 
 
 async def test_gauges_show_baseline_live_and_delta() -> None:
-    statuses = await collect_statuses(FakeWorld(loss=0.6))  # The fault costs 60% of 1,000 ops/s.
+    statuses = await collect_statuses(FakeWorld(loss=0.6))
     assert {status.phase for status in statuses} == {"baseline", "fault", "recovery"}
 
     gauges = {gauge.name: gauge for gauge in get_last_during_fault(statuses).gauges}
@@ -33,11 +37,12 @@ async def test_gauges_show_baseline_live_and_delta() -> None:
     assert gauges["throughput"].live == 400.0
     assert gauges["throughput"].delta == -600.0
     assert (gauges["stores up"].baseline, gauges["stores up"].live) == (3, 2)
-    assert gauges["latency"].limit == "<= 200"
+    assert gauges["latency"].limit == "<= 200"  # the steady-state limit, in ms
     assert gauges["latency"].kept is True
 
 
 async def test_criteria_and_gates_are_not_evaluated_early() -> None:
+    """`passed` is None until the run reaches the phase that decides it."""
     statuses = await collect_statuses(FakeWorld(loss=0.6))
     before = next(status for status in statuses if status.phase == "baseline")
     assert before.verdicts == ()
@@ -60,6 +65,6 @@ async def test_criteria_and_gates_are_not_evaluated_early() -> None:
 
 
 async def test_unintended_deviation_is_named() -> None:
-    statuses = await collect_statuses(FakeWorld(blame=("tikv0", "tikv1")))
+    statuses = await collect_statuses(FakeWorld(blame=("tikv0", "tikv1")))  # The incident names both stores.
     fault = get_last_during_fault(statuses)
     assert "unintended tikv0" in next(gate.message for gate in fault.gates if gate.name == "Blast Radius Measured")

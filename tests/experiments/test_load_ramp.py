@@ -1,4 +1,8 @@
-"""Test load ramps: measuring peak throughput from store counters, and stepping through percentages of it."""
+"""Test load ramps: measuring peak throughput from store counters, and stepping through percentages of it.
+
+The load-ramp experiment adds a second client, first unthrottled ("find-the-peak"), then at 80, 85, 90 and 95% of that
+peak. Reverts such as "before-80-percent" separate the steps; the mock records each as "put back".
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,7 @@ class LoadedWorld(FakeWorld):
     requests_per_op: float = 1.5
     has_counters: bool = True
     scrapes_stop_at: float = 1e9
-    extra_ops: float = 0.0
+    extra_ops: float = 0.0  # from the second client; the first offers `ops`, 1,000 by default
     requests: float = 0.0
     last_scrape: tuple[float, float] = (0.0, 0.0)  # time and request count
     loss: float = 0.0
@@ -115,13 +119,14 @@ async def test_each_step_offers_percentage_of_measured_peak() -> None:
     assert [load.offered for load in run.loads] == [None, 6400, 6800, 7200, 7600]
     assert [load.reached for load in run.loads] == pytest.approx([8000, 6400, 6800, 7200, 7600], rel=0.01)
     assert {(load.latency_ms, load.errors_percent) for load in run.loads} == {(1.5, 0.0)}
-    assert [mark.what for mark in run.marks].count("reverted") == 4
+    assert [mark.what for mark in run.marks].count("reverted") == 4  # between the five loads
 
 
 async def test_load_steps_are_in_report_and_journal() -> None:
     run = await run_experiment(LoadedWorld(), read_ramp())
     text = build_report(run)
     assert "## Load steps" in text
+    # Columns: step, load, offered ops/s, reached ops/s, latency in ms, error rate.
     assert "| find-the-peak | peak | unlimited | 8,000 | 1.50 | 0.000 |" in text
     assert "| 85-percent | 85% | 6,800 | 6,800 | 1.50 | 0.000 |" in text
 
@@ -154,7 +159,7 @@ async def test_extra_load_is_minimal_if_client_exceeds_step_rate() -> None:
             id="load ends early",
         ),
         pytest.param(
-            lambda: LoadedWorld(scrapes_stop_at=18),
+            lambda: LoadedWorld(scrapes_stop_at=18),  # during the peak step, which follows a 12s baseline
             "find-the-peak: could not be measured: fewer than two request counter samples from tikv0, tikv1, tikv2",
             1,
             id="scrapes stop",
@@ -173,7 +178,7 @@ async def test_unmeasurable_peak_fails_the_run(build_world: Callable[[], LoadedW
 
 async def test_store_restart_does_not_distort_measured_peak() -> None:
     """The counter reset must not produce a negative count, and the gap is excluded."""
-    run = await run_experiment(LoadedWorld(restart_at=20), read_ramp())
+    run = await run_experiment(LoadedWorld(restart_at=20), read_ramp())  # during the peak step
     assert run.loads[0].reached == pytest.approx(8000, rel=0.01)
 
 
@@ -182,7 +187,7 @@ async def test_incomplete_revert_ends_the_ramp() -> None:
     run = await run_experiment(world, read_ramp())
     assert run.exit_code == ExitCode.ROLLBACK
     assert "before-80-percent: rollback PARTIAL" in run.why
-    assert len(run.loads) == 1
+    assert len(run.loads) == 1  # only the peak
 
 
 async def test_the_steps_can_be_evaluated_without_the_peak() -> None:
@@ -199,7 +204,7 @@ async def test_the_steps_can_be_evaluated_without_the_peak() -> None:
 
     run = await run_experiment(DegradingWorld(), experiment)
     assert run.status is Status.REJECTED
-    assert run.why == "steps_reached >= 95% failed: 85.5%"
+    assert run.why == "steps_reached >= 95% failed: 85.5%"  # 6,500 of the 7,600 ops/s that the 95% step offers
     assert [verdict.passed for verdict in run.verdicts] == [False, True, True]
 
 
@@ -234,17 +239,21 @@ def get_arguments(data: dict[str, Any], n: int = 2) -> dict[str, Any]:
         pytest.param(
             lambda data: get_arguments(data).update(percent_of_peak=True), "True is not a percentage", id="true"
         ),
-        pytest.param(lambda data: data["method"].pop(0), "requires a measured peak", id="no peak"),
+        pytest.param(lambda data: data["method"].pop(0), "requires a measured peak", id="peak step removed"),
         pytest.param(
-            lambda data: get_arguments(data, 0).update(params={"rate": 500}), "requires a measured peak", id="a rate"
+            lambda data: get_arguments(data, 0).update(params={"rate": 500}),
+            "requires a measured peak",
+            id="first load is throttled",
         ),
         pytest.param(
             lambda data: data["method"].pop(1),
             "'find-the-peak' is still active: add a revert_all step in between",
-            id="peak load still active",
+            id="revert after the peak removed",
         ),
         pytest.param(
-            lambda data: get_arguments(data).update(params={"rate": 5}), "the rate is derived from the peak", id="both"
+            lambda data: get_arguments(data).update(params={"rate": 5}),
+            "the rate is derived from the peak",
+            id="both rate and percentage",
         ),
         pytest.param(
             lambda data: get_arguments(data).update(kind="hot-keys"), "applies only to overload", id="other kind"
@@ -279,7 +288,7 @@ def test_only_the_first_ramp_step_measures_the_peak() -> None:
 
 
 def test_chaos_run_says_that_it_measures_no_peak() -> None:
-    """The activity fails before anything is injected."""
+    """Chaos Toolkit's `chaos run` calls this action directly and measures no peak, so the error names our runner."""
     from chaoslib.exceptions import ActivityFailed
 
     from console.experiments.chaostoolkit.actions import inject

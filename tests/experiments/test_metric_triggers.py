@@ -1,4 +1,7 @@
-"""Every abort and criterion metric is triggered by a simulated fault, and not by a healthy cluster."""
+"""Every abort and criterion metric is triggered by a simulated fault, and not by a healthy cluster.
+
+A session's `actor.live` holds its active faults. A `PlantedBug` is a deliberate defect in the simulated cluster.
+"""
 
 from __future__ import annotations
 
@@ -93,6 +96,7 @@ SCENARIOS = {
     "store-kill": Scenario("kill", "tikv1"),
     "store-pause": Scenario("pause", "tikv1"),
     "store-partition": Scenario("partition", "tikv1"),
+    # PD marks tikv1 as Down after 40s, and moves its replicas to the remaining stores.
     "store-repair": Scenario("stop", "tikv1", duration_s=120, params={"down_time": 40}, cluster=ClusterSpec(stores=4)),
     "store-crash": Scenario(side_effect=crash_store),
     "spare-store": Scenario("kill", "tikv1", cluster=ClusterSpec(stores=4)),
@@ -106,13 +110,13 @@ SCENARIOS = {
     "damaged-app": Scenario(app=APP, side_effect=damage_app_data),
     "slow-ramp": Scenario("overload", "load", duration_s=15, side_effect=delay_stores),
     "failing-ramp": Scenario("overload", "load", duration_s=58, side_effect=lose_quorum_after_peak),
-    **{
-        bug: Scenario("kill", "tikv1", cluster=ClusterSpec(bug=bug))
-        for bug in (PlantedBug.DOUBLE_SWAP, PlantedBug.LOST_ROW, PlantedBug.STALE_FOLLOWER)
-    },
+    "double-swap": Scenario("kill", "tikv1", cluster=ClusterSpec(bug=PlantedBug.DOUBLE_SWAP)),  # CAS applied twice
+    "lost-row": Scenario("kill", "tikv1", cluster=ClusterSpec(bug=PlantedBug.LOST_ROW)),  # A follower loses a key.
+    "stale-follower": Scenario("kill", "tikv1", cluster=ClusterSpec(bug=PlantedBug.STALE_FOLLOWER)),
     "leaders-stay-away": Scenario("kill", "tikv1", cluster=ClusterSpec(bug=PlantedBug.LEADERS_STAY_AWAY, regions=36)),
 }
 
+# Each abort condition, with a scenario that trips it.
 ABORT_CASES = [
     ("leaderless > 0", "store-kill"),
     ("leaderless > 0", "store-pause"),
@@ -126,10 +130,10 @@ ABORT_CASES = [
     ("stores < 3", "store-kill"),
     ("members < 3", "pd-kill"),
     ("affected > 0", "store-kill"),
-    ("rebalance > 40%", "store-repair"),
-    ("moving > 1s", "store-kill"),
+    ("rebalance > 40%", "store-repair"),  # spread of replica counts across stores
+    ("moving > 1s", "store-kill"),  # time that PD spends rebalancing
     ("cpu > 30%", "cpu-limit"),
-    ("stale > 15s", "monitoring-loss"),
+    ("stale > 15s", "monitoring-loss"),  # age of the monitoring data
 ]
 
 
@@ -142,18 +146,18 @@ class CriterionCase(NamedTuple):
 CRITERION_CASES = [
     CriterionCase("detection < 1s", "latency", passes_in="store-kill"),
     CriterionCase("recovery < 5s", "store-kill"),
-    CriterionCase("app_lag <= 10s", "stuck-app", passes_in="healthy-app"),
+    CriterionCase("app_lag <= 10s", "stuck-app", passes_in="healthy-app"),  # app downtime on an available cluster
     CriterionCase("verify_failures = 0", "damaged-app", passes_in="healthy-app"),
     CriterionCase("throughput >= 50%", "latency"),
     CriterionCase("throughput_min >= 50%", "store-kill"),
     CriterionCase("throughput_after >= 50%", "quorum-loss"),
     CriterionCase("errors < 5%", "quorum-loss"),
     CriterionCase("latency < 200ms", "store-kill"),
-    CriterionCase("latency_late < 10ms", "latency"),
+    CriterionCase("latency_late < 10ms", "latency"),  # `_late` metrics cover the second half of the fault.
     CriterionCase("steps_latency < 20ms", "slow-ramp", passes_in="healthy-ramp"),
     CriterionCase("steps_errors = 0%", "failing-ramp", passes_in="healthy-ramp"),
     CriterionCase("steps_reached >= 60%", "failing-ramp", passes_in="healthy-ramp"),
-    CriterionCase("coverage >= 100%", "store-kill"),
+    CriterionCase("coverage >= 100%", "store-kill"),  # regions that have a leader
     CriterionCase("coverage >= 90%", "store-partition"),
     CriterionCase("coverage_late >= 90%", "quorum-loss"),
     CriterionCase("coverage_late >= 100%", "quorum-loss", passes_in="store-kill"),
@@ -162,17 +166,17 @@ CRITERION_CASES = [
     CriterionCase("cpu < 30%", "cpu-limit"),
     CriterionCase("stores >= 3", "store-kill"),
     CriterionCase("spare_stores >= 1", "store-kill", passes_in="spare-store"),
-    CriterionCase("short_regions = 0", "store-crash"),
-    CriterionCase("lost_replicas = 0", "store-kill", passes_in="store-repair"),
+    CriterionCase("short_regions = 0", "store-crash"),  # under-replicated at the end; nothing restarts tikv2
+    CriterionCase("lost_replicas = 0", "store-kill", passes_in="store-repair"),  # still on a down store
     CriterionCase("logged_secrets = 0", "logged-password"),
     CriterionCase("members >= 3", "pd-kill"),
     CriterionCase("level = GREEN", "store-kill"),
     CriterionCase("incidents = 0", "store-kill"),
-    CriterionCase("affected = 0", "store-crash"),
+    CriterionCase("affected = 0", "store-crash"),  # tikv2 is not the fault's target.
     CriterionCase("violations = 0", "double-swap"),
     CriterionCase("write_gap < 5s", "store-kill"),
     CriterionCase("unequal_replicas = 0", "lost-row"),
-    CriterionCase("unsettled = 0", "leaders-stay-away"),
+    CriterionCase("unsettled = 0", "leaders-stay-away"),  # convergence problems at the end
     CriterionCase("falling_timestamps = 0", "pd-kill"),
     CriterionCase("stale_follower_reads = 0", "stale-follower"),
 ]

@@ -19,7 +19,9 @@ from .fake_world import FakeWorld, run_experiment
         ([90, 80, 100], 0, ""),  # one value per second; the baseline is 100
         ([0, 0, 0, 100, 100], 3, "Clients stalled for 3s"),
         ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Clients stalled for 3s (5s total)"),
+        # Stalls less than 3s apart are one outage. One of its six seconds was served.
         ([0, 0, 100, 0, 0, 0, 100], 6, "Clients stalled for 6s (averaging 17% of baseline)"),
+        # A drop below half of the baseline is an outage if it lasts up to 5s, and otherwise a slowdown.
         ([45, 35, 40, 100, 100, 100, 100], 3, "Clients dropped to 40 ops/s (baseline 100) for 3s"),
         ([*[40] * 20, 100, 100, 100, 100], 0, "Clients dropped to 40 ops/s (baseline 100) for 20s"),
     ],
@@ -34,6 +36,7 @@ def test_an_outage_that_was_not_measured_is_not_zero() -> None:
 
 
 async def test_report_shows_the_outage_beside_the_verdict() -> None:
+    """The mock client loses all throughput during a 40s kill, which covers 39 of its per-second samples."""
     run = await run_experiment(FakeWorld(loss=1.0))
     assert run.outage.startswith("Clients stalled for 39s")
     assert build_report(run).splitlines()[4] == f"**{run.outage}.**"

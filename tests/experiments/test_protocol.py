@@ -2,6 +2,12 @@
 
 `FakeWorld` is a mock cluster with a virtual clock. By default, `run_experiment` kills tikv1 on it for 40s, which costs
 the fraction `loss` of its 1,000 ops/s. "put back" is the recorded name of a revert.
+
+Other `FakeWorld` fields: `sick_after` keeps tikv1 down after the revert, `halt_at` is when the kill switch is pressed,
+`outcome` is the revert's result, `canary` is the data integrity result, and `blame` lists the incident's components.
+
+The default criteria include "throughput >= 50%" and "recovery < 120s". A run is REJECTED if the cluster fails a
+criterion or abort condition, and FAILED if the run itself went wrong and is inconclusive.
 """
 
 from __future__ import annotations
@@ -58,6 +64,7 @@ async def test_confirmed_run_has_all_phases_and_consistent_metrics() -> None:
         assert verdict.meaning
         assert f"{verdict.meaning} | " in report
         assert f"| {verdict.actual.replace(' ', '')} | PASS |" in report
+    # In FakeWorld, only the probe detects the fault, and the diagnosis has a fixed confidence.
     assert "| probe (direct requests to every port) | 0.30s |" in report
     assert "| PD (control plane) | not detected |" in report
     assert "diagnosed kill of tikv1 (0.97); injected kill of tikv1" in report
@@ -80,7 +87,7 @@ async def test_cluster_that_stays_unhealthy_is_rejected_with_its_diagnosis() -> 
 
 
 async def test_recovery_is_not_evaluated_after_destructive_fault() -> None:
-    """The rebuilt lab has no workload and shares no state with the cluster that had the fault."""
+    """lying-disk destroys data, so the lab is rebuilt. The new lab says nothing about the old one's recovery."""
     baseline = build_experiment(success_criteria=["throughput >= 50%"], canary=False)
     destructive = replace(baseline, method=(replace(baseline.method[0], kind="lying-disk"),))
     run = await run_experiment(FakeWorld(sick_after=True), destructive)
@@ -141,7 +148,7 @@ async def test_revert_reason_says_why_the_faults_ended(world: FakeWorld, changes
 
 
 async def test_unsteady_cluster_gets_no_injection() -> None:
-    """Without a steady baseline no experiment begins."""
+    """The mock client's latency is always 1.5ms, so the baseline exceeds a 1ms limit."""
     world = FakeWorld()
     run = await run_experiment(world, build_experiment(steady_state={"latency_ms": 1}))
 
@@ -154,6 +161,8 @@ async def test_unsteady_cluster_gets_no_injection() -> None:
 
 @pytest.mark.parametrize(("is_confirmed", "status"), [(False, Status.CONFIRMED), (True, Status.FAILED)])
 async def test_baseline_waits_only_for_unconfirmed_incident(is_confirmed: bool, status: Status) -> None:
+    """The baseline waits for an unconfirmed incident to end. A confirmed one means that the cluster is not steady."""
+
     class EarlyIncidentWorld(FakeWorld):
         def list_incidents(self) -> Sequence[Incident]:
             silence = Finding(Vantage.PROBE, Symptom.SILENT, "tikv0", onset=0.0, seen=0.0, text="silent")
@@ -176,10 +185,14 @@ async def test_run_without_load_generator_skips_canary_check() -> None:
     assert gate.message == "not checked: no load generator is running"
 
 
-@pytest.mark.parametrize(("has_client", "needs_canary"), [(True, False), (False, True)], ids=["unwritable", "required"])
-async def test_run_without_canary_records_is_refused(has_client: bool, needs_canary: bool) -> None:
+@pytest.mark.parametrize(
+    ("has_client", "changes"),
+    [(True, {}), (False, {"canary": True})],
+    ids=["client fails to write them", "no client, but the file requires them"],
+)
+async def test_run_without_canary_records_is_refused(has_client: bool, changes: dict[str, Any]) -> None:
     world = FakeWorld(canary_missing="no load generator is running", has_client=has_client)
-    run = await run_experiment(world, build_experiment(**({"canary": True} if needs_canary else {})))
+    run = await run_experiment(world, build_experiment(**changes))
 
     assert run.exit_code == ExitCode.REFUSED
     assert run.refused == "NO_CANARY"
@@ -228,7 +241,7 @@ async def test_failing_activity_ends_the_run_and_reverts_all() -> None:
     world = FakeWorld()
     run = await run_experiment(world, experiment)
     assert (run.status, run.exit_code) == (Status.FAILED, ExitCode.NOT_RUN)
-    assert "theirs does not work" in run.why
+    assert "theirs does not work" in run.why  # FakeWorld raises this for every custom activity.
     assert world.calls[-2:] == ["put back", "hypothesis"]
 
 
@@ -270,6 +283,8 @@ async def test_untrusted_text_stays_text_in_the_report() -> None:
 
 
 async def test_impact_survives_the_end_of_the_check() -> None:
+    """Stopping the consistency check clears the workload's samples here, but the outage must still be reported."""
+
     class CheckedWorld(FakeWorld):
         has_stopped_check = False
 
@@ -318,15 +333,16 @@ async def test_small_throughput_loss_is_not_reported() -> None:
     ("duration", "store", "advice"),
     [
         (14, RaftSettings(), "raft-base-tick-interval=200ms and raftstore.raft-store-max-leader-lease=1800ms"),
-        (24, RaftSettings(), "raft-base-tick-interval=200ms"),  # a 23s gap, the longest that the diagnosis accepts
+        (24, RaftSettings(), "raft-base-tick-interval=200ms"),  # a 23s stall: the 20s timeout plus the 3s margin
         (25, RaftSettings(), "outlasted the election timeout (10–20s)"),
         (3, RaftSettings(), "shorter than the election timeout"),
         (14, RaftSettings(tick_s=0.2, lease_s=1.8), "outlasted the election timeout (2–4s)"),
         (3, RaftSettings(tick_s=0.2, lease_s=1.8), "already short"),
-        (14, None, "`chaos-console experiment tune` tests shorter ones"),
+        (14, None, "`chaos-console experiment tune` tests shorter ones"),  # The store's settings are unknown.
     ],
 )
 async def test_settings_are_recommended_only_for_a_stall_that_they_account_for(duration, store, advice) -> None:
+    """Clients stall for `duration` - 1s. The election timeout is 10 to 20 ticks, and the default tick is 1s."""
     run = await run_experiment(FakeWorld(loss=1.0), build_experiment(duration=duration))
     (text,) = advise_on_outage(ImpactSummary(periods=run.periods), ElectionSettings({"tikv0": store} if store else {}))
     assert advice in text
@@ -334,7 +350,7 @@ async def test_settings_are_recommended_only_for_a_stall_that_they_account_for(d
 
 
 async def test_missing_metric_fails_run_without_rejecting_it() -> None:
-    """An abort caused by a missing metric fails the run but does not reject the hypothesis."""
+    """Monitoring data goes stale during the fault. This aborts the run, but says nothing about the hypothesis."""
 
     class StaleMonitoringWorld(FakeWorld):
         def cluster(self) -> Cluster:
@@ -350,6 +366,7 @@ async def test_missing_metric_fails_run_without_rejecting_it() -> None:
 
 
 async def test_refused_run_reports_blast_radius_as_not_measured() -> None:
+    """The run is refused because the mock client's 1.5ms latency exceeds the steady-state limit."""
     run = await run_experiment(FakeWorld(), build_experiment(steady_state={"latency_ms": 1}))
     (gate,) = [gate for gate in run.gates if gate.name == "Blast Radius Measured"]
     assert gate.passed is None
@@ -430,12 +447,15 @@ async def test_dry_run_injects_nothing_and_evaluates_no_criteria() -> None:
 
 
 async def test_count_of_logged_secrets_is_not_redacted() -> None:
+    """The sentence mentions secrets, so redaction could mistake the count for one."""
     run = await run_experiment(FakeWorld())
     text = build_report(replace(run, effects=run.effects._replace(secret_lines=2)))
     assert "Possible secrets found in 2 lines" in redact_secrets(text)
 
 
 async def test_a_slow_revert_does_not_count_as_service_during_the_fault() -> None:
+    """Throughput is 0 until the early abort, then normal during the 30s that the revert takes to return."""
+
     class SlowRevertWorld(FakeWorld):
         async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
             reverts = await super().revert(reason)
@@ -478,7 +498,7 @@ async def test_an_abort_reverts_while_a_control_hangs() -> None:
 
     class HangingWorld(FakeWorld):
         async def apply_controls(self, *_: object, **__: object) -> None:
-            if self.hurt:
+            if self.hurt:  # while the fault is active
                 await is_reverted.wait()
 
         async def sleep(self, seconds: float) -> None:

@@ -1,4 +1,8 @@
-"""Test that a run waits for steady throughput, and gives no verdict if monitoring was insufficient."""
+"""Test that a run waits for steady throughput, and gives no verdict if monitoring was insufficient.
+
+`run_experiment` measures a 12s baseline on a mock cluster, then kills a store for 40s. The fault costs the fraction
+`loss` of the throughput, and the hypothesis allows 50%. FAILED means inconclusive.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +32,13 @@ class CatchingUpWorld(FakeWorld):
         return replace(cluster, workload=replace(cluster.workload, properties={"target": self.target}))
 
 
-@pytest.mark.parametrize(("catch_up_s", "target"), [(7, ""), (90, "3000")])
+@pytest.mark.parametrize(
+    ("catch_up_s", "target"),
+    [(7, ""), (90, "3000")],
+    ids=["rate drops during the baseline", "rate is steady but above the limit"],
+)
 async def test_catch_up_does_not_count_as_baseline(catch_up_s: float, target: str) -> None:
+    """After a stall, go-ycsb runs unthrottled until it has caught up."""
     run = await run_experiment(CatchingUpWorld(catch_up_s=catch_up_s, target=target))
     assert run.status is Status.CONFIRMED
     assert measure_run_baseline(run.samples) == 3_000
@@ -71,7 +80,7 @@ async def test_poor_monitoring_neither_confirms_nor_rejects(loss: float) -> None
 
 
 async def test_brief_console_starvation_does_not_fail_the_run() -> None:
-    run = await run_experiment(LaggingConsoleWorld(seconds=3))
+    run = await run_experiment(LaggingConsoleWorld(seconds=3))  # Less than 5s of degraded monitoring is tolerated.
     assert run.status is Status.CONFIRMED
 
 

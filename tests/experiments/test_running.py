@@ -44,7 +44,7 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
     session = await open_session(options)
     try:
         await session.start()
-        if experiment.widens:  # the smaller experiment comes first
+        if experiment.widens:  # Multiple targets require a confirmed run with one.
             smaller = await run_experiment(
                 RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda *_: None
             )
@@ -52,13 +52,13 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
         run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
 
         # Some experiments are not expected to be confirmed on this cluster.
-        if name == "domain-replica-repair":  # tests/faults/test_down_time.py has a fourth store
+        if name == "domain-replica-repair":  # It needs a fourth store; see tests/faults/test_down_time.py.
             assert "requires a spare store" in run.why
             return
         if name in ("infra-api-latency", "infra-packet-loss"):  # The simulated client has only eight threads.
             assert [each.criterion for each in run.verdicts if not each.passed] == ["throughput >= 50%"]
             return
-        if experiment.stale_reads:
+        if experiment.stale_reads:  # It enables stale reads to prove that the check detects them.
             assert run.why.startswith("consistency violation")
             return
 
@@ -75,7 +75,7 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
 
 
 async def test_two_targets_need_a_confirmed_run_with_one(tmp_path: Path) -> None:
-    """A wider experiment needs a confirmed smaller one: without it nothing is injected."""
+    """domain-n-2 has two targets. The safety limit allows that, but no single-target run has been confirmed yet."""
     experiment = load_experiment("domain-n-2")
     session = await open_session(
         Options(sim=True, seed=3, speed=2, home=tmp_path, settings=Settings(safety=SafetySettings(limit=2)))
@@ -113,7 +113,7 @@ async def test_a_disarmed_session_measures_no_baseline(tmp_path: Path) -> None:
     try:
         await session.start()
         install_experiments(session, tmp_path)
-        await session.operations.revert_all("enough")
+        await session.operations.revert_all("enough")  # This is the kill switch, which also disarms the session.
         with pytest.raises(RefusedError, match="disarmed; press A"):
             session.operations.run_experiment("domain-n-1")
         run = await run_experiment(RunHarness(session, tmp_path), load_experiment("domain-n-1"), lambda *_: None)

@@ -11,6 +11,7 @@ from console.experiments.shrinking import shrink
 
 @pytest.mark.parametrize("seed", range(40))
 async def test_shrinking_keeps_only_the_necessary_faults(seed: int) -> None:
+    """Faults are numbers here. A schedule fails if it contains all of `needed`, a random subset."""
     random = Random(seed)
     faults = list(range(random.randint(1, 7)))
     needed = set(random.sample(faults, random.randint(1, min(3, len(faults)))))
@@ -21,8 +22,8 @@ async def test_shrinking_keeps_only_the_necessary_faults(seed: int) -> None:
         return needed <= set(part)
 
     assert await shrink(faults, still_fails) == sorted(needed)
-    assert all(tried)  # No attempt is empty or repeated.
-    assert len(tried) == len(set(map(tuple, tried)))
+    assert [] not in tried
+    assert len(tried) == len(set(map(tuple, tried))), "a schedule was tried twice"
 
 
 async def test_a_failure_that_does_not_repeat_keeps_its_whole_schedule() -> None:

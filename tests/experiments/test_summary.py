@@ -46,11 +46,13 @@ def test_incomplete_revert_is_the_first_next_step() -> None:
 
 
 def test_health_levels_are_words() -> None:
+    """Experiment files name levels by color. The summary says "healthy" for GREEN and "degraded" for YELLOW."""
     verdict = CriterionVerdict("level >= YELLOW", "GREEN", passed=False, meaning="worst level")
     assert describe_criterion(verdict) == ("level >= degraded", "healthy (worst level)", False)
 
 
 def test_settings_are_not_shown_without_their_rollout_steps() -> None:
+    """Advice over 240 characters is reduced to its goal, because a setting is unsafe without the steps after it."""
     advice = "shorten elections: set a=1. " + "Restart first. " * 30
     run = replace(build_run(Status.CONFIRMED, Outcome.COMPLETE), advice=(advice,))
     assert summarize_result(run, ()).next_steps == ("shorten elections; see the report for details",)

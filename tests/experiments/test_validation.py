@@ -1,4 +1,8 @@
-"""Test that experiment validation reports missing or invalid values with file, line and field."""
+"""Test that experiment validation reports missing or invalid values with file, line and field.
+
+Most tests modify domain-n-1, a valid Chaos Toolkit file that kills one store for 40s. The "console's block" is its
+first `extensions` entry. A malformed value is a USAGE error, and a safety policy violation is REFUSED.
+"""
 
 from __future__ import annotations
 
@@ -80,6 +84,7 @@ def test_library_covers_every_type_and_scope() -> None:
 
 
 def test_operator_can_approve_an_experiment() -> None:
+    """An experiment of type Data is valid only if someone has approved it."""
     document = to_document(build_data(experiment_type="Data"))
     experiment = check_experiment(add_approval(document, "ann"))
     assert isinstance(experiment, Experiment)
@@ -117,6 +122,7 @@ def test_each_required_field_has_its_own_message(field: str) -> None:
         ({"weather": "fine"}, ExitCode.USAGE, "INVALID", "unknown field; valid fields: abort_if"),
         ({"steady_state": {"latency": 5}}, ExitCode.USAGE, "INVALID", "did you mean latency_ms?"),
         ({"blast_radius": {"max_targets": 1, "max_target": 2}}, ExitCode.USAGE, "INVALID", "expected only"),
+        # A hypothesis must say what the system "should" do.
         ({"hypothesis": "Killing a store is fine"}, ExitCode.USAGE, "INVALID", "should"),
         ({"environment": "production"}, ExitCode.REFUSED, "ENV_PRODUCTION", "never allowed in production"),
         ({"environment": "moon"}, ExitCode.USAGE, "INVALID", "test, staging, production"),
@@ -125,7 +131,7 @@ def test_each_required_field_has_its_own_message(field: str) -> None:
         ({"blast_radius": {"max_targets": 0}}, ExitCode.USAGE, "INVALID", "max_targets"),
         ({"success_criteria": ["mood > 3"]}, ExitCode.USAGE, "INVALID", "unknown metric 'mood'"),
         ({"success_criteria": ["detection < 5 %"]}, ExitCode.USAGE, "INVALID", "measured in s"),
-        ({"abort_if": ["errors"]}, ExitCode.USAGE, "INVALID", "entry 1"),
+        ({"abort_if": ["errors"]}, ExitCode.USAGE, "INVALID", "entry 1"),  # no comparison
         (
             {"abort_if": ["errors > 1%", {"if": "errors"}]},
             ExitCode.USAGE,
@@ -163,7 +169,7 @@ def test_numbers_may_have_a_unit() -> None:
     assert experiment.limits.latency_ms == 100
     assert experiment.limits.errors_percent == 5
     assert experiment.method[0].duration_s == 60
-    assert experiment.method[0].params == {"delay": 200}
+    assert experiment.method[0].params == {"delay": 200}  # in ms
 
 
 def test_mistake_names_the_line_of_its_field() -> None:
@@ -184,7 +190,7 @@ def test_json_is_accepted_like_yaml() -> None:
     [
         ("kind", "meltdown", "unknown fault type"),
         ("duration", 601, "from 1 to 600"),
-        ("params", {"x": 1}, "accepts"),
+        ("params", {"x": 1}, "accepts"),  # kill has no such parameter.
         ("params", "delay=200", "must be a mapping"),
     ],
 )
@@ -260,7 +266,7 @@ def test_foreign_file_is_imported() -> None:
 
 
 def build_file(**changes: Any) -> dict[str, Any]:
-    """Return the N-1 experiment with other fields of the file."""
+    """Return the N-1 experiment with top-level fields changed."""
     return {**build_data(), **changes}
 
 
@@ -284,7 +290,7 @@ def test_unknown_strategy_is_named(changes: dict[str, Any], field: str, message:
     assert message in problem.message
 
 
-# "continously" is an accepted misspelling.
+# "continously" is a misspelling that Chaos Toolkit accepts.
 RUNTIME = {"hypothesis": {"strategy": "continously", "frequency": 2, "fail_fast": True}, "rollbacks": None}
 
 
@@ -340,6 +346,7 @@ def test_undefined_variable_is_reported_where_it_is_used(data_with_variables: di
 
 @pytest.mark.parametrize("changes", [{"runtime": None}, {"extensions": None}, {"rollbacks": None}, {"runtime": {}}])
 def test_import_treats_null_as_absent(changes: dict[str, Any]) -> None:
+    """The import fills in the console's block and the rollback strategy "always" if they are absent."""
     data = yaml.safe_load(convert_experiment(to_document(build_file(**changes))))
     assert data["runtime"]["rollbacks"]["strategy"] == "always"
     assert data["extensions"][0]["name"] == "chaos-console"
@@ -354,4 +361,4 @@ def test_file_that_cannot_take_the_extension_is_a_one_line_error(name: str, valu
 def test_a_rollback_that_is_a_reference_keeps_its_name() -> None:
     foreign_data = {**build_file(), "rollbacks": [{"ref": "note"}, {"name": "back"}, 5], "extensions": []}
     data = yaml.safe_load(convert_experiment(to_document(foreign_data)))
-    assert data["extensions"][0]["rollback_plan"] == ["note", "back"]
+    assert data["extensions"][0]["rollback_plan"] == ["note", "back"]  # 5 is not an activity, so it is skipped.

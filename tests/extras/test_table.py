@@ -1,4 +1,7 @@
-"""Test the lookup table that the core uses to load extras."""
+"""Test the lookup table that the core uses to load extras.
+
+Extras are optional features, such as the advisor. The core imports their entry points lazily, by name.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +23,7 @@ def test_every_part_can_be_loaded(name: str) -> None:
 
 
 def test_table_matches_extras_used_in_source() -> None:
+    """Each entry is used by a literal `load_extra` call, or is a command or screen whose name is built at run time."""
     source = "".join(path.read_text(encoding="utf-8") for path in Path(console.__file__).parent.rglob("*.py"))
     commands = {f"{name} command" for name, (place, _) in COMMANDS.items() if place == IN_EXTRA}
     screens = {name for name in EXTRA_PARTS if name.endswith(" screen")}  # tests/ui/test_keys.py opens each

@@ -1,4 +1,4 @@
-"""Test the plan of experiments for a change."""
+"""Test which library experiments a review recommends for a diff, based on keywords in the changed lines."""
 
 import re
 
@@ -13,10 +13,11 @@ from console.extras.advisor.checks.diff_file import PLAN_RULES, format_plan
     [
         ("compose.yaml", "   image: tikv\n-  mem_limit: 4g\n+  mem_limit: 1g", ["infra-memory-pressure"]),
         ("compose.yaml", "   volumes:\n-    - one:/srv", ["data-no-loss-on-crash"]),
-        ("compose.yaml", "-  tikv2:", ["domain-n-1"]),
+        ("compose.yaml", "-  tikv2:", ["domain-n-1"]),  # kills one store
         ("compose.yaml", "+  # more memory", []),
         ("README.md", "+more memory", []),
     ],
+    ids=["memory limit", "volume removed", "store removed", "comments are ignored", "prose files are ignored"],
 )
 def test_the_changed_lines_choose_the_experiments(file, lines, experiments):
     plan = format_plan(f"--- a/{file}\n+++ b/{file}\n@@ -1 +1 @@\n{lines}\n")

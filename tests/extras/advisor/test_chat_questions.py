@@ -16,6 +16,7 @@ async def ask_command(line):
 
 
 async def ask_for_document(folder):
+    """Run `/docs`, which writes system.md: a description of the sample cluster and the library experiments."""
     sources = replace(build_fact_sources(build_diagnosed_view()), document_folder=folder)
     return (await wait_for_answer(Advisor(sources, Settings(), Conversations(None, "")).ask("/docs"))).text
 
@@ -27,7 +28,7 @@ async def test_the_document_is_saved_and_named(tmp_path):
 
 
 async def test_components_are_listed_if_document_cannot_be_saved(tmp_path):
-    (tmp_path / "system.md").symlink_to(tmp_path / "other")
+    (tmp_path / "system.md").symlink_to(tmp_path / "other")  # The advisor refuses to write through a symlink.
     answer = await ask_for_document(tmp_path)
     assert "Failed to write" in answer
     assert "PD members" in answer
@@ -42,6 +43,7 @@ async def test_document_is_not_saved_without_a_directory():
 
 @pytest.mark.thorough
 async def test_a_command_chooses_its_mode():
+    # `/resolve_NAME` explains how one of the console's design trade-offs was decided.
     assert "Decided:" in (await ask_command("/resolve_speed")).text
     assert (await ask_command("/optimize")).mode == "optimise"
     assert "docs/reference/faults.md: pause" in (await ask_command("/docs pause")).sources

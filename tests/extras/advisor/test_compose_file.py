@@ -8,6 +8,7 @@ from console.model.diagnosis import DiagnosisStatus
 
 from .grounds import ask_advisor
 
+# Four harmless lines; each test appends a field as line 5. "secret" in the name must not trigger redaction.
 SERVICE = "services:\n  secret-store:\n    image: shop/db:1\n    mem_limit: 1g\n    "
 
 
@@ -22,6 +23,7 @@ async def review(text: str) -> str:
 @pytest.mark.parametrize(
     ("field", "severity", "expected"),
     [
+        # An exposed PD or TiKV TCP port is critical, and other ports here are warnings. Variables use their defaults.
         ("ports: [2379]", "critical", "port 2379 (PD) is open to all"),
         ("ports: [2222:22]", "warning", "port 22 is"),
         ("ports: ['[::]:1:2379']", "critical", "all interfaces"),
@@ -32,6 +34,7 @@ async def review(text: str) -> str:
         ("ports: ['${A:-${B:-0.0.0.0}}:${P}:${Q-2379}']", "critical", "2379"),
         ("ports: !override ['2379:2379']", "critical", "2379"),
         ("network_mode: host\n    command: --client-urls=http://0.0.0.0:2379", "critical", "2379"),
+        # Access to the host.
         ("privileged: 'true'", "critical", "root privileges"),
         ("<<: {privileged: '${ROOT:-true}'}", "critical", "root privileges"),
         ("volumes: ['${SOCKET:-/var/run/docker.sock}:/s']", "critical", "socket"),
@@ -39,6 +42,7 @@ async def review(text: str) -> str:
         ("volumes: ['/:/host:ro']", "critical", "host path / is mounted"),
         ("volumes: ['${HOME}/.ssh:/k']", "warning", ".ssh is mounted"),
         ("cap_add: [cap_sys_admin]", "warning", "SYS_ADMIN"),
+        # Credentials.
         ("environment: ['DB_PASSWORD=${P:-hunter2}']", "critical", "DB_PASSWORD is stored in plaintext"),
         ("environment: {DB_PASSWORD: 123456}", "critical", "DB_PASSWORD"),
         ("environment: {DB_URL: 'mysql://ann:hunter2@db/x'}", "critical", "DB_URL"),
@@ -47,15 +51,16 @@ async def review(text: str) -> str:
         ("healthcheck: {test: [CMD, mysqladmin, ping, -phunter2]}", "critical", "healthcheck.test"),
         ("build: {args: [NPM_TOKEN=hunter2]}", "critical", "build.args"),
         ("user: ann\nconfigs: {a: {content: 'password = hunter2'}}", "critical", "configs.a.content"),
+        # A value that is malformed or defined outside the file cannot be checked.
         ("ports: ['${BIND}:1:2379']", "not read", "variable without a default"),
         ("ports: 2379", "not read", "not a list"),
         ("privileged: ${ROOT}", "not read", "privileged"),
         ("env_file: .env", "not read", ".env"),
         ("extends: {file: base.yml, service: a}", "not read", "base.yml"),
-        ("extends: secret-store", "not read", "extends"),
+        ("extends: secret-store", "not read", "extends"),  # extends itself
         ("port: ['1:2']", "not read", "unknown service field"),
         ("user: ann\ninclude: [more.yml]", "not read", "more.yml"),
-        ("user: ann\n---\nservices: {b: {privileged: true}}", "critical", "services.b"),
+        ("user: ann\n---\nservices: {b: {privileged: true}}", "critical", "services.b"),  # second YAML document
     ],
 )
 async def test_risky_setting_is_reported_in_every_syntax(field: str, severity: str, expected: str) -> None:
@@ -78,6 +83,18 @@ async def test_risky_setting_is_reported_in_every_syntax(field: str, severity: s
         "secrets: [db_password]\nsecrets: {db_password: {file: ./password.txt}}",
         "volumes: ['/etc/localtime:/etc/localtime:ro', /var/run, 'data:/data']\n  b: {extends: secret-store}",
     ],
+    ids=[
+        "loopback ports",
+        "reset discards the ports",
+        "not privileged",
+        "secret-like names without secrets",
+        "passwords from the environment",
+        "key path and URLs without a password",
+        "secrets resolved at run time",
+        "escaped variable",
+        "Compose secret",
+        "harmless mounts and local extends",
+    ],
 )
 async def test_harmless_setting_is_not_reported(field: str) -> None:
     assert "No issues found" in await review(SERVICE + field)
@@ -86,6 +103,7 @@ async def test_harmless_setting_is_not_reported(field: str) -> None:
 @pytest.mark.parametrize(
     ("field", "expected"),
     [("ports: [1", "line 6"), ("ports: !merge []", "line 5"), ("ports: [1]\n    ports: []", "duplicate key 'ports'")],
+    ids=["list still open at end of file", "unknown tag", "duplicate key"],
 )
 async def test_a_broken_file_is_refused_with_its_line(field: str, expected: str) -> None:
     answer = await ask_advisor(None, "", "security", file=f"{SERVICE}{field}\n")
@@ -102,6 +120,7 @@ async def test_a_broken_file_is_refused_with_its_line(field: str, expected: str)
         ("diff --git a/x b/x\nBinary files a/x and b/x differ\n", "the file is binary"),
         ("--- a/compose.yml\n+++ b/compose.yml\n@@ -1 +1,2 @@\n     ports:\n+      - '2379:2379'\n", "port 2379"),
     ],
+    ids=["Kubernetes manifest", "Dockerfile", "Compose v1", "binary diff", "Compose diff"],
 )
 async def test_other_content_is_never_called_safe(text: str, expected: str) -> None:
     assert expected in await review(text)

@@ -14,6 +14,7 @@ from console.extras.advisor.checks.diff_file import find_weaknesses
         ('db.execute("SELECT * FROM users WHERE name = %s", (name,))', False),
         ('label = f"Select a store: {names}"', False),
     ],
+    ids=["f-string", "concatenation", "Sprintf", "bound parameter", "not SQL"],
 )
 def test_sql_built_from_values_is_a_weakness(line, is_found):
     diff = f"--- a/app.py\n+++ b/app.py\n@@ -0,0 +1 @@\n+{line}\n"

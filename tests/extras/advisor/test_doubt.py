@@ -1,4 +1,8 @@
-"""Test whether a question is answered from cluster state, the manual, or both."""
+"""Test whether a question is answered from cluster state, the manual, or both.
+
+The advisor matches a question against example questions about cluster state. Without a clear match, it answers from
+both sources, the more likely one first. The sample cluster is healthy unless a test says otherwise.
+"""
 
 import pytest
 
@@ -20,7 +24,8 @@ async def list_origins(question: str) -> list[str]:
 
 @pytest.mark.parametrize("line", ["is the cluster healthy?", "who leads pd?", "/status", "/diagnose"])
 async def test_state_question_is_answered_from_state_only(line: str) -> None:
-    assert await list_origins(translate_question("", line)[1]) == ["state"]
+    _, question = translate_question(mode="", question=line)  # expands slash commands
+    assert await list_origins(question) == ["state"]
 
 
 @pytest.mark.parametrize(
@@ -35,15 +40,18 @@ async def test_usage_question_is_answered_from_manual_without_cluster(question: 
     ("question", "origins"), [("stop the fault", ["manual", "state"]), ("is any data lost", ["state", "manual"])]
 )
 async def test_ambiguous_question_gets_more_likely_source_first(question: str, origins: list[str]) -> None:
+    """No fault is active, so "stop the fault" is probably a how-to question. Data loss is about this cluster."""
     assert await list_origins(question) == origins
 
 
 @pytest.mark.parametrize(
     ("question", "origins"),
     [
+        # These resemble state questions, but ask what the console can do.
         ("can I add 200ms latency to tikv0?", ["manual", "state"]),
         ("can I slow down the disk on tikv1 for a minute?", ["manual", "state"]),
         ("how long does the cluster test take?", ["manual", "state"]),
+        # These depend on this cluster.
         ("can I take tikv2 down for maintenance?", ["state", "manual"]),
         ("is tikv1 hung or unresponsive", ["state", "manual"]),
         ("did the last experiment fail", ["state", "manual"]),
@@ -55,7 +63,7 @@ async def test_manual_comes_first_if_it_matches_better_than_example_question(que
 
 
 async def test_during_a_fault_a_how_to_question_gets_the_state_first() -> None:
-    answer = await ask_advisor(build_diagnosed_view(), "how do I undo the fault")
+    answer = await ask_advisor(build_diagnosed_view(), "how do I undo the fault")  # A kill of tikv1 is active.
     assert answer.sources[0].startswith("live state")
     assert ".md: " in answer.sources[-1]
 

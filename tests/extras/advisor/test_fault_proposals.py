@@ -10,6 +10,7 @@ from .grounds import ask_advisor
 @pytest.mark.parametrize(
     ("question", "is_proposed"),
     [
+        # These contain words for faults, such as "stop" or "pause", but do not ask to inject one.
         ("how do I roll back everything right now", False),
         ("How do I stop someone running it against prod", False),
         ("how do I jump forward in a recording", False),

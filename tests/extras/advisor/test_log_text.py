@@ -7,6 +7,7 @@ import gzip
 import io
 import json
 import random
+from collections.abc import Callable
 
 import pytest
 
@@ -40,6 +41,7 @@ FORMATS = [
     '{{"note":"INFO","level":"error","message":"{message}","key":"{value}"}}',
     '{{"level":50,"msg":"{message}","key":"{value}"}}',
 ]
+# No prefix, Compose (a service named "info", not a level), kubectl, CRI and journald.
 PREFIXES = [
     "", "info  | ", "[pod/basic-tikv-0/tikv] ", "2025-01-02T03:04:05.678Z stderr F ", "Jan 02 03:04:05 a tikv[71]: ",
 ]  # fmt: skip
@@ -78,6 +80,7 @@ def test_crash_is_listed_before_errors_and_warnings(crash: str) -> None:
     rows = list_rows(summarize_log("".join(noise * 2) + crash))
     assert "the reason" in rows[0]
     assert "ERROR" in rows[1]
+    # Only 6 of the 20 distinct warnings are listed, and each occurs twice.
     assert rows[-1] == "- and 14 more types of WARN, in 28 lines"
 
 
@@ -95,7 +98,7 @@ def test_starts_are_counted_for_each_component() -> None:
 
 
 def test_single_start_is_reported_only_after_an_unclean_shutdown() -> None:
-    earlier = build_line("INFO", "became leader").replace("04:05", "03:05")
+    earlier = build_line("INFO", "became leader").replace("04:05", "03:05")  # a minute before START
     assert "1 start of TiKV, 1 of them after an unclean" in summarize_log(earlier + START)
     assert not list_rows(summarize_log(earlier + STOP + START))
 
@@ -105,17 +108,23 @@ def test_journald_starts_with_different_pids_belong_to_one_component() -> None:
     assert "2 starts of TiKV (a tikv), 1 of them" in summarize_log(journal)
 
 
-@pytest.mark.parametrize("form", ["plain", "gzip", "joined", "utf-16", "utf-16-be", "crlf", "zeroes"])
-async def test_a_long_log_is_read_to_its_end(form: str) -> None:
+@pytest.mark.parametrize(
+    "encode",
+    [
+        pytest.param(str.encode, id="plain"),
+        pytest.param(lambda text: gzip.compress(text.encode()), id="gzip"),
+        pytest.param(
+            lambda text: gzip.compress(text[:999].encode()) + gzip.compress(text[999:].encode()), id="concatenated gzip"
+        ),
+        pytest.param(lambda text: text.encode("utf-16"), id="utf-16"),
+        pytest.param(lambda text: text.encode("utf-16-be"), id="utf-16-be"),
+        pytest.param(lambda text: text.replace("\n", "\r\n").encode(), id="crlf"),
+        pytest.param(lambda text: bytes(5000) + text.encode(), id="leading NUL bytes"),
+    ],
+)
+async def test_a_long_log_is_read_to_its_end(encode: Callable[[str], bytes]) -> None:
     text = build_line("INFO", "became follower") * 20_000 + build_line("FATAL", "the end")
-    raw = text.encode(form if form.startswith("utf") else "utf-8")
-    forms = {
-        "gzip": gzip.compress(raw),
-        "joined": gzip.compress(raw[:999]) + gzip.compress(raw[999:]),
-        "crlf": raw.replace(b"\n", b"\r\n"),
-        "zeroes": bytes(5000) + raw,
-    }
-    summary = await summarize_bytes(forms.get(form, raw))
+    summary = await summarize_bytes(encode(text))
 
     assert summary.startswith("20,001 lines: 1 FATAL, 20,000 INFO.\n")
     assert "first in line 20,001" in summary
@@ -125,7 +134,7 @@ async def test_unread_part_of_a_log_is_reported() -> None:
     lines = (
         build_line("ERROR", "early") + build_line("INFO", "x" * 900_000) + "something\n" + build_line("FATAL", "late")
     )
-    summary = await summarize_bytes(gzip.compress(lines.encode())[:-6])
+    summary = await summarize_bytes(gzip.compress(lines.encode())[:-6])  # cuts only the gzip trailer
     for expected in ("early", "late", "1 without a level", "Long lines were truncated", "compressed file is truncated"):
         assert expected in summary
 
@@ -148,4 +157,4 @@ def test_distinct_messages_are_capped(monkeypatch: pytest.MonkeyPatch) -> None:
     summary = summarize_log(text)
 
     assert "Too many distinct messages" in summary
-    assert list_rows(summary)[0].startswith("- 3 times")
+    assert list_rows(summary)[0].startswith("- 3 times")  # "often" is counted although it came after the cap was hit.

@@ -26,6 +26,7 @@ PAGES = {
     ),
     "docs/reference/keybindings.md": "# Keys\n## Lists\n- `k`: up\n## Screens\n- `K`: figures\n- `/`: filter",
 }
+# Extra phrases that lead to a section but are never shown. The real ones are in MANUAL_NEEDS_FILE.
 SEARCH_PHRASES = {f"{FOLDER}/garden.md": {"Pruning": "trim an overgrown hedge; shorten branches"}}
 INDEX = ManualIndex(PAGES, SEARCH_PHRASES)
 
@@ -45,7 +46,15 @@ def find_sources(question: str) -> list[str]:
         ("what does k do?", "docs/reference/keybindings.md: Lists"),
         ("what does / do?", "docs/reference/keybindings.md: Screens"),
     ],
-    ids=["stem and heading", "group", "synonym", "misspelt", "capital key", "small key", "sign"],
+    ids=[
+        "heading outranks body text",
+        "user page outranks developer page",
+        "preferences is a synonym of config",
+        "misspelled",
+        "uppercase key",
+        "lowercase key",
+        "punctuation key",
+    ],
 )
 def test_the_best_section_comes_first(question: str, source: str) -> None:
     assert find_sources(question)[0] == source
@@ -57,20 +66,21 @@ def test_a_page_is_found_by_its_description_with_three_sections_at_most() -> Non
 
 def test_only_the_matching_row_of_a_long_table_is_shown() -> None:
     (found,) = INDEX.search(parse_question("how do I empty the barrel", None))
-    assert found.choose_lines(200) == ["`drain`: empties the barrel"]
+    assert found.choose_lines(max_length=200) == ["`drain`: empties the barrel"]
 
 
 @pytest.mark.parametrize(
     "question", ['"twigs', "twigs NOT twigs", "NEAR(twigs", "heading:twigs*", "^twigs \x00 -\ud800"]
 )
 def test_search_syntax_in_question_is_treated_as_text(question: str) -> None:
+    """The index uses SQLite full-text search, where these characters and words are operators."""
     assert find_sources(question)[0] == f"{FOLDER}/garden.md: Pruning"
 
 
 def test_nothing_is_found_if_most_keywords_are_unknown() -> None:
-    assert find_sources("zebra twigs")
+    assert find_sources("zebra twigs")  # Only half of the keywords are unknown.
     assert not find_sources("zebra giraffe twigs okapi")
-    assert not find_sources("with zebra")
+    assert not find_sources("with zebra")  # "with" is not a keyword.
     assert not find_sources("zebra ???")
 
 
@@ -81,11 +91,12 @@ def test_empty_manual_has_no_results() -> None:
 def test_section_is_found_by_hidden_search_phrases() -> None:
     question = parse_question("my hedge is overgrown", None)
     (found,) = INDEX.search(question)
-    assert found.choose_lines(1000) == ["Cut in March.", "Burn the twigs."]
+    assert found.choose_lines(max_length=1000) == ["Cut in March.", "Burn the twigs."]
     assert not ManualIndex(PAGES, {}).search(question)
 
 
 def test_search_phrases_do_not_match_off_topic_question() -> None:
+    """Search phrases count only if they supply every keyword that the manual lacks, and "fund" is in neither."""
     assert not find_sources("hedge fund branches")
 
 
@@ -128,6 +139,7 @@ def test_code_comment_is_not_a_heading_and_settings_include_table_name() -> None
 
 
 def test_only_the_sections_are_wrapped() -> None:
+    """An answer has cluster state first, then manual sections that start with `###`."""
     state = "word " * 30
     first, *rest = wrap_sections(f"{state}\n\n### a.md: A\n- {state}", 80).splitlines()
     assert first == state

@@ -1,4 +1,8 @@
-"""Test the advisor's modes: the files are complete, and rules answer each section or leave it to evaluation."""
+"""Test the advisor's modes without a model.
+
+A mode is a TOML file that lists the sections of an answer and the facts for each. The default mode is "answer".
+`ask_advisor` takes a cluster view (None if not connected), a question and a mode.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +74,7 @@ async def test_rules_answer_in_every_mode(name: str) -> None:
     answer = await ask_advisor(DIAGNOSED_VIEW, "why was tikv1 killed?", name)
     assert answer.status is DiagnosisStatus.DONE
     assert answer.sources
-    assert "{" not in answer.text
+    assert "{" not in answer.text  # no unfilled placeholder
 
 
 @pytest.mark.parametrize(
@@ -99,6 +103,7 @@ async def test_rules_answer_in_every_mode(name: str) -> None:
             ["3 ERROR", "3 times, first in line 1"],
         ),
     ],
+    ids=["Compose file", "code diff", "postmortem", "invalid experiment file", "console config", "log"],
 )
 async def test_file_weaknesses_are_found_without_a_model(mode: str, file: str, findings: list[str]) -> None:
     text = (await ask_advisor(None, "", mode, file=file)).text
@@ -107,7 +112,7 @@ async def test_file_weaknesses_are_found_without_a_model(mode: str, file: str, f
 
     # Harmless lines are not reported, and no secret is quoted.
     assert "OTHER_PASSWORD" not in text
-    assert "run.py:13" not in text
+    assert "run.py:13" not in text  # call(token=token)
     assert "hunter2" not in text
 
 
@@ -132,11 +137,11 @@ async def test_disk_growth_is_extrapolated_linearly(tmp_path: Path) -> None:
     """The disk holds 100 GB, of which 50 GB are free, and fills by 1 GB a day: full in 50 days."""
     async with open_database(tmp_path) as db:
         now = time.time()
-        for hour in range(48):
-            free_bytes = 50e9 - 1e9 * (hour / 24 - 2)
-            await watch_log.record_sizes(db, "lab", now - (48 - hour) * 3600, {"tikv0": (100e9, free_bytes)})
+        for hours_ago in range(48, 0, -1):
+            free_bytes = 50e9 + 1e9 * hours_ago / 24
+            await watch_log.record_sizes(db, "lab", now - hours_ago * 3600, {"tikv0": (100e9, free_bytes)})
         answer = await wait_for_answer(_build_advisor(db).ask("", "capacity"))
-    assert "full in 50 days" in answer.text or "full in 51 days" in answer.text
+    assert "full in 50 days" in answer.text
 
 
 def _build_advisor(db: Database) -> Advisor:
@@ -145,9 +150,10 @@ def _build_advisor(db: Database) -> Advisor:
 
 
 def test_answer_is_checked_against_its_sections() -> None:
-    mode = load_modes()["hypothesis"]
+    mode = load_modes()["hypothesis"]  # It allows 250 words, and its first section is "Hypothesis".
     complete_answer = "\n".join(f"## {part.name}\nsomething" for part in mode.section)
     assert find_flaws(mode, complete_answer) == []
+    # An empty section counts as missing.
     assert find_flaws(mode, complete_answer.replace("something", "", 1)) == ["no section 'Hypothesis'"]
     assert "the limit is 250" in find_flaws(mode, complete_answer + " word" * 2000)[0]
 
@@ -192,13 +198,16 @@ async def test_remote_user_gets_no_file_read_and_no_paid_model(tmp_path: Path, m
     ],
 )
 async def test_architecture_question_is_answered_without_model(question: str, expected: str) -> None:
+    """The questions are about changing the console or cluster. Bold texts are headings of its extension guide."""
     answer = await ask_advisor(None, question, "architecture")
     assert expected in answer.text
 
 
 def test_each_kind_of_change_in_the_manual_has_examples() -> None:
-    _, *headings = read_whole_sections("docs/internals/extending.md")
-    assert set(headings) == load_change_kinds()[1].keys() - {"cluster", "present"}
+    _page_title, *headings = read_whole_sections("docs/internals/extending.md")
+    _, kinds_with_examples = load_change_kinds()
+    not_extensions = {"cluster", "present"}  # questions about the cluster's design and the console's current design
+    assert set(headings) == kinds_with_examples.keys() - not_extensions
 
 
 async def test_an_empty_change_is_not_reviewed() -> None:

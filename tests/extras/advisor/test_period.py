@@ -20,11 +20,11 @@ MIDNIGHT = NOW.replace(hour=0, minute=0)
         ("in the last 3 hours", NOW - timedelta(hours=3), "In the last 3 hours"),
         ("the past two days", NOW - timedelta(days=2), "In the last 2 days"),
         ("last week", NOW - timedelta(weeks=1), "In the last week"),
-        ("how was the night", MIDNIGHT - timedelta(hours=6), "Since the evening"),
+        ("how was the night", MIDNIGHT - timedelta(hours=6), "Since the evening"),  # A night starts at 18:00.
         ("what was on monday", MIDNIGHT - timedelta(days=3), "Since Monday"),
-        ("trouble on thursday?", MIDNIGHT - timedelta(days=7), "Since Thursday"),
+        ("trouble on thursday?", MIDNIGHT - timedelta(days=7), "Since Thursday"),  # last week's, not today
         ("how was the weekend", MIDNIGHT - timedelta(days=5), "Since Saturday"),
-        ("this week", MIDNIGHT - timedelta(days=3), "This week"),
+        ("this week", MIDNIGHT - timedelta(days=3), "This week"),  # A week starts on Monday.
         ("what did I miss", NOW - timedelta(days=1), "In the last 24 hours"),
     ],
 )

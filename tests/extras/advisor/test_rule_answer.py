@@ -1,4 +1,8 @@
-"""Test rule-based answers from the current view, the fault catalog and the manual, and the sources they cite."""
+"""Test rule-based answers from the current view, the fault catalog and the manual, and the sources they cite.
+
+A view is a snapshot of the console's state. `fakes.build_view()` has three healthy stores, tikv0 to tikv2, and None
+means that no cluster is connected. In an answer, manual excerpts start with "### ".
+"""
 
 from __future__ import annotations
 
@@ -67,24 +71,25 @@ async def test_unrecognized_question_is_not_answered(question: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("state", "message", "proposal"),
+    ("state", "message", "verbs"),
     [
-        ({"disarmed": "kill switch (by ann)"}, "disarmed, so injection is blocked: kill switch (by ann)", "arm"),
-        ({"read_only": True, "read_only_reason": "It was started so."}, "read-only", ""),
-        ({"journal": "disk full"}, "the journal is not writable: disk full", ""),
-        ({}, "Still active: kill on tikv1. The limit is 1 target", "revert"),
-        ({"injections": ()}, "Nothing blocks injections now", ""),
-        ({"injections": (), "level": Level.BLIND}, "cannot observe the cluster", ""),
-        ({"injections": (), "blind": True}, "Nothing blocks", ""),
+        ({"disarmed": "kill switch (by ann)"}, "disarmed, so injection is blocked: kill switch (by ann)", ["arm"]),
+        ({"read_only": True, "read_only_reason": "It was started so."}, "read-only", []),
+        ({"journal": "disk full"}, "the journal is not writable: disk full", []),
+        ({}, "Still active: kill on tikv1. The limit is 1 target", ["revert"]),
+        ({"injections": ()}, "Nothing blocks injections now", []),
+        ({"injections": (), "level": Level.BLIND}, "cannot observe the cluster", []),
+        ({"injections": (), "blind": True}, "Nothing blocks", []),
     ],
-    ids=["disarmed", "read-only", "journal", "limit", "free", "blind", "data plane"],
+    ids=["disarmed", "read-only", "journal", "target limit", "no active fault", "unobservable", "--blind option"],
 )
-async def test_disabled_key_is_explained_from_the_state(state: dict[str, Any], message: str, proposal: str) -> None:
+async def test_disabled_key_is_explained_from_the_state(state: dict[str, Any], message: str, verbs: list[str]) -> None:
+    """`f` is the key that injects a fault."""
     answer = await ask_advisor(replace(DIAGNOSED_VIEW, **state), "why does f do nothing?")
     assert message in answer.text
 
     proposed_verbs = [proposed.line.split()[0] for proposed in answer.proposals]
-    assert proposed_verbs == ([proposal] if proposal else [])
+    assert proposed_verbs == verbs
 
 
 @pytest.mark.parametrize(
@@ -105,6 +110,7 @@ async def test_unreverted_injection_is_not_described_as_ending(
 
 
 async def test_a_key_that_works_elsewhere_is_explained() -> None:
+    """`m` marks a run for comparison, and is bound only on the Reports screen."""
     answer = await ask_advisor(replace(DIAGNOSED_VIEW, injections=()), "I press m and nothing happens")
     assert "`m` works only here" in answer.text
     assert "Reports" in answer.text
@@ -151,14 +157,14 @@ async def test_question_without_subject_is_a_follow_up() -> None:
     "question", ["what is wrong?", "what do I do now?", "what should we try next?", "why can I not inject?", "undo it"]
 )
 async def test_drill_does_not_reveal_the_fault_type(question: str) -> None:
-    answer = await ask_advisor(DIAGNOSED_VIEW, question, exam=True)
+    answer = await ask_advisor(DIAGNOSED_VIEW, question, exam=True)  # A drill is running.
     before_manual, _, _ = answer.text.partition("### ")
     assert "kill" not in before_manual
 
 
 @pytest.mark.parametrize("question", ["what was injected?", "why can I not inject?", "what happened today?"])
 async def test_game_does_not_reveal_the_target(question: str) -> None:
-    answer = await ask_advisor(DIAGNOSED_VIEW, question, secret=True)
+    answer = await ask_advisor(DIAGNOSED_VIEW, question, secret=True)  # The injected fault is hidden from players.
     assert "tikv1" not in answer.text
 
 
@@ -178,7 +184,7 @@ async def test_a_matching_note_comes_before_the_manual() -> None:
 )
 async def test_hostile_names_stay_text(question: str) -> None:
     """Component names from the cluster are quoted and never produce a proposed command."""
-    answer = await ask_advisor(fakes.STATES["hostile"], question)
+    answer = await ask_advisor(fakes.STATES["hostile"], question)  # Its names contain escape sequences.
     assert "\x1b" not in answer.text
     for proposal in answer.proposals:
         assert not isinstance(parse_command(proposal.line, fakes.STATES["hostile"]), Problem)
@@ -197,7 +203,7 @@ async def test_short_question_with_subject_is_not_a_follow_up() -> None:
 
 def test_cluster_is_needed_only_for_state_dependent_questions() -> None:
     assert is_cluster_needed("why does f do nothing?", "")
-    assert is_cluster_needed("locality", "tension")
+    assert is_cluster_needed("locality", "tension")  # This mode backs design trade-offs with live measurements.
     assert not is_cluster_needed("what is a region?", "")
 
 
@@ -234,6 +240,7 @@ async def test_the_present_throughput_is_given_if_no_peak_is_known() -> None:
 
 @pytest.mark.parametrize(("peaks", "expected"), [([0], "No peak"), ([5000, 0.0], "Peak throughput is 5,000 ops/s")])
 async def test_a_peak_of_zero_is_ignored(peaks: list[float], expected: str, tmp_path, monkeypatch) -> None:
+    # The load step without a percentage is the one that measures the peak.
     stored_runs = [SimpleNamespace(id="r1", facts={"loads": [{"percent": None, "reached": peak}]}) for peak in peaks]
     monkeypatch.setattr("console.storage.runs.list_runs", AsyncMock(return_value=stored_runs))
     view = fakes.build_view()
@@ -246,6 +253,7 @@ async def test_a_peak_of_zero_is_ignored(peaks: list[float], expected: str, tmp_
 
 async def test_a_fault_for_the_pd_leader_is_not_proposed_for_a_random_target() -> None:
     answer = await ask_advisor(fakes.build_view(), "how do I pause the PD leader")
+    # 60s is the default duration.
     assert "inject pause pd-leader 60" in [proposal.line for proposal in answer.proposals]
 
 
@@ -276,6 +284,7 @@ async def test_demos_are_counted_apart_from_experiments(monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize("question", ["which experiments failed", "did my last experiment pass"])
 async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Runs are listed newest first, so N-1 is both the last experiment and the only failed one."""
     results = {"Demo: a": "HYPOTHESIS_CONFIRMED", "N-1": "HYPOTHESIS_REJECTED", "N-2": "HYPOTHESIS_CONFIRMED"}
     entries = tuple(
         ReportEntry("r1", name, status, rollback="", why="", mode="LIVE", began_wall=0.0, took_s=1.0)
@@ -292,10 +301,10 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
     ("view", "question", "message"),
     [
         (fakes.build_view(), "can I take tikv2 down for maintenance?", "tikv2 can be taken down now"),
-        (DIAGNOSED_VIEW, "would it be safe to restart tikv2 now", "Do not take tikv2 down now"),
+        (DIAGNOSED_VIEW, "would it be safe to restart tikv2 now", "Do not take tikv2 down now"),  # tikv1 is down.
         (fakes.build_view(), "how much disk space is left on tikv7", "This cluster has no tikv7."),
         (fakes.build_view(), "what is the p99 latency right now", "store-side p99"),
-        (DIAGNOSED_VIEW, "is it the disk or the network?", "Neither."),
+        (DIAGNOSED_VIEW, "is it the disk or the network?", "Neither."),  # It is a kill.
         (fakes.build_view(), "is it the disk or the network?", "The cluster is GREEN"),
         (DIAGNOSED_VIEW, "how many regions are under-replicated", "are missing a replica on tikv1"),
         (DIAGNOSED_VIEW, "are we losing any data", "are missing a replica on tikv1"),

@@ -1,4 +1,7 @@
-"""Test topic selection: every topic has example questions, and paraphrases match the right topic."""
+"""Test topic selection: every topic has example questions, and paraphrases match the right topic.
+
+A topic is a type of question about the cluster or its history. A question without one goes to the manual.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from console.extras.advisor.key_names import find_named_keys
 from console.extras.advisor.topic_choice import choose_topic
 from console.extras.advisor.topics import QUESTION_TOPICS
 from console.extras.advisor.wording import parse_question
-from console.extras.assessment.question_file import QUESTION_GROUPS, load_worlds
+from console.extras.assessment.question_file import EVERYDAY_GROUP, HELD_OUT_GROUP, load_worlds
 from console.util.structs import replace
 from tests.ui import fakes
 
@@ -28,7 +31,7 @@ def choose_topic_name(question: str) -> str:
     return "" if chosen is None else chosen.topic.name
 
 
-def test_every_example_has_a_topic_and_every_topic_twenty_examples() -> None:
+def test_every_example_has_a_topic_and_main_topics_have_twenty_examples() -> None:
     index = load_index()
     assert {example.topic for example in index.examples} == {*QUESTION_TOPICS, MANUAL_TOPIC}
 
@@ -42,7 +45,7 @@ def test_every_example_has_a_topic_and_every_topic_twenty_examples() -> None:
 def test_evaluation_questions_do_not_overlap_examples() -> None:
     """Otherwise, the evaluation would measure memorization."""
     examples = [set(split_words(example.text)) for example in load_index().examples if example.topic != MANUAL_TOPIC]
-    for group in QUESTION_GROUPS[1:]:
+    for group in (EVERYDAY_GROUP, HELD_OUT_GROUP):
         questions = [question.asks for world in load_worlds(group) for question in world.question]
         for question in questions:
             words = set(split_words(question))
@@ -58,7 +61,7 @@ def test_evaluation_questions_do_not_overlap_examples() -> None:
     [
         ("smething is brokn, no?", "health"),
         ("what was going on since tuesday", "history"),
-        ("T3?", "history"),
+        ("T3?", "history"),  # a ticket ID
         ("whats raft", ""),
         ("why can't I start a fault", "blocked"),
         ("how full are the discs", "capacity"),
@@ -76,6 +79,7 @@ def test_new_wordings_find_their_topic(question: str, topic: str) -> None:
 
 
 def test_the_present_state_decides_between_close_topics() -> None:
+    """An active fault favors the topic "injected", and a disarmed console favors "blocked"."""
     question = parse_question("put it back", None)
     diagnosed = fakes.STATES["diagnosed"]
     assert diagnosed.active
@@ -91,9 +95,10 @@ def test_the_present_state_decides_between_close_topics() -> None:
 
 def test_rare_words_weigh_more_and_an_example_can_be_left_out() -> None:
     examples = [Example("is the disk full", "space"), Example("is the node dead", "health"), Example("is it", "health")]
-    index = ExampleIndex(examples, {"volume": ("disk",), "disk": ("disk",)})
+    synonyms = {"volume": ("disk",), "disk": ("disk",)}
+    index = ExampleIndex(examples, synonyms)
     assert index.rank_topics("the volume")[0].topic == "space"
-    assert index.rank_topics("is the node full", excluded_index=0)[0].topic == "health"
+    assert index.rank_topics("is the node full", excluded_index=0)[0].topic == "health"  # without "is the disk full"
     assert index.find_unknown_words("is the pizza full") == (["pizza"], 0.5)  # 1 of the 2 words that are not stop words
 
 

@@ -1,4 +1,8 @@
-"""Test the evaluation of the advisor: its questions are complete, rules answer them, and invented facts are found."""
+"""Test the evaluation of the advisor: its questions are complete, rules answer them, and invented facts are found.
+
+A "world" is a simulated situation with questions about it. `asks` is a question's text, and `says` has the patterns
+that a correct answer matches. A score's `wrong` describes the answer's mistakes.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +45,7 @@ def test_rules_answer_the_evaluation_questions() -> None:
 
 @pytest.mark.thorough
 def test_a_model_that_keeps_to_the_facts_passes_and_one_that_invents_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The last argument of `score_advisor` writes the responses of a mock model server."""
     monkeypatch.setenv("ANTHROPIC_API_KEY", "sk-ant-canary-0123456789")
     worlds = [world for world in QUICK_WORLDS if world.name == "02-frozen"]
     wrong = [

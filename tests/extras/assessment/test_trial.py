@@ -1,4 +1,7 @@
-"""Test failure mode trials: results, evidence, trends, and checks for modes without a simulated run."""
+"""Test failure mode trials: results, evidence, trends, and checks for modes without a simulated run.
+
+A trial tests the console against one failure mode of its catalog. "Defended" means that the console handled it.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ from console.storage.database import open_database
 @pytest.mark.parametrize("name", sorted(CHECKED_APART))
 def test_mode_without_simulated_run_has_dedicated_check(name: str) -> None:
     result = run_check(name, seed=3)
-    if result.defended is None and os.geteuid() != 0:
+    if result.defended is None and os.geteuid() != 0:  # Acting as another user requires root.
         pytest.skip(result.evidence)
     assert result.defended, result.evidence
 
@@ -31,6 +34,7 @@ def test_mode_without_simulated_run_has_dedicated_check(name: str) -> None:
 @pytest.mark.parametrize(
     ("other_user_results", "outcome", "evidence"),
     [(None, TrialOutcome.NOT_CHECKABLE, "requires root"), (["denied", "answered"], TrialOutcome.FAILED, "answered")],
+    ids=["cannot switch user", "socket denies the user but port responds"],
 )
 def test_socket_trial_does_not_pass_unless_other_user_is_denied(
     monkeypatch: pytest.MonkeyPatch, other_user_results: list[str] | None, outcome: TrialOutcome, evidence: str
@@ -52,7 +56,7 @@ def test_only_a_critical_mode_fails_the_catalogue(monkeypatch: pytest.MonkeyPatc
     verdicts = [TrialVerdict("store-crash", critical, TrialOutcome.FAILED, "nothing was detected")]
     monkeypatch.setattr(trial, "run_trials", lambda *_: verdicts)
     assert run(["catalogue", "run", "all"]) == code
-    assert run(["catalogue", "run", "store-crash"]) == ExitCode.CHECK_FAILED
+    assert run(["catalogue", "run", "store-crash"]) == ExitCode.CHECK_FAILED  # A mode requested by name always counts.
 
 
 async def test_trial_listing_includes_earlier_results(tmp_path: Path) -> None:
@@ -61,15 +65,15 @@ async def test_trial_listing_includes_earlier_results(tmp_path: Path) -> None:
             await trials.add_trial(db, seed=1, mode="data-plane", results=[("store-crash", result, f"it {result}")])
         entries = await TrialService(db).list_trials()
 
-        first = entries[0]
+        first = entries[0]  # store-crash is first in the catalog.
         assert len(entries) == 40  # one per failure mode
         assert (first.result, first.evidence) == (TrialOutcome.DEFENDED, "it defended")
-        assert first.history == (TrialOutcome.FAILED, TrialOutcome.DEFENDED)
+        assert first.history == (TrialOutcome.FAILED, TrialOutcome.DEFENDED)  # excludes the latest result
         assert entries[1].result is TrialOutcome.UNTESTED
 
 
 async def test_one_trial_runs_at_a_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The screen starts the trial in a process of its own."""
+    """A trial runs in a subprocess, which `sleep 0` replaces here."""
     tasks: list[asyncio.Task[object]] = []
     async with open_database(tmp_path) as db:
         service = TrialService(db, lambda _, work: tasks.append(asyncio.ensure_future(work)))
@@ -83,4 +87,5 @@ async def test_one_trial_runs_at_a_time(tmp_path: Path, monkeypatch: pytest.Monk
 
 
 def test_trial_cannot_run_in_a_recording() -> None:
+    """When a recording is replayed, the service has no database and cannot start tasks."""
     assert "in a recording" in TrialService().run_trial("all")

@@ -1,4 +1,9 @@
-"""Test that an import accounts for every field: changing one changes the draft or its differences."""
+"""Test that an import accounts for every field: changing one changes the draft or its differences.
+
+An import turns a file for Chaos Mesh (`build_chaos`), Litmus (`build_engine`) or Toxiproxy (`build_proxy`) into a draft
+experiment, which is empty if nothing could be converted. Its "differences" are warnings about what was not preserved.
+The target "random" is any store or PD member, and "random:ROLE" is one instance of that role.
+"""
 
 from __future__ import annotations
 
@@ -101,7 +106,7 @@ def convert_changed(data: Any, path: FieldPath, value: Any) -> Any:
 
 
 def change_value(value: Any) -> Any:
-    """Return a number half as large again, with its unit, or another word."""
+    """Return a different valid-looking value: a negated bool, a 50% larger number with its unit, or another word."""
     if isinstance(value, int):
         return not value if isinstance(value, bool) else value * 3 // 2 + 1
     digits = "".join(filter(str.isdecimal, value))
@@ -131,12 +136,13 @@ def test_no_field_is_lost_silently(seed: int) -> None:
 @pytest.mark.parametrize(
     ("label", "target"),
     [
+        # A target cannot mix TiDB with other roles, so TiDB is chosen only if no other role matches.
         (f"{COMPONENT}!=pd", "random:store"),
         (f"{COMPONENT} notin (tikv, tidb)", "random:pd"),
         (f"{COMPONENT} in (pd,tikv)", "random"),
         (f"app.kubernetes.io/instance=tikv-lab,{COMPONENT}==pd", "random:pd"),
-        (f"app=tikv,{COMPONENT}=pd", "random:pd"),
-        ("app.kubernetes.io/instance=tikv", "random"),
+        (f"app=tikv,{COMPONENT}=pd", "random:pd"),  # The component label takes precedence.
+        ("app.kubernetes.io/instance=tikv", "random"),  # `instance` names the cluster, not a role.
         ("statefulset.kubernetes.io/pod-name=tikv-pd-1", "tikv-pd-1"),
         (f"{COMPONENT}=tidb", "random:tidb"),
         (f"app.kubernetes.io/name=tidb-cluster,{COMPONENT}=tidb", "random:tidb"),
@@ -144,7 +150,7 @@ def test_no_field_is_lost_silently(seed: int) -> None:
         (f"{COMPONENT} notin (pd,tikv)", "random:tidb"),
         (f"{COMPONENT} in (pd,tidb)", "random:pd"),
         ("app=basic-tidb", "random:tidb"),
-        ("app.kubernetes.io/managed-by=tidb-operator", "random"),
+        ("app.kubernetes.io/managed-by=tidb-operator", "random"),  # Every pod has this label.
         ("statefulset.kubernetes.io/pod-name=basic-tidb-1", "basic-tidb-1"),
         ("statefulset.kubernetes.io/pod-name=tidb-tikv-0", "tidb-tikv-0"),
     ],
@@ -168,13 +174,14 @@ def select_role(component: str, mode: str = "one") -> dict[str, Any]:
     ],
 )
 def test_partitions_with_tidb(side: dict[str, Any], other_side: Any, kind: str, target: str, tmp_path: Path) -> None:
+    """TiDB is a store's client, so one store without TiDB is `isolate-clients`. Otherwise TiDB is partitioned."""
     experiment, _ = convert(tmp_path, build_chaos("NetworkChaos", action="partition", **side, target=other_side))
     assert [step.kind for step in experiment.method if step.injects] == [kind]
     assert experiment.target == target
 
 
 def test_proxy_in_front_of_tidb_targets_tidb(tmp_path: Path) -> None:
-    proxy = {**build_proxy({"type": "latency", "attributes": {"latency": 90}}), "upstream": "db:4000"}
+    proxy = {**build_proxy({"type": "latency", "attributes": {"latency": 90}}), "upstream": "db:4000"}  # TiDB's port
     experiment, _ = convert(tmp_path, [proxy])
     assert experiment.target == "random:tidb"
 
@@ -206,11 +213,12 @@ def test_an_outer_deadline_is_shared_by_the_children(tmp_path: Path) -> None:
         },
     ]
     experiment, differences = convert(tmp_path, build_chaos("Workflow", entry="all", templates=templates))
-    assert [step.duration_s for step in experiment.method if step.injects] == [30, 20]
+    assert [step.duration_s for step in experiment.method if step.injects] == [30, 20]  # Nothing is left for the third.
     assert any("the deadline expires" in line for line in differences)
 
 
 def test_graceful_pod_delete_becomes_restarts_with_ramp_time(tmp_path: Path) -> None:
+    """Pods are deleted at 0s, 20s and 40s, with the default grace period of 30s."""
     variables = {"TOTAL_CHAOS_DURATION": "50", "CHAOS_INTERVAL": "20", "FORCE": "False", "RAMP_TIME": "4"}
     method = convert(tmp_path, build_engine("pod-delete", **variables))[0].method
     assert [(step.kind, step.params) for step in method if step.injects] == [("restart", {"grace": 30})] * 3

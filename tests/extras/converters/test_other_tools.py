@@ -1,4 +1,9 @@
-"""Test that files of Chaos Mesh, LitmusChaos and Toxiproxy become experiments, and that no difference is silent."""
+"""Test that files of Chaos Mesh, LitmusChaos and Toxiproxy become experiments, and that no difference is silent.
+
+`convert` returns the experiment and its "differences": one `LINE: FIELD: MESSAGE` warning for anything not preserved.
+`STORES` and the Litmus `build_engine` select one TiKV pod, and `build_proxy` forwards to tikv1:20160 by default.
+Converted rates are in kbit/s, and `direction` is 0 for inbound, 1 for outbound and 2 for both.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +36,7 @@ def convert_single(folder: Path, *documents: Any) -> Step:
         ("PodChaos", {"action": "pod-failure"}, "kill", {}),
         ("PodChaos", {"action": "container-kill"}, "restart", {"grace": 0}),
         ("TimeChaos", {"timeOffset": "-1m30s500ns"}, "clock-skew", {"offset": -90}),
+        # As in tc, "bps" means bytes per second.
         ("NetworkChaos", {"action": "netem", "rate": {"rate": "2Mbps"}}, "bandwidth", {"rate": 16000}),
         ("NetworkChaos", {"action": "delay", "delay": {"latency": "90ms"}}, "latency", {"delay": 90, "jitter": 0}),
         (
@@ -46,7 +52,6 @@ def convert_single(folder: Path, *documents: Any) -> Step:
             {"percent": 25, "direction": 2},
         ),
         ("NetworkChaos", {"action": "corrupt", "corrupt": {"corrupt": "4"}}, "corrupt", {"percent": 4}),
-        # As in tc, "bps" means bytes per second. The converted rate is in kbit/s.
         ("NetworkChaos", {"action": "bandwidth", "bandwidth": {"rate": "100kbps"}}, "bandwidth", {"rate": 800}),
         ("NetworkChaos", {"action": "bandwidth", "bandwidth": {"rate": "1mbit"}}, "bandwidth", {"rate": 1000}),
         ("NetworkChaos", {"action": "partition", "direction": "both"}, "partition", {}),
@@ -87,29 +92,36 @@ def test_partition_is_converted_by_role_and_direction(
 
 
 @pytest.mark.parametrize(
-    ("label", "mode", "value", "target", "suggested_target"),
+    ("label", "mode", "value", "target", "suggested_targets", "warns_of_rounding"),
     [
-        ("tikv", "one", "", "random:store", ""),
-        ("pd", "fixed", "1", "random:pd", ""),
-        ("tikv", "fixed-percent", "40", "40%", ""),
-        ("tikv", "all", "", "random:store", "all-stores"),
-        ("pd", "fixed", "2", "random:pd", "random:pd:2"),
-        ("tikv", "random-max-percent", "100", "random:store", "100%"),
-        ("pd", "fixed-percent", "40", "random:pd", "all-pd"),
+        ("tikv", "one", "", "random:store", [], False),
+        ("pd", "fixed", "1", "random:pd", [], False),
+        ("tikv", "fixed-percent", "40", "40%", [], True),  # Up to 50% is still one of three stores.
+        ("tikv", "all", "", "random:store", ["all-stores"], False),
+        ("pd", "fixed", "2", "random:pd", ["random:pd:2"], False),
+        ("tikv", "random-max-percent", "100", "random:store", ["100%"], True),
+        ("pd", "fixed-percent", "40", "random:pd", ["all-pd"], False),  # Percentages apply only to stores.
     ],
 )
 def test_an_experiment_begins_with_one_target(
-    label: str, mode: str, value: str, target: str, suggested_target: str, tmp_path: Path
+    label: str,
+    mode: str,
+    value: str,
+    target: str,
+    suggested_targets: list[str],
+    warns_of_rounding: bool,
+    tmp_path: Path,
 ) -> None:
+    """Multiple targets require a confirmed run with one, so the original selection is only suggested."""
     spec = {"selector": {"labelSelectors": {"app": label}}, "mode": mode, "value": value, "action": "container-kill"}
     experiment, differences = convert(tmp_path, build_chaos("PodChaos", **spec))
     assert experiment.target == target
     assert experiment.max_targets == 1
 
     mode_notes = [line for line in differences if "spec/mode" in line]
-    assert len(mode_notes) == (1 if suggested_target else 0)
-    assert all(f"`target: {suggested_target}`" in note for note in mode_notes)
-    assert any("rounded down" in line for line in differences) == (label == "tikv" and "percent" in mode)
+    for note, suggested in zip(mode_notes, suggested_targets, strict=True):
+        assert f"`target: {suggested}`" in note
+    assert any("rounded down" in line for line in differences) is warns_of_rounding
 
 
 def test_unconverted_fields_are_reported_with_line_numbers(tmp_path: Path) -> None:
@@ -154,7 +166,7 @@ def test_workflow_is_converted_to_ordered_steps(tmp_path: Path) -> None:
     assert kills.kind == "crash-loop"
     assert kills.params == {"times": 4, "every": 5}
     assert kills.before_s == 7
-    assert kills.after_s == 5, "the kills use up the rest of the deadline"
+    assert kills.after_s == 5, "the injection blocks until the last kill, so one interval remains"
     assert any("StatusCheck" in line for line in differences)
     assert any("'gone' is skipped: template not found" in line for line in differences)
     assert any("is skipped: there are more than" in line for line in differences), "recursion is bounded"
@@ -172,29 +184,29 @@ def test_a_schedule_runs_once_and_says_how_to_repeat_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "variables", "fault", "params"),
+    ("name", "variables", "fault", "params", "duration_s"),
     [
         ("container-kill", {"TOTAL_CHAOS_DURATION": "30", "CHAOS_INTERVAL": "10"}, "crash-loop",
-         {"times": 3, "every": 10}),
+         {"times": 3, "every": 10}, 60),  # A crash loop gets a 30s margin.
         ("pod-network-latency", {"NETWORK_LATENCY": "300", "TOTAL_CHAOS_DURATION": "30"}, "latency",
-         {"delay": 300, "jitter": 0}),
+         {"delay": 300, "jitter": 0}, 30),
         ("pod-network-rate-limit", {"NETWORK_BANDWIDTH": "2mbit", "TOTAL_CHAOS_DURATION": "30"}, "bandwidth",
-         {"rate": 2000}),
+         {"rate": 2000}, 30),
         ("disk-fill", {"EPHEMERAL_STORAGE_MEBIBYTES": "200", "TOTAL_CHAOS_DURATION": "30"}, "disk-full",
-         {"megabytes": 200}),
-        ("pod-dns-error", {"TOTAL_CHAOS_DURATION": "30", "SOCKET_PATH": "/run/x.sock"}, "dns", {}),
+         {"megabytes": 200}, 30),
+        ("pod-dns-error", {"TOTAL_CHAOS_DURATION": "30", "SOCKET_PATH": "/run/x.sock"}, "dns", {}, 30),
     ],
     ids=lambda value: str(value)[:40],
 )  # fmt: skip
 def test_litmus_faults_are_converted(
-    name: str, variables: dict[str, str], fault: str, params: dict[str, float], tmp_path: Path
+    name: str, variables: dict[str, str], fault: str, params: dict[str, float], duration_s: int, tmp_path: Path
 ) -> None:
     step = convert_single(tmp_path, build_engine(name, **variables))
 
     assert step.kind == fault
     assert step.target == "random:store"
     assert step.params == params
-    assert step.duration_s == (60 if fault == "crash-loop" else 30)
+    assert step.duration_s == duration_s
 
 
 def test_litmus_experiment_provides_defaults_for_chaos_engine(tmp_path: Path) -> None:
@@ -217,6 +229,7 @@ def test_litmus_experiment_provides_defaults_for_chaos_engine(tmp_path: Path) ->
 
 @pytest.mark.parametrize("form", ["list", "mapping", "answer", "single"])
 def test_proxies_are_converted_in_every_form(form: str, tmp_path: Path) -> None:
+    """Toxiproxy rates are in kB/s, so 100 becomes 800 kbit/s."""
     proxy = build_proxy({"type": "bandwidth", "attributes": {"rate": 100}}, {"type": "slicer", "attributes": {}})
     forms = {"list": [proxy], "mapping": {"p": proxy}, "answer": {"proxies": [proxy]}, "single": proxy}
     path = tmp_path / "toxics.json"
@@ -226,17 +239,19 @@ def test_proxies_are_converted_in_every_form(form: str, tmp_path: Path) -> None:
 
     assert isinstance(experiment, Experiment)
     assert [(s.kind, s.target, s.params) for s in experiment.method] == [("bandwidth", "random:store", {"rate": 800})]
-    assert len(differences) == 3
+    assert len(differences) == 3  # the upstream, the missing time limit and the slicer
     assert "set `target: tikv1`" in differences[0], "the file names a component, which may not be here"
     assert "no equivalent fault for slicer" in differences[2]
 
 
 def test_proxy_faults_become_their_effect_on_clients(tmp_path: Path) -> None:
+    """The disabled proxy and its timeout toxic each become one fault. Port 2379 identifies the upstream as PD."""
     timeout = {"type": "timeout", "stream": "upstream", "toxicity": 0.5, "attributes": {"timeout": 0}}
     experiment, differences = convert(tmp_path, [build_proxy(timeout, upstream="db:2379", enabled=False)])
     assert [(s.kind, s.target) for s in experiment.method if s.injects] == [("isolate-clients", "random:pd")] * 2
 
     reported_fields = {line.split(": ")[1] for line in differences}
+    # "0" is the proxy. It and its toxic are reported as a whole, because neither has a time limit.
     assert reported_fields == {"0", "0/enabled", "0/upstream", "0/toxics/0", "0/toxics/0/toxicity", "0/toxics/0/stream"}
 
 

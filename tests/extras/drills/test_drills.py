@@ -1,4 +1,7 @@
-"""Test the drills: a right answer passes, a wrong one fails, and the screen shows enough to solve each."""
+"""Test the drills: a right answer passes, a wrong one fails, and the screen shows enough to solve each.
+
+A drill is a training exercise on a simulated cluster. The learner identifies a hidden fault, performs a task, or both.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +67,7 @@ def test_each_drill_teaches_a_known_failure_mode_or_none() -> None:
     ("text", "problem"),
     [
         ("unpause", "ACTION COMPONENT"),
-        ("resume tikv1", "unknown repair 'resume'"),
+        ("resume tikv1", "unknown repair 'resume'"),  # The action is called "unpause".
         ("start tikv1 now", "ACTION COMPONENT"),
     ],
 )
@@ -85,7 +88,8 @@ def test_twenty_drills_are_sorted_into_four_levels() -> None:
 def test_a_scripted_operator_passes_and_a_wrong_one_does_not(name: str) -> None:
     """`chaos-console drill run all` tests all of them, with any seed."""
     result = try_drill(load_drills()[name], seed=2)
-    assert result.fair, (result.right.lines, result.wrong.lines)
+    assert result.right.passed, result.right.lines
+    assert not result.wrong.passed, result.wrong.lines
 
 
 @pytest.mark.thorough
@@ -102,6 +106,7 @@ def _answer_as_explained(session: Session, drill: Drill) -> str:
     confirmed = [each for each in session.diagnosed if each.incident.is_confirmed and not _is_load_increase(each)]
     if not confirmed:
         return NO_FAULT
+    # A rolling restart appears as harmless incidents, and has no single component.
     if "rolling restart" in confirmed[-1].diagnosis.narrative and all(
         each.diagnosis.severity == "info" for each in confirmed
     ):
@@ -118,7 +123,10 @@ def _is_load_increase(diagnosed: DiagnosedIncident) -> bool:
 
 
 def score_dead_store(answer: DrillAnswer) -> Score:
-    """Score an answer to a drill in which tikv1 was killed at 100s."""
+    """Score an answer to a drill in which tikv1 was killed at 100s.
+
+    Fault type, component and speed earn 80 points. Onset (within 5s), evidence and action earn the other 20.
+    """
     return evaluate_drill(load_drills()["dead-store"], answer, Truth(frozenset(("tikv1",)), began=100.0))
 
 
@@ -143,6 +151,7 @@ def test_wrong_fault_type_or_component_fails(fault: str, component: str) -> None
 
 
 def test_correct_answer_with_a_harmful_repair_fails() -> None:
+    """In this drill, the learner must also repair a paused store. `share` is the credit for that task, from 0 to 1."""
     drill = load_drills()["put-back"]
     truth = Truth(frozenset(("tikv1",)), began=100.0)
     answer = DrillAnswer("pause", "tikv1", since=99.0, evidence="paused", action="unpause")
@@ -165,7 +174,7 @@ def score_abort(*, state_when_due: InjectionState) -> float:
 
 
 def test_abort_drill_penalizes_early_abort() -> None:
-    assert score_abort(state_when_due=InjectionState.VERIFIED) == 1.0
+    assert score_abort(state_when_due=InjectionState.VERIFIED) == 1.0  # The fault was still active.
     assert score_abort(state_when_due=InjectionState.REVERTED) < 0.5
 
 
@@ -173,7 +182,7 @@ def test_answer_is_parsed() -> None:
     answer = parse_answer("pause tikv1; since 0:42; evidence silent, but accepts; action docker unpause", now=60.0)
     assert answer == DrillAnswer("pause", "tikv1", since=42.0, evidence="silent, but accepts", action="docker unpause")
     assert parse_answer("none", now=60.0) == DrillAnswer("none")
-    assert parse_answer("kill pd0; since 30 s", now=60.0).since == 30.0
+    assert parse_answer("kill pd0; since 30 s", now=60.0).since == 30.0  # 30s before `now`
 
 
 @pytest.mark.parametrize(
@@ -218,6 +227,7 @@ def test_unknown_postmortem_section_is_rejected() -> None:
 
 
 def _build_passed_attempts(who: str = "ann", at: float = NOW) -> list[Attempt]:
+    """Return a 90-point attempt at each of the 20 drills, in order and one second apart."""
     return [
         build_attempt(who, drill=d.name, level=d.level, points=90, at_wall=at + n)
         for n, d in enumerate(load_drills().values())
@@ -264,7 +274,7 @@ async def test_attempts_are_stored_by_person(tmp_path: Path) -> None:
         for who, points in (("ann", 90), ("bob", 20), ("ann", 40)):
             await add_attempt(db, build_attempt(who, seed=7, points=points, hints=1, seconds=20.5, answer="kill tikv1"))
         assert [attempt.points for attempt in await list_attempts(db, "ann")] == [90, 40]
-        assert await delete_attempts(db, "ann", "dead-store") == 2
+        assert await delete_attempts(db, "ann", "dead-store") == 2  # the default drill of `build_attempt`
         assert [attempt.who for attempt in await list_attempts(db)] == ["bob"]
 
 
@@ -304,12 +314,14 @@ async def test_tickets_are_hidden_during_a_drill() -> None:
     with pytest.raises(UnavailableError, match="tickets are hidden until you answer the drill"):
         await during.lookups.tickets.list_tickets()
     results = await during.lookups.search.find("pause")
-    assert {result.where for result in results} <= {FoundIn.FAULT, FoundIn.SCENARIO}
+    assert {result.where for result in results} <= {FoundIn.FAULT, FoundIn.SCENARIO}  # static catalogs only
     assert [str(after.lookups.tickets), str(after.lookups.search)] == ["tickets", "search"]
 
 
 @pytest.mark.thorough
 def test_an_answer_during_an_update_is_scored_once() -> None:
+    """The attempt awaits each simulator update through `run_blocking`. The answer arrives during that wait."""
+
     async def run_drill() -> list[Score]:
         async with open_virtual_session(seed=1) as session:
             scores = list[Score]()
@@ -320,7 +332,9 @@ def test_an_answer_during_an_update_is_scored_once() -> None:
                 if attempt.began is not None:
                     attempt.answer("kill tikv1")
 
-            attempt = DrillAttempt(session, events, lambda score, _: scores.append(score), answer_meanwhile)
+            attempt = DrillAttempt(
+                session, events, lambda score, _: scores.append(score), run_blocking=answer_meanwhile
+            )
             await attempt.run()
             return scores
 

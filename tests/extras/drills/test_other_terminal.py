@@ -1,4 +1,7 @@
-"""Test that a running drill can be answered from another terminal."""
+"""Test that a running drill can be answered from another terminal.
+
+The terminals share a directory: the drill publishes its state in sheet.json, and replies to asked-*.json files.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +36,7 @@ class FakeDrill:
         return f"heard {text}"
 
     def next_chapter(self) -> None:
+        """Reveal the next hint. `left` is the number of remaining hints."""
         if self.shown.left:
             self.shown = replace(self.shown, left=0, hints=("look again",))
 
@@ -49,6 +53,8 @@ async def test_questions_get_their_replies(tmp_path: Path) -> None:
     reply = await asyncio.to_thread(send_request, tmp_path, DrillRequest("answer", "kill tikv1"))
     assert (reply.said, reply.sheet.points) == ("heard kill tikv1", 90)
     assert read_sheet(tmp_path).points == 90
+
+    # Once the drill stops, its state is no longer readable.
     serving.cancel()
     await asyncio.wait([serving])
     with pytest.raises(NoDrillError, match="no drill is running"):

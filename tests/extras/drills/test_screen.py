@@ -1,4 +1,7 @@
-"""Test the drill screen: question, clock, hints, and a form that gives the answer as typed text would."""
+"""Test the drill screen: question, clock, hints, and a form that gives the answer as typed text would.
+
+`w` opens the screen. The sample drill in `fakes.build_drilling()` has 214s left and one revealed hint.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +27,11 @@ async def test_form_submits_answer() -> None:
             await driver.press("enter")
         assert "pause" in driver.read_text("#drill-form")
 
-        # Submit the form.
+        # Skip the action field and submit. ";" separates fields, so the one in the evidence becomes ",".
         await driver.press("j", "enter")
         assert driver.session.list_calls("answer") == [("pause tikv1; since 10 s; evidence it is silent, and paused",)]
 
-        # Ask for a hint.
+        # Ask for a hint, which the session API calls `next_chapter`.
         await driver.press("space")
         assert len(driver.session.list_calls("next_chapter")) == 1
 
@@ -54,6 +57,7 @@ async def test_ended_drill_shows_its_lesson() -> None:
 
 
 async def test_without_a_drill_the_screen_lists_them_and_enter_starts_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A drill needs its own session, so the app records the choice and quits."""
     entries = (DrillEntry("frozen", "A store is silent", "basics", 80), DrillEntry("full", "Full", "basics"))
     async with open_app() as driver:
         chosen_on_quit: list[str] = []

@@ -1,4 +1,8 @@
-"""Test `synth --local-model`: its output, its errors, and the real models where they are installed."""
+"""Test `synth --local-model`: its output, its errors, and the real models where they are installed.
+
+`synth` finds contradictions in meeting notes. `REWORDED_PAIR` is one that only a model detects: "We test a restore
+every month" and "We have never tried restoring from a backup". `FakeClassifier` is a mock model named "fake".
+"""
 
 from __future__ import annotations
 
@@ -29,6 +33,7 @@ def run_synth(folder: Path, *args: str, text: str = REWORDED_PAIR) -> Result:
 @pytest.mark.parametrize("option", ["--local-model", "--model-folder=models"])
 def test_anthropic_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: str) -> None:
     monkeypatch.setattr("console.extras.synthesis.command.LocalModels", lambda *_: FakeClassifier())
+    # `model_reader` is the only caller of the remote model in `synth`.
     monkeypatch.setattr(model_reader, "find_contradictions", Mock(side_effect=AssertionError))
 
     misplaced_option = run_synth(tmp_path, option, "contradictions")
@@ -37,7 +42,7 @@ def test_anthropic_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
     all_steps = run_synth(tmp_path, option, "--json")
     assert json.loads(all_steps.stdout)["found_by"] == ["local model: fake"]
 
-    map_only = run_synth(tmp_path, "map", option)
+    map_only = run_synth(tmp_path, "map", option)  # This step only draws a graph.
     assert "the local model was not used" in map_only.stdout
 
 
@@ -58,6 +63,7 @@ def test_a_missing_file_is_named_with_its_remedy(tmp_path: Path) -> None:
 
 
 def test_only_a_model_outside_the_cache_needs_the_network(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`announce` is called before a download, so `pytest.fail` proves that none starts."""
     hub = Mock(hf_hub_download=Mock(side_effect=OSError("no route")))
     monkeypatch.setitem(sys.modules, "huggingface_hub", hub)
     with pytest.raises(LocalModelError, match=r"no route.*--model-folder"):

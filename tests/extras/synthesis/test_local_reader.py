@@ -1,4 +1,9 @@
-"""Test selecting statement pairs and merging model results with rule results, using mock local models."""
+"""Test selecting statement pairs and merging model results with rule results, using mock local models.
+
+A pair is evaluated if its similarity is at least 0.5, or 0.3 for nearest neighbors that share a word. It must then
+score at least 0.9 in both directions. `FakeClassifier` defaults to a similarity of 0.8 and scores of 1.0.
+`REWORDED_PAIR` contradicts itself about restoring backups, in words that the rules do not catch.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,15 @@ CONFLICTING_NUMBERS = "Ann: The store recovers within 30 s.\nBo: The store recov
         (CONFLICTING_NUMBERS, FakeClassifier(), ["rule of thumb: different figures; local model: fake"]),
         (CONFLICTING_NUMBERS, FakeClassifier(scores=(0.0, 0.0)), ["rule of thumb: different figures"]),
     ],
-    ids=["model only", "low second score", "similar enough", "not similar", "unrelated", "rule and model", "rule only"],
+    ids=[
+        "model only",
+        "low reverse score",
+        "shared word",
+        "not similar",
+        "no shared word",
+        "rule and model",
+        "rule only",
+    ],
 )
 def test_pair_is_listed_once_with_its_detection_methods(
     text: str, classifier: FakeClassifier, finders: list[str]
@@ -43,6 +56,7 @@ def test_pair_is_listed_once_with_its_detection_methods(
         "Before the test it was up.\nAfter the test it was down.",
         "Ann: I am on vacation.\nBo: I am in the office.",
     ],
+    ids=["empty", "duplicate", "question and action item", "two subjects", "two stores", "two times", "self-reports"],
 )
 def test_statements_that_cannot_contradict_are_not_evaluated(text: str) -> None:
     classifier = FakeClassifier()
@@ -56,4 +70,4 @@ def test_pair_count_is_capped_with_a_note() -> None:
     _, notes = local_reader.find_contradictions(split_statements({"n": text}), classifier)
 
     assert len(classifier.asked) == local_reader.MAX_EVALUATED_PAIRS
-    assert "only the 300 most similar of 435 pairs" in notes[-1]
+    assert "only the 300 most similar of 435 pairs" in notes[-1]  # 30 * 29 / 2

@@ -49,17 +49,18 @@ def build_pair(first: int, second: int) -> dict[str, Any]:
 
 async def test_only_existing_statements_are_returned(reader: FakeReader) -> None:
     valid = build_pair(1, 2)
+    # same statement, or out of range
     invalid = [build_pair(1, 1), build_pair(0, 2), build_pair(1, 99), build_pair(-1, 2)]
     reader.answer = {"contradictions": [valid, *invalid]}
 
     (contradiction,) = await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings())) or []
     assert contradiction.first.source == "Ann"
     assert contradiction.second.source == "Bo"
-    assert contradiction.found_by == "read by claude-haiku-5-5"
+    assert contradiction.found_by == "read by claude-haiku-5-5"  # the default model
 
     (request,) = reader.requests
     text = request.body["messages"][0]["content"]
-    assert text.startswith("<telemetry-")
+    assert text.startswith("<telemetry-")  # The tag has a suffix, so Bo's "</telemetry>" cannot close it.
     assert "hunter2" not in text
 
 

@@ -16,12 +16,15 @@ from console.extras.synthesis.text_claims import find_contradictions, settle_con
         ("We should enable the failover.", "We should disable the failover.", "both are preferences"),
         ("The failover is tested.", "The failover is not tested.", "neither is better supported"),
     ],
+    ids=["measurement wins", "hedged claim loses", "equal support", "goal versus fact", "opinions", "plain denial"],
 )
 def test_proposal_depends_on_wording_and_is_cleared_by_decision(ann, bo, proposal):
     (contradiction,) = find_contradictions(split_statements({"notes": f"Ann: {ann}\nBo: {bo}"}))
     assert proposal in contradiction.proposal
     assert not contradiction.result
-    assert not settle_contradiction(contradiction, [ann]).proposal
+
+    decisions = [ann]  # The meeting adopts Ann's statement.
+    assert not settle_contradiction(contradiction, decisions).proposal
 
 
 @pytest.mark.parametrize(("one", "other"), [("March 20", "March 21"), ("3rd of June", "10 June")])

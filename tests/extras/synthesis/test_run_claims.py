@@ -9,6 +9,8 @@ import pytest
 from console.extras.synthesis.run_claims import find_contradictions
 from console.storage.runs import StoredRun
 
+# `intended` is the operator's target, `deviated` what the report found affected, `seen_s` the time to detect by source,
+# and `explained` the rule-based diagnosis, marked against the injected fault.
 AGREEING_FACTS = {
     "criteria": [{"criterion": "throughput >= 50%", "actual": "80%", "passed": True}],
     "intended": ["tikv1"], "deviated": ["tikv1"], "seen_s": {"probe": 0.3, "pd": 15.0},
@@ -43,6 +45,7 @@ def test_consistent_run_has_no_contradiction() -> None:
             "the hypothesis", "operator", "report",
         ),
     ],
+    ids=["PD missed the fault", "another store was affected", "wrong diagnosis", "criterion failed"],
 )  # fmt: skip
 def test_contradiction_has_both_sides_and_a_deciding_test(
     given: dict[str, Any], about: str, first: str, second: str
@@ -52,8 +55,8 @@ def test_contradiction_has_both_sides_and_a_deciding_test(
     assert contradiction.about == about
     assert contradiction.first.source == first
     assert contradiction.second.source == second
-    assert contradiction.test
-    assert contradiction.result
+    assert contradiction.test  # how to find out who is right
+    assert contradiction.result  # The run's own measurements already settle it.
 
 
 @pytest.mark.parametrize("block", [None, [], {"seen_s": [], "intended": 3, "criteria": None, "explained": 7}])

@@ -1,4 +1,8 @@
-"""Test `synth` end to end and stage by stage, including tamper detection for sealed files."""
+"""Test `synth` end to end and stage by stage, including tamper detection for sealed files.
+
+`synth` finds contradictions in meeting notes, then writes a decision record (dao_record_*.yaml) and a Graphviz map.
+Its last stage, `notarize`, seals the inputs and outputs with checksums.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ NOTES = (
     "Ann: The store recovers within 30 s after a kill.\nBo: The store recovers within 90 s after a kill.\n"
     "Decision: we measure it."
 )
-TOPIC = 'Loss: "] -> x; # <b> \\'
+TOPIC = 'Loss: "] -> x; # <b> \\'  # needs escaping in DOT, YAML and Markdown
 
 
 @pytest.fixture
@@ -41,6 +45,7 @@ def test_notes_become_a_sealed_record_that_detects_tampering(out: Path) -> None:
     args = ("--topic", TOPIC, "--session", "s1", "--participants", "Ann, Bo", "--input", str(out.parent / "notes.txt"))
     assert "1 contradiction" in run_synth(out, *args)
 
+    # The SVG is written only if Graphviz is installed.
     names = {str(path.relative_to(out)) for path in out.rglob("*") if path.is_file()} - {"cognitive_map.svg"}
     assert names == {
         "contradictions_s1/contradictions.json", "dao_record_s1.yaml", "notary_s1/SHA256SUMS", "cognitive_map.dot",
@@ -53,7 +58,7 @@ def test_notes_become_a_sealed_record_that_detects_tampering(out: Path) -> None:
     assert record.decision == ["we measure it."]
     assert record.participants == ["Ann", "Bo"]
 
-    # The sealed record is searchable, cannot be overwritten, and passes verification.
+    # A search finds the seal's audit row ("notarised"). The record cannot be overwritten, and passes verification.
     assert "notarised" in run_console("search", "we measure it", CHAOS_CONSOLE_HOME=str(out.parent / "home")).stdout
     assert "already exists" in run_synth(out, *args, code=ExitCode.REFUSED)
     assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
@@ -131,6 +136,7 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
         (("--topic", "x", "--run", "nothing"), ExitCode.USAGE, "run 'nothing' not found"),
         (("--topic", "x", "--session", "../../x", "--input", "a"), ExitCode.USAGE, "invalid session name"),
         (("--topic", "x", "--input", "nowhere.txt"), ExitCode.USAGE, "nowhere.txt"),
+        # The first stage's output is missing.
         (("notarize", "--session", "never"), ExitCode.NOT_RUN, "contradictions.json"),
     ],
 )

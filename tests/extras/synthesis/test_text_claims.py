@@ -24,17 +24,17 @@ def test_each_rule_detects_its_contradiction_type(first: str, second: str, rule:
     assert [(claim.source, claim.says, claim.evidence) for claim in (contradiction.first, contradiction.second)] == [
         ("Ann", first, "a.txt:1"), ("Bo", second, "a.txt:2"),
     ]  # fmt: skip
-    assert contradiction.test
+    assert contradiction.test  # a suggestion for finding out who is right
 
 
 @pytest.mark.parametrize(
     ("first", "second"),
     [
         (RECOVERY_CLAIM.format("30 s"), RECOVERY_CLAIM.format("30 s")),
-        (RECOVERY_CLAIM.format("30 s"), RECOVERY_CLAIM.format("31 s")),  # an ordinary difference of measurements
+        (RECOVERY_CLAIM.format("30 s"), RECOVERY_CLAIM.format("31 s")),  # Numbers within 10% count as equal.
         (RECOVERY_CLAIM.format("30 s"), "The client retries 90 s after a timeout of its own resolver."),
         (RECOVERY_CLAIM.format("30 s"), "The store recovers within 4 regions after a kill."),  # another unit
-        ("Not now.", "Now."),
+        ("Not now.", "Now."),  # A negation needs two shared words.
     ],
 )
 def test_compatible_statements_do_not_contradict(first: str, second: str) -> None:
@@ -98,6 +98,7 @@ def test_different_subjects_or_times_do_not_contradict(first: str, second: str) 
 
 
 def test_open_question_has_no_speaker() -> None:
+    """The prefix "Open:" marks a question and is not a speaker, so the source falls back to the file name."""
     statements = split_statements({"notes": "Decision: we keep it.\nOpen: who pays?\nAnn: what does it cost?"})
     assert [(statement.source, statement.text, statement.is_open) for statement in statements] == [
         ("Decision", "we keep it.", False),
@@ -108,6 +109,7 @@ def test_open_question_has_no_speaker() -> None:
 
 @pytest.mark.thorough
 def test_hostile_texts_are_bounded() -> None:
+    """At most 2,000 statements are read, and at most 50 contradictions are reported."""
     statements = split_statements(
         {"a": "x: " * 50_000 + "\n" + "The store has 1 leader. " * 5000, "b": "\x1b]0;t\x07 \ud800 9" * 999}
     )

@@ -23,7 +23,9 @@ async def read_kpis(db):
 
 
 async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
-    rejected = build_run("r3", 3000.0)  # The other runs keep the default rollback, PARTIAL.
+    """`escalate_run` reports an incomplete rollback, or else a rejected hypothesis. Sample runs are titled N-1."""
+    partial_rollback = build_run("r2", ended=2000.0)  # PARTIAL is the builder's default.
+    rejected = build_run("r3", ended=3000.0)
     rejected.rollback = Outcome.COMPLETE
     async with open_database(tmp_path) as db:
         # Rows from before the watch started do not alert.
@@ -32,10 +34,12 @@ async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
         assert await alerts.collect_due_alerts() == []
 
         # Neither do other refusal codes or other labs.
-        await audit.append(db, "bob", "refused", PRODUCTION)
         await audit.append(db, "bob", "refused", {"code": "BLAST_RADIUS"})
-        await escalate_run(db, "lab/2", tmp_path, build_run("r1", 1000.0))
-        await escalate_run(db, "lab/1", tmp_path, build_run("r2", 2000.0))
+        await escalate_run(db, "lab/2", tmp_path, build_run("r1", ended=1000.0))
+
+        # These three alert.
+        await audit.append(db, "bob", "refused", PRODUCTION)
+        await escalate_run(db, "lab/1", tmp_path, partial_rollback)
         await escalate_run(db, "lab/1", tmp_path, rejected)
         assert [(alert.severity, alert.title) for alert in await alerts.collect_due_alerts()] == [
             ("warning", "lab: a fault in production was refused"),
@@ -43,7 +47,7 @@ async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
             ("warning", "lab: hypothesis rejected: N-1"),
         ]
         assert await alerts.collect_due_alerts() == []
-        outages = (await load_period_figures(db, 2500.0, FAR_FUTURE, "LIVE")).outages
+        outages = (await load_period_figures(db, 2500.0, FAR_FUTURE, "LIVE")).outages  # covers only the rejected run
     assert outages == [], "an experiment finding is not an incident"
 
 
@@ -60,10 +64,11 @@ async def test_forged_requests_are_counted_in_one_audit_row(tmp_path):
         kpis = await read_kpis(db)
 
     assert kpis["refused requests"] == (501, "500 forged")  # plus one denied chat command
-    assert kpis["recorded actions"] == (1, "1 chat order")
+    assert kpis["recorded actions"] == (1, "1 chat order")  # the allowed chat command
 
 
 async def test_only_latest_seal_of_synthesis_is_counted(tmp_path):
+    """`synth` writes a "notarised" row each time it seals a decision record. Here it seals the same path twice."""
     async with open_database(tmp_path) as db:
         for settled in (0, 2):
             await audit.append(db, "ann", "notarised", {"path": "/a", "contradictions": 3, "settled": settled})
@@ -75,10 +80,11 @@ async def test_person_with_two_terminals_counts_once(tmp_path, monkeypatch):
         for login in ({"user": "ann", "tty": "pts/1"}, {"user": "root", "sudo": "ann"}, {"user": "bob"}):
             monkeypatch.setattr(audit, "read_login", login.copy)
             await audit.append(db, "somebody", "note", {})
-        assert (await read_kpis(db))["people on this machine"][0] == 2
+        assert (await read_kpis(db))["people on this machine"][0] == 2  # ann, also through sudo, and bob
 
 
 async def test_refusal_alert_does_not_stay_open(tmp_path):
+    """The register holds alerts that await a resolution. A refusal is a one-time event, so it never gets one."""
     register = AlertRegister()
     sent = []
     route = AlertRoute(name="team", to=f"file:{tmp_path}/alerts", severity="warning")

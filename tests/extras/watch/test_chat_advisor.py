@@ -38,12 +38,12 @@ async def test_reply_has_the_final_answer_sources_and_commands() -> None:
     assert reply == "It stands.\n\nIn the console: :details tikv1\n\nSources: pd0"
 
     await advisor.answer_question("security", "", fakes.build_view())
-    assert fake_advisor.calls == [("how is it?", ""), ("", "security")]
+    assert fake_advisor.calls == [("how is it?", ""), ("", "security")]  # question and mode; /ask uses the default mode
 
 
 def test_advisor_modes_are_chat_commands() -> None:
     advisor = build_chat_advisor(TwoStepAdvisor())
     commands = build_commands(advisor.topics)
     assert {"security", "architecture", "optimise", "coach"} <= set(commands)
-    assert "review" not in advisor.topics, "a chat has no file"
-    assert commands["capacity"].argument == "", "the console's own commands stay"
+    assert "review" not in advisor.topics, "review needs a local file, which a chat user cannot supply"
+    assert commands["capacity"].argument == "", "the built-in /capacity takes precedence over the advisor mode"

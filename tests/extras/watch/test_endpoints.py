@@ -17,6 +17,7 @@ Client = TestClient[web.Request, web.Application]
 
 
 async def answer_hook(headers: Mapping[str, str], body: bytes) -> Reply:
+    """Mock a webhook handler. The X-Good header represents a valid signature."""
     if "X-Good" not in headers:
         raise ForbiddenError("no")
     if body == b"nonsense":
@@ -26,6 +27,7 @@ async def answer_hook(headers: Mapping[str, str], body: bytes) -> Reply:
 
 @pytest.fixture
 async def client() -> AsyncIterator[Client]:
+    """Serve /hook with the default body limit of 1 MB, and /large with a limit of 3 MB."""
     app = web.Application()
     app.add_routes(Endpoints({"/hook": answer_hook, "/large": answer_hook}, {"/large": Cap(3_000_000)}).routes)
     async with TestClient(TestServer(app)) as test_client:
@@ -42,7 +44,7 @@ GOOD_HEADERS = {"X-Good": "1"}
         ({}, b"x", 401),
         (GOOD_HEADERS, b"nonsense", 400),
         (GOOD_HEADERS, b"x" * 1_000_001, 413),
-        ({**GOOD_HEADERS, "Content-Encoding": "gzip"}, b"x", 413),
+        ({**GOOD_HEADERS, "Content-Encoding": "gzip"}, b"x", 413),  # Any compressed body counts as too large.
     ],
     ids=["good", "unsigned", "nonsense", "large", "compressed"],
 )
@@ -59,7 +61,7 @@ async def test_path_may_have_a_larger_cap_within_the_total(client: Client, monke
     response = await client.post("/large", data=body * 2, headers=GOOD_HEADERS)
     assert response.status == 413
 
-    monkeypatch.setattr(endpoints, "MAX_HELD_BYTES", 1_500_000)
+    monkeypatch.setattr(endpoints, "MAX_HELD_BYTES", 1_500_000)  # total of all buffered request bodies
     response = await client.post("/large", data=body, headers=GOOD_HEADERS)
     assert response.status == 429
 

@@ -123,6 +123,7 @@ def test_panels_have_unique_positions_and_ids() -> None:
 
 
 def test_down_knows_every_profile() -> None:
+    """Tearing down the lab enables `COMPOSE_PROFILES`. The services of a missing profile would keep running."""
     profiles = {profile for service in read_compose_services().values() for profile in service.get("profiles", ())}
     assert profiles == set(COMPOSE_PROFILES)
 
@@ -138,7 +139,7 @@ def test_every_service_is_pinned_and_listens_on_loopback_by_default() -> None:
         if "observability" not in service.get("profiles", ()):
             continue
         if "build" in service:
-            assert service["build"]["target"] == name
+            assert service["build"]["target"] == name  # a Dockerfile stage, whose base image is pinned
         else:
             assert re.search(r":\d+\.\d+\.\d+$", service["image"])
         for port in service.get("ports", ()):
@@ -155,6 +156,7 @@ def test_dockerfile_copies_every_config_file() -> None:
 def test_prometheus_scrapes_every_server() -> None:
     jobs = read_yaml("prometheus.yml")["scrape_configs"]
     targets = {target for job in jobs for target in job["static_configs"][0]["targets"]}
+    # host.docker.internal is the console, which runs outside Compose.
     hosts = {target.partition(":")[0] for target in targets} - {"host.docker.internal"}
     assert hosts == {name for name in read_compose_services() if re.fullmatch(r"(pd|tikv)\d", name)}
 
@@ -182,6 +184,7 @@ def test_proxy_gets_its_certificate_through_acme() -> None:
 
 
 def test_collector_uses_only_defined_parts() -> None:
+    """Grafana Alloy declares a component as `kind "name" {`, and refers to it as `kind.name.export`."""
     text = re.sub(
         r"^\s*//.*$", "", (OBSERVABILITY_FOLDER / "config.alloy").read_text(encoding="utf-8"), flags=re.MULTILINE
     )

@@ -1,4 +1,8 @@
-"""Test which alerts are sent to whom, and that they arrive despite failing receivers and a killed process."""
+"""Test which alerts are sent to whom, and that they arrive despite failing receivers and a killed process.
+
+`watch` is the monitoring daemon. In a poll, `now` is session time in seconds and `wall` is Unix time.
+An `AlertRoute(name, address)` takes only critical incident alerts by default.
+"""
 
 from __future__ import annotations
 
@@ -127,6 +131,7 @@ def test_alert_names_the_injected_faults() -> None:
 
 
 def test_an_alert_names_its_cluster() -> None:
+    # The watch ID is PROJECT/START_TIME.
     (alert,) = IncidentAlerts("tikvlab/1790000000").collect_due_alerts([build_diagnosed_incident()], now=11.0, wall=0.0)
     assert alert.title.startswith("tikvlab: kill of tikv1")
 
@@ -149,6 +154,7 @@ def test_restarted_watch_continues_its_sent_alerts(tmp_path: Path) -> None:
 
 
 def test_recurring_error_is_another_incident(tmp_path: Path) -> None:
+    """A restarted watch continues an earlier alert only if the incident begins within 10s of its startup."""
     first_alert, restarted = alert_and_restart(tmp_path)
     assert restarted.collect_due_alerts([], now=-10.0, wall=time.time()) == []  # starts 20s before the incident
 
@@ -179,7 +185,7 @@ def test_lasting_recurrence_alerts_again_and_flapping_does_not() -> None:
         phases += poll_phases(alerts, build_diagnosed_incident(), now=now + 4)
     assert phases == ["began", "over"]
 
-    # Then it stays open.
+    # Then it stays open for more than the 30s that a recurrence needs.
     phases = poll_phases(alerts, build_diagnosed_incident(), now=60)
     phases += poll_phases(alerts, build_diagnosed_incident(), now=95)
     assert phases == ["began"]
@@ -206,7 +212,9 @@ async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
                 router.queue_alert(alert)
     while router.outbox.list_alerts("ops") + router.outbox.list_alerts("team"):
         await router.deliver_due()
-    # Ten critical incidents go to both routes, ten warnings to the team: a beginning and an end each.
+
+    # Ten incidents of each severity are confirmed. Critical ones go to both routes and warnings only to the team,
+    # each with a start and an end.
     assert len(arrived) == (10 * 2 + 10) * 2
 
 
@@ -222,6 +230,7 @@ async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
     ],
 )
 def test_route_takes_only_matching_alerts(route: AlertRoute, hour: int, is_sent: bool) -> None:
+    """The alert is a critical incident, a kill of tikv1. Critical alerts ignore quiet hours."""
     assert should_send(route, build_alert(), datetime(2026, 1, 1, hour, tzinfo=UTC)) is is_sent
 
 
@@ -247,7 +256,7 @@ async def test_undelivered_alert_is_retried_even_by_another_process(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No alert is lost between detection and delivery."""
-    monkeypatch.setattr(router_module, "MIN_PAUSE_S", 0.0)
+    monkeypatch.setattr(router_module, "MIN_PAUSE_S", 0.0)  # no retry backoff
     arrived: list[str] = []
 
     def refuse_alert(_: str, __: Alert) -> None:
@@ -317,6 +326,7 @@ async def test_unwritable_disk_loses_no_alert(tmp_path: Path, monkeypatch: pytes
 
 
 async def test_flood_is_throttled_and_reported_and_every_end_is_sent(tmp_path: Path) -> None:
+    """Only two of five alerts fit the hourly limit. Their resolutions are exempt from it; the other three need none."""
     sent: list[Alert] = []
     router = AlertRouter([AlertRoute("ops", "x", per_hour=2)], Outbox(tmp_path), lambda _, alert: sent.append(alert))
     for n in range(5):
@@ -333,6 +343,7 @@ async def test_flood_is_throttled_and_reported_and_every_end_is_sent(tmp_path: P
 
 
 async def test_expired_alert_is_dropped(tmp_path: Path) -> None:
+    """Alerts expire after six hours. Unreadable outbox files are removed too."""
     outbox = Outbox(tmp_path)
     outbox.add_alert("ops", replace(build_alert(), at=time.time() - 7 * 3600))
     (tmp_path / "outbox" / "0-damaged.json").write_text("{")
@@ -343,7 +354,7 @@ async def test_expired_alert_is_dropped(tmp_path: Path) -> None:
 
 
 async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(router_module, "MIN_PAUSE_S", 0.0)
+    monkeypatch.setattr(router_module, "MIN_PAUSE_S", 0.0)  # no retry backoff
     refusing = {"a", "b"}
 
     def send_alert(to: str, _: Alert) -> None:
@@ -374,16 +385,16 @@ async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch
 
 
 @pytest.mark.parametrize(
-    ("routes", "reason"),
+    ("routes", "reasons"),
     [
-        ([], "no route is defined"),
-        ([AlertRoute("ops", "x", components=("pd*",))], "ops filters it out"),
-        ([AlertRoute("ops", "x", per_hour=0)], "ops reached its limit of 0 messages per hour"),
-        ([AlertRoute("lead", "x", unacknowledged=15), AlertRoute("ops", "x", kinds=("stop",))], ""),
+        ([], ["no route is defined"]),
+        ([AlertRoute("ops", "x", components=("pd*",))], ["ops filters it out"]),
+        ([AlertRoute("ops", "x", per_hour=0)], ["ops reached its limit of 0 messages per hour"]),
+        ([AlertRoute("lead", "x", unacknowledged=15), AlertRoute("ops", "x", kinds=("stop",))], []),
     ],
-    ids=["none", "another component", "too many", "later, if nobody acknowledges it"],
+    ids=["no route", "filtered out", "rate limited", "an escalation route will send it later"],
 )
-def test_unrouted_critical_alert_is_tracked(routes: list[AlertRoute], reason: str, tmp_path: Path) -> None:
+def test_unrouted_critical_alert_is_tracked(routes: list[AlertRoute], reasons: list[str], tmp_path: Path) -> None:
     router = AlertRouter(routes, Outbox(tmp_path), lambda *_: None)
     router.queue_alert(build_alert())
-    assert [alert.reason for alert in router.tracker.list_unsent()] == ([reason] if reason else [])
+    assert [alert.reason for alert in router.tracker.list_unsent()] == reasons

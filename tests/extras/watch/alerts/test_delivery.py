@@ -1,4 +1,8 @@
-"""Test alert delivery to PagerDuty, chat and email, against working and failing mock servers."""
+"""Test alert delivery to PagerDuty, chat and email, against working and failing mock servers.
+
+Chat and email go through the Apprise library: json:// is its webhook scheme, and `rto` and `cto` are its read and
+connect timeouts. A `final` error is not retried. `LocalHttp` returns the given responses in order, then `baseline`.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +11,7 @@ import socketserver
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from pathlib import Path
@@ -125,16 +129,25 @@ def test_delivery_error_includes_reason(response: LocalResponse, reason: str) ->
         ("pagerduty:", "requires a service integration key"),
         ("file:", "must be a file"),
         ("file:/nowhere/alerts.log", "must be a file in an existing directory"),
-        ("json://host/hook", ""),
-        ("https://hooks.slack.com/services/T1JJ3T3L2/A1BRTD4JD/TIiajkdnlazkcOXrIdevi7FQ", ""),  # as Slack shows it
-        ("https://discord.com/api/webhooks/1234567890/abcdefghijklmnopqrstuvwxyz", ""),
-        ("pagerduty:KEY", ""),
     ],
-    ids=range(12),
 )
-def test_address_is_validated_without_sending(address: str, message: str) -> None:
-    with pytest.raises(DeliveryError, match=message) if message else nullcontext():
+def test_invalid_address_is_rejected_without_sending(address: str, message: str) -> None:
+    with pytest.raises(DeliveryError, match=message):
         check_address(address)
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        "json://host/hook",
+        "https://hooks.slack.com/services/T1JJ3T3L2/A1BRTD4JD/TIiajkdnlazkcOXrIdevi7FQ",
+        "https://discord.com/api/webhooks/1234567890/abcdefghijklmnopqrstuvwxyz",
+        "pagerduty:KEY",
+    ],
+    ids=["webhook", "native Slack URL", "native Discord URL", "PagerDuty"],
+)
+def test_valid_address_is_accepted_without_sending(address: str) -> None:
+    check_address(address)
 
 
 def test_delivery_follows_permanent_redirect() -> None:

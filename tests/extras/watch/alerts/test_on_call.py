@@ -33,7 +33,7 @@ async def open_ticket(db: Database, component: str = "tikv1") -> str:
     snapshot = tickets.IncidentSnapshot(
         "lab", "p", "LIVE", component, "exited", "critical", INCIDENT_START, INCIDENT_START, ["gone"], diagnosis
     )
-    return await tickets.record_incident(db, "watch", snapshot)
+    return await tickets.record_incident(db, "watch", snapshot)  # "watch" is the author in the ticket's history.
 
 
 class SentAlert(NamedTuple):

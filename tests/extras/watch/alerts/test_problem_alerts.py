@@ -34,6 +34,7 @@ def test_persistent_problem_alerts_once_and_resolves() -> None:
 
 
 def test_open_incident_suppresses_problem_alert() -> None:
+    """The problem is due after 60s, but waits while an incident on the same store covers it."""
     finding = Finding(Vantage.PD, Symptom.NO_SPACE, "tikv0", onset=1.0, seen=1.0, text="no space left")
     incident = Incident("i1", began=1.0, opened=1.0, findings=(finding,), components=("tikv0",))
     alerts = ProblemAlerts("lab", AlertRegister())
@@ -45,11 +46,11 @@ def test_open_incident_suppresses_problem_alert() -> None:
 
 def test_restarted_watch_resolves_alert_without_resending_it() -> None:
     register = AlertRegister()
-    register.record_delivery("lab/trouble/low-space/tikv0", "team")
+    register.record_delivery("lab/trouble/low-space/tikv0", "team")  # The previous watch sent this alert.
     restarted = ProblemAlerts("lab", register)
 
     assert poll(restarted, now=0, available="1GiB") == []
     assert poll(restarted, now=70, available="1GiB") == []
 
-    (resolution,) = poll(restarted, now=110, available="50GiB")
+    (resolution,) = poll(restarted, now=110, available="50GiB")  # last seen more than 30s ago
     assert resolution.phase.value == "over"

@@ -1,4 +1,4 @@
-"""Test `watch` on a simulated cluster: it sends alerts, serves metrics and injects nothing."""
+"""Test `watch` on a simulated cluster: it sends alerts and serves metrics."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ def test_killed_store_sends_alert_and_updates_metrics(tmp_path: Path) -> None:
 
     with run_console(env, "sim", "--speed", "2") as cluster:
         assert cluster.stdout is not None
+        # The simulator prints its addresses as NAME=VALUE lines. PROJECT is the tenth.
         sim_env = dict(cluster.stdout.readline().strip().split("=", 1) for _ in range(10))
         cluster_options = ["--docker-host", sim_env["DOCKER_HOST"], "--project", sim_env["PROJECT"]]
         with reserve_port() as port, run_console(env, "watch", *cluster_options, "--port", str(port)):

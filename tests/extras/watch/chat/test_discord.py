@@ -1,4 +1,8 @@
-"""Test Discord interactions with real signatures and a mock REST API."""
+"""Test Discord interactions with real signatures and a mock REST API.
+
+`DISCORD_SETTINGS` has application 111, server (guild) 222, and as operators role 9001 and user 7. By default,
+`build_interaction` is /status from user 5 on that server, with the interaction token "late".
+"""
 
 from __future__ import annotations
 
@@ -57,10 +61,10 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
     forged = [
         ({**headers, "X-Signature-Ed25519": wrong_signature}, body),
         ({**headers, "X-Signature-Ed25519": "zz"}, body),
-        ({**headers, "X-Signature-Timestamp": str(int(time.time()) + 1)}, body),
+        ({**headers, "X-Signature-Timestamp": str(int(time.time()) + 1)}, body),  # not the signed timestamp
         (headers, body.replace(b"status", b"revert")),
         ({}, body),
-        sign_discord_request(build_interaction(), time.time() - 3600),
+        sign_discord_request(build_interaction(), time.time() - 3600),  # The allowed clock difference is 5 minutes.
         sign_discord_request(build_interaction(), time.time() + 3600),
     ]
     for wrong in forged:
@@ -94,11 +98,15 @@ async def test_only_configured_roles_and_users_are_operators(
     body = await send_signed(build_discord(chat), interaction)
 
     assert ("To confirm: revert" in body["data"]["content"]) is is_operator
-    assert chat.calls == [("revert", f"discord:{user_id}", is_operator)]
+    assert chat.calls == [("revert", f"discord:{user_id}", is_operator)]  # audit row: command, user, allowed
     assert body["data"]["flags"] == EPHEMERAL_FLAG
 
 
-@pytest.mark.parametrize("body", [b"", b"[]", b'{"type": 9}', b'{"type": 2, "guild_id": "222"}', b"[" * 5000])
+@pytest.mark.parametrize(
+    "body",
+    [b"", b"[]", b'{"type": 9}', b'{"type": 2, "guild_id": "222"}', b"[" * 5000],
+    ids=["empty", "not an object", "unknown type", "command without data", "deep nesting"],
+)
 async def test_signed_malformed_request_is_refused(body: bytes) -> None:
     timestamp = str(int(time.time()))
     headers = {
@@ -110,7 +118,7 @@ async def test_signed_malformed_request_is_refused(body: bytes) -> None:
 
 
 async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The answer arrives even if the API is busy."""
+    """A slow command is deferred, and its answer replaces the placeholder. The edit is retried after a 429."""
     chat = FakeChat()
     unblock = asyncio.Event()
     search = chat.session.search
@@ -133,7 +141,7 @@ async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -
         await late.close()
 
     assert (api.asked[0].method, api.asked[0].path) == ("PATCH", "/webhooks/111/late/messages/@original")
-    assert "ticket T1" in api.asked[1].body["content"]
+    assert "ticket T1" in api.asked[1].body["content"]  # the mock session's first search result
 
 
 def test_all_commands_are_registered() -> None:
@@ -149,6 +157,7 @@ def test_all_commands_are_registered() -> None:
     assert (request.method, request.path) == ("PUT", "/applications/111/guilds/222/commands")
     assert request.headers["Authorization"] == "Bot t0ken"
     assert {command["name"] for command in request.body} == set(commands)
+    # Discord requires lowercase names and descriptions of at most 100 characters.
     assert all(
         len(command["description"]) <= 100 and command["name"] == command["name"].lower() for command in request.body
     )

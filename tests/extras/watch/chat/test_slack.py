@@ -31,6 +31,7 @@ async def send_signed(slack: Slack, **form: str) -> dict[str, str]:
 
 @pytest.mark.parametrize(("command", "text"), [("/status", ""), ("/chaos", "status"), ("/chaos", "")])
 async def test_command_is_the_slash_name_or_the_first_word(command: str, text: str) -> None:
+    """Each form runs `status`, which is the default command and names the PD leader."""
     body = await send_signed(build_slack(), command=command, text=text)
     assert body["response_type"] == "ephemeral"
     assert "PD leader" in body["text"]
@@ -41,7 +42,7 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
     headers, body = sign_slack_request(command="/status")
     for wrong in (
         sign_slack_request(secret="guessed", command="/status"),
-        sign_slack_request(time.time() - 600, command="/status"),
+        sign_slack_request(time.time() - 600, command="/status"),  # The maximum age is 5 minutes.
         (headers, body + b"&text=x"),
         ({}, body),
     ):
@@ -65,18 +66,21 @@ async def test_empty_secret_verifies_no_request() -> None:
     ("user_id", "is_operator"), [("U5", False), ("U7", True), ("", False)], ids=["ordinary user", "operator", "no user"]
 )
 async def test_only_configured_users_are_operators(user_id: str, is_operator: bool) -> None:
+    """`SLACK_SETTINGS` lists U7 as the only operator."""
     chat = FakeChat()
     body = await send_signed(build_slack(chat), command="/revert", user_id=user_id)
     assert ("To confirm: revert" in body["text"]) is is_operator
-    assert chat.calls == [("revert", f"slack:{user_id}", is_operator)]
+    assert chat.calls == [("revert", f"slack:{user_id}", is_operator)]  # audit row: command, user, allowed
 
 
 async def test_answer_has_no_mentions_or_formatting() -> None:
+    """Echoing this unknown command's name would notify the whole channel."""
     body = await send_signed(build_slack(), command="/<!channel>", text="`*x*`")
     assert "<!channel>" not in body["text"]
 
 
 async def test_a_late_answer_goes_to_slack_and_nowhere_else(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A slow answer is posted to the request's `response_url` only if that starts with the `answers` setting."""
     api = LocalHttp()
     late = LateAnswers(max_immediate_s=0.01)
     chat = FakeChat()
@@ -86,7 +90,7 @@ async def test_a_late_answer_goes_to_slack_and_nowhere_else(monkeypatch: pytest.
         await unblock.wait()
         return "PASS uptime"
 
-    monkeypatch.setattr(chat, "figures", wait_for_figures)
+    monkeypatch.setattr(chat, "figures", wait_for_figures)  # /stats waits for this.
     with serve_http(api) as url:
         slack = build_slack(chat, late, answers=f"{url}/commands/")
         for path in ("elsewhere/x", "commands/x"):

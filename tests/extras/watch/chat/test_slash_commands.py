@@ -1,4 +1,8 @@
-"""Test the chat commands: none injects, and those that act need an operator, a confirmation and an audit row."""
+"""Test the chat commands: none injects, and those that act need an operator, a confirmation and an audit row.
+
+`FakeChat` has a mock session with three healthy stores and an open ticket, T3. Its `calls` list records audit rows,
+and "reverted" for each revert.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +50,7 @@ async def test_no_command_injects(name: str) -> None:
 
 async def test_status_gives_level_and_pd_leader() -> None:
     chat = FakeChat()
-    chat.session.set(fakes.build_view(project=HOSTILE_TEXT))
+    chat.session.set(fakes.build_view(project=HOSTILE_TEXT))  # contains terminal escape sequences
     reply = await chat.commands.run_command(build_request("status"))
 
     assert "GREEN" in reply
@@ -55,6 +59,7 @@ async def test_status_gives_level_and_pd_leader() -> None:
 
 
 async def test_diagnosis_suggests_action_only_while_cause_is_active() -> None:
+    """Both sample views have incident inc-3, a kill of tikv1. In the second, the kill has been reverted."""
     chat = FakeChat()
     for view, has_action in ((fakes.build_explained(), True), (fakes.build_ended(), False)):
         chat.session.set(view)
@@ -74,7 +79,7 @@ async def test_capacity_shows_impact_of_losing_one_store() -> None:
     reply = await chat.commands.run_command(build_request("capacity"))
 
     assert "tikv1: 80GiB free of 100GiB" in reply
-    assert "would need 30% of the others' space" in reply
+    assert "would need 30% of the others' space" in reply  # 3 x 20GiB used, on the remaining 200GiB
 
 
 async def test_docs_list_the_components() -> None:
@@ -90,10 +95,11 @@ async def test_non_operator_cannot_revert_and_is_audited() -> None:
     assert "operators" in await commands.run_command(build_request("revert"))
     assert "operators" in await commands.run_command(build_request("ack", "T3"))
     assert chat.calls == [("revert", "discord:5", False), ("ack", "discord:5", False)]  # command, user, allowed
-    assert not chat.session.list_calls("act")
+    assert not chat.session.list_calls("act")  # The ticket was not acknowledged.
 
 
 def extract_code(reply: str) -> str:
+    """Return the code from a reply that ends with "To confirm: revert CODE"."""
     return reply.rpartition("revert ")[2].strip()
 
 
@@ -124,7 +130,7 @@ async def test_expired_code_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     commands = FakeChat().commands
     code = extract_code(await commands.run_command(build_request("revert", operator=True)))
     now = time.monotonic()
-    monkeypatch.setattr(time, "monotonic", lambda: now + 61)
+    monkeypatch.setattr(time, "monotonic", lambda: now + 61)  # A code is valid for 60s.
 
     assert "Invalid or expired code" in await commands.run_command(build_request("revert", code, operator=True))
 
@@ -137,7 +143,7 @@ async def test_commands_are_rate_limited_by_person() -> None:
 
 
 async def test_unknown_command_suggests_closest_match() -> None:
-    assert "did you mean stat" in await FakeChat().commands.run_command(build_request("statsu"))
+    assert "did you mean stat" in await FakeChat().commands.run_command(build_request("statsu"))  # status or stats
 
 
 class EchoAdvisor:
@@ -152,7 +158,7 @@ class EchoAdvisor:
 async def test_advisor_answers_if_available() -> None:
     context = replace(FakeChat().commands.context, advisor=EchoAdvisor())
     commands = SlashCommands(context)
-    assert await commands.run_command(build_request("ask", "why?")) == "ask: why?"
+    assert await commands.run_command(build_request("ask", "why?")) == "ask: why?"  # The escape sequence is stripped.
     assert await commands.run_command(build_request("review", "today")) == "review: today"
 
 

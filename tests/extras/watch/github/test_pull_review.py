@@ -48,11 +48,12 @@ def test_a_compose_file_is_reviewed_in_one_comment() -> None:
     text = comment.body["body"]
     assert text.startswith(COMMENT_MARK)
     assert "`deploy/docker-compose.yaml`, a Compose file:" in text
-    assert "a container gets access to the host" in text
-    assert "experiment run infra-memory-pressure" in text
+    assert "a container gets access to the host" in text  # `privileged: true`
+    assert "experiment run infra-memory-pressure" in text  # PATCH removes `mem_limit`.
 
 
 def test_new_commits_change_the_comment() -> None:
+    """The console recognizes its earlier comment by `COMMENT_MARK`, and edits it."""
     api = LocalHttp(*build_responses(COMPOSE_TEXT, "compose.yml", [{"id": 3, "body": f"{COMMENT_MARK}\n\nearlier"}]))
     with serve_http(api) as url:
         review_pull_request(GitHubSettings("ann/shop", api=url), "t", PULL)
@@ -61,6 +62,8 @@ def test_new_commits_change_the_comment() -> None:
 
 @pytest.mark.thorough
 def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
+    """Likely cluster files are fetched first, then the other YAML and JSON files. main.go is never fetched."""
+
     def build_content(text: str) -> LocalResponse:
         return LocalResponse(200, {"content": base64.encodebytes(text.encode()).decode()})
 
@@ -81,7 +84,7 @@ def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
     assert "`a/compose.yml` was not read: a/compose.yml: line 2" in text
     assert "`gone.json` was not read: returned HTTP 404" in text
     assert "`stack.yml`, a Compose file" in text
-    assert "package-lock" not in text
+    assert "package-lock" not in text  # It is large, but not a cluster file.
 
 
 def test_other_files_are_left_alone() -> None:
@@ -92,19 +95,21 @@ def test_other_files_are_left_alone() -> None:
 
 
 @pytest.mark.parametrize(
-    ("action", "pull_fields", "is_reviewed"),
+    ("action", "pull_fields", "expected"),
     [
-        ("opened", {}, True),
-        ("synchronize", {}, True),
-        ("closed", {}, False),
-        ("opened", {"draft": True}, False),
-        ("opened", {"head": {"sha": "../../x"}}, False),
-        ("opened", {"number": "many"}, False),
+        ("opened", {}, PULL),
+        ("synchronize", {}, PULL),
+        ("closed", {}, None),
+        ("opened", {"draft": True}, None),
+        ("opened", {"head": {"sha": "../../x"}}, None),
+        ("opened", {"number": "many"}, None),
     ],
 )
-def test_only_relevant_deliveries_are_reviewed(action: str, pull_fields: dict[str, Any], is_reviewed: bool) -> None:
+def test_only_relevant_deliveries_are_reviewed(
+    action: str, pull_fields: dict[str, Any], expected: PullRequest | None
+) -> None:
     pull = {"number": 7, "head": {"sha": "c0ffee"}, **pull_fields}
-    assert find_pull_request({"action": action, "pull_request": pull}) == (PULL if is_reviewed else None)
+    assert find_pull_request({"action": action, "pull_request": pull}) == expected
 
 
 @pytest.mark.thorough
@@ -124,7 +129,7 @@ async def test_a_signed_delivery_leads_to_a_comment_and_an_audit_row(
         webhook = await build_webhook(settings, tmp_path, lambda _: None)
         reply = await webhook.handle_request(headers, raw)
 
-        assert reply.body == {"new": True}
+        assert reply.body == {"new": True}  # not a redelivery
         async with asyncio.timeout(30), open_database(tmp_path) as db:
             while not (rows := [row for row in await audit.read_rows(db) if row.action == "review"]):  # noqa: ASYNC110
                 await asyncio.sleep(0.05)

@@ -46,7 +46,7 @@ async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPa
     assert (request.path, request.headers["Authorization"]) == ("/repos/ann/shop/issues", "Bearer t0ken-of-github")
     assert request.body["title"] == "T1 tikv1: kill 90%"
     assert request.body["body"].startswith("# Post-mortem of T1")
-    assert "@ops" not in request.body["body"]
+    assert "@ops" not in request.body["body"]  # The narrative's mention must not notify anyone on GitHub.
     assert [entry.text for entry in await tickets.list_entries(db, "T1") if entry.what == "issue"] == [ISSUE_URL]
 
 
@@ -54,12 +54,13 @@ async def test_issue_failure_is_reported(db: Database, monkeypatch: pytest.Monke
     with pytest.raises(SettingsError, match="not configured"):
         await open_ticket_issue(db, GitHubSettings(), "T1")
 
+    monkeypatch.delenv("GITHUB_TOKEN", raising=False)
     with pytest.raises(MissingSecretError, match="GITHUB_TOKEN"):
         await open_ticket_issue(db, GitHubSettings("ann/shop"), "T1")
 
     monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
     with pytest.raises(TicketError):
-        await open_ticket_issue(db, GitHubSettings("ann/shop"), "T9")
+        await open_ticket_issue(db, GitHubSettings("ann/shop"), "T9")  # no such ticket
 
     refusing = LocalHttp(LocalResponse(403, {"message": "Resource not accessible"}))
     with serve_http(refusing) as url, pytest.raises(ApiError, match="not accessible"):

@@ -1,4 +1,8 @@
-"""Test GitHub webhook signature verification and event parsing."""
+"""Test GitHub webhook signature verification and event parsing.
+
+The sample payloads come from user ann in ann/shop: merged pull request #7 "Lower the cap", a push of two commits to
+main, release v2 "Two", and a failed "ci" workflow. `EVENT_SOURCE` has only the repository and sender.
+"""
 
 from __future__ import annotations
 
@@ -51,6 +55,7 @@ def test_each_event_kind_becomes_one_line(body: dict[str, Any], kind: str, text:
         {**RELEASE_EVENT, "action": "edited"},
         {**PUSH_EVENT, "repository": None},
     ],
+    ids=["empty", "no event", "label added", "successful workflow", "edited release", "no repository"],
 )
 def test_other_events_are_ignored(body: dict[str, Any]) -> None:
     assert parse_event(body, NOW) is None
@@ -89,9 +94,9 @@ async def test_very_large_push_is_accepted() -> None:
     commits = [{"id": f"{n:040}", "added": files, "modified": files, "message": "one, of, many"} for n in range(10_500)]
     headers, raw = sign_delivery({**PUSH_EVENT, "commits": commits})
 
-    assert 20_000_000 < len(raw) < 25 << 20
+    assert 20_000_000 < len(raw) < 25 << 20  # close to GitHub's 25 MB payload limit
 
-    reply = await Webhook(WEBHOOK_SECRET, "", store.keep).handle_request(headers, raw)
+    reply = await Webhook(WEBHOOK_SECRET, "", store.keep).handle_request(headers, raw)  # "" accepts any repository.
     assert reply.body == {"new": True}
 
     (event,) = store.events.values()
@@ -99,6 +104,7 @@ async def test_very_large_push_is_accepted() -> None:
 
 
 async def test_signed_delivery_is_stored_once() -> None:
+    """Deliveries are identified by their body, because headers are not signed. Repository names ignore case."""
     store = EventStore()
     hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", store.keep)
     headers, raw = sign_delivery(PUSH_EVENT)
@@ -133,6 +139,7 @@ async def test_delivery_without_a_valid_signature_is_refused() -> None:
 
 
 async def test_old_delivery_is_refused() -> None:
+    """GitHub redelivers events for only three days, so an older one is a replay."""
     store = EventStore()
     hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", store.keep)
     old = {
@@ -158,5 +165,6 @@ async def test_rejected_or_other_repository_delivery_starts_no_review() -> None:
     assert reply.status == 204
     assert not started
 
+    # "synchronize" (new commits) is not stored as an event, so its age is not checked.
     await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "synchronize", "pull_request": pull}))
     assert started == [PullRequest(7, "c0ffee")]
