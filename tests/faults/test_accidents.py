@@ -32,7 +32,7 @@ async def fill_disk(injector: Injector) -> None:
 @pytest.mark.thorough
 async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, open_injector: InjectorFactory) -> None:
     """A fault that cannot be journaled is refused. An active fault is still reverted, with a note."""
-    injector = await open_injector(limit=2)
+    injector = await open_injector(limit=2)  # The target limit must not be what refuses the second fault.
     before = await bed.snapshot_service("tikv1")
     injection = await injector.inject_or_fail("pause", "tikv1")
     await fill_disk(injector)
@@ -52,7 +52,9 @@ async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, open_inj
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("clock_jump_s", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
+@pytest.mark.parametrize(
+    "clock_jump_s", [DAY_S, -DAY_S, 10 * 365 * DAY_S], ids=["a day ahead", "a day back", "ten years ahead"]
+)
 async def test_wall_clock_change_does_not_affect_expiry(
     bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch, clock_jump_s: float
 ) -> None:
@@ -72,7 +74,7 @@ async def test_wall_clock_change_does_not_affect_expiry(
 
 async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
     """The console starts a new database, keeps the old one, reports it, and waits for the operator to arm it."""
-    home = tmp_path / "state"
+    home = tmp_path / "state"  # the data directory of `sessions()`
     home.mkdir()
     (home / "console.db").write_bytes(b"SQLite format 3\0" + b"\xff" * 8000)
     session = await sessions()
@@ -86,7 +88,7 @@ async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Se
 
 @pytest.mark.thorough
 async def test_reboot_makes_all_injections_due(bed: Bed, open_injector: InjectorFactory) -> None:
-    """After a reboot, no process owns the earlier injections."""
+    """After a reboot, no process owns the earlier injections, so they are due for a revert before they expire."""
     before_reboot = await open_injector()
     injection = await before_reboot.inject_or_fail("pause", "tikv1", duration_s=300)
     db = await Database.open(before_reboot.database)

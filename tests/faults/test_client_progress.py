@@ -13,8 +13,8 @@ def test_rate_covers_the_requested_period() -> None:
         Summary(seconds=40.0, operations=2900),
     ]
     assert calculate_rate(summaries[:2]) == 100
-    assert calculate_rate(summaries, since_s=20) == 45
-    assert calculate_rate(summaries, since_s=30) == 90
+    assert calculate_rate(summaries, since_s=20) == 45  # 900 operations in 20s
+    assert calculate_rate(summaries, since_s=30) == 90  # 900 operations in 10s
     assert calculate_rate(summaries, since_s=40) is None, "a rate needs two summaries"
 
 
@@ -23,7 +23,7 @@ def test_rate_covers_the_requested_period() -> None:
     [pytest.param(0, 100, id="stuck"), pytest.param(70, 70, id="slow"), pytest.param(300, 100, id="catching up")],
 )
 def test_baseline_of_stuck_or_catching_up_client_is_its_average(latest_rate: int, baseline: int) -> None:
-    # The average is 100 ops/s.
+    """The baseline is the latest rate if that is 20% to 100% of the average, which is 100 ops/s here."""
     summaries = [Summary(seconds=99.0, operations=10_000 - latest_rate), Summary(seconds=100.0, operations=10_000)]
     assert calculate_baseline_rate(summaries) == baseline
 

@@ -70,7 +70,9 @@ async def test_one_shot_fault_does_not_announce_auto_revert(shell: Shell) -> Non
 async def test_watch_with_open_console_reverts_and_writes_no_recording(
     bed: Bed, shell: Shell, sessions: Sessions
 ) -> None:
-    record = Path((await sessions()).view().record_path)
+    """`inject --watch` stays in the foreground, and reverts the fault when it is terminated."""
+    open_console = await sessions()
+    console_recording = Path(open_console.view().record_path)
     watching = await shell.start("-m", "console", "inject", "pause", "tikv1", "--watch", *shell.cluster_options)
     async with asyncio.timeout(90):
         # The timeline is printed once the fault is in place.
@@ -82,7 +84,7 @@ async def test_watch_with_open_console_reverts_and_writes_no_recording(
 
     assert "pause on tikv1: COMPLETE" in stderr.decode()
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
-    assert list(record.parent.glob("*.jsonl")) == [record]
+    assert list(console_recording.parent.glob("*.jsonl")) == [console_recording]
 
 
 @pytest.mark.thorough
@@ -106,8 +108,9 @@ async def test_dry_run_and_refusal_keep_existing_fault(bed: Bed, shell: Shell) -
     existing = await shell.run("inject", "pause", "tikv0", *shell.cluster_options, "--duration", "300", "--json")
     assert existing.code == ExitCode.OK, existing.err
 
+    # Valid requests are refused, because only one target may have a fault at a time.
     for code, args in (
-        (ExitCode.USAGE, ["--dry-run", "--abort-if", "foo > 3"]),
+        (ExitCode.USAGE, ["--dry-run", "--abort-if", "foo > 3"]),  # unknown metric
         (ExitCode.REFUSED, ["--dry-run", "--abort-if", "errors > 5%"]),
         (ExitCode.REFUSED, ["--watch", "--duration", "60"]),
     ):
@@ -163,12 +166,13 @@ async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: She
     faults = await shell.run("faults", *shell.cluster_options, "--json")
     assert faults.code == ExitCode.OK, faults.err
     assert {fault["kind"] for fault in faults.data} == {
-        *ALL_KINDS,
-        *DockerPlatform().missing,
-        game_master.GAME_MASTER_SPEC.kind,
+        *ALL_KINDS,  # implemented on Docker
+        *DockerPlatform().missing,  # not implemented on Docker, but listed
+        game_master.GAME_MASTER_SPEC.kind,  # injects a secret fault
     }
     assert all(fault["available"] or fault["reason"] for fault in faults.data)
 
+    # `unhurried` is the console with relaxed timeouts, so that a busy test host does not affect the level.
     status = await shell.run("status", *shell.cluster_options, "--wait", "30", "--json", module=unhurried.MODULE_NAME)
     assert status.code == ExitCode.OK, status.out
     assert status.data["level"] == "GREEN", status.out
@@ -183,12 +187,13 @@ async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: She
 @pytest.mark.thorough
 async def test_exit_codes_for_bad_usage_refusal_and_missing_cluster(bed: Bed, shell: Shell) -> None:
     """The exit code is 2 for a usage error, 3 for a refusal, and 5 for a missing engine or project."""
+    # The maximums are 60s for `grace` and 600s for the duration. `client-paused` applies only to go-ycsb.
     cases = [
         (ExitCode.USAGE, "UNKNOWN_KIND", ["inject", "meltdown", "tikv1", *shell.cluster_options]),
         (ExitCode.USAGE, "BAD_PARAMETER", ["inject", "stop", "tikv1", *shell.cluster_options, "--param", "grace=99"]),
         (ExitCode.USAGE, "grace", ["inject", "stop", "tikv1", *shell.cluster_options, "--param", "grace"]),
         (ExitCode.USAGE, "BAD_DURATION", ["inject", "kill", "tikv1", *shell.cluster_options, "--duration", "601"]),
-        (ExitCode.USAGE, "nothing", ["revert", "nothing"]),
+        (ExitCode.USAGE, "nothing", ["revert", "nothing"]),  # No injection has this ID.
         (ExitCode.REFUSED, "WRONG_TARGET", ["inject", "client-paused", "tikv1", *shell.cluster_options]),
         (ExitCode.USAGE, "NO_TARGET", ["inject", "kill", "tikv9", *shell.cluster_options]),
         (ExitCode.UNREACHABLE, "is unavailable", ["inject", "kill", "tikv1", "--docker-host", "unix:///nowhere.sock"]),

@@ -53,6 +53,7 @@ async def test_rolling_restart_stops_while_the_clients_stall(
     timeout_s = 30.0 if bed.kind == "real" else 5.0  # the store itself has to recover within it
 
     async def read_stuck_client(_: object) -> list[Summary]:
+        """Report a baseline of 100 ops/s. No newer summary ever follows, which counts as 0 ops/s."""
         return [Summary(seconds=10.0, operations=1000), Summary(seconds=20.0, operations=2000)]
 
     monkeypatch.setattr(process, "read_summaries", read_stuck_client)
@@ -94,7 +95,7 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
         return summaries
 
     monkeypatch.setattr(process, "read_summaries", read_old_client)
-    monkeypatch.setattr(process, "MIN_STUCK_S", 0.0)
+    monkeypatch.setattr(process, "MIN_STUCK_S", 0.0)  # Restart a stuck client without the usual 30s wait.
 
     request = InjectionRequest("rolling-restart", "tikv0,tikv1", {"grace": 1})
     injections = await injector.actor.inject(request, read_monitored_cluster)
@@ -108,12 +109,13 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
 @pytest.mark.thorough
 async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, open_injector: InjectorFactory) -> None:
     """Quorum loss must be requested, allowed and within the blast radius. All targets are reverted."""
-    narrow, wide = await open_injector(), await open_injector(limit=2)
+    narrow, wide = await open_injector(limit=1), await open_injector(limit=2)
 
     async def inject_quorum_loss(injector: Injector, target: str, allow: bool) -> object:
         request = InjectionRequest("quorum-loss", target, duration_s=60, allow_quorum_loss=allow)
         return await injector.actor.inject(request, read_monitored_cluster)
 
+    # This fault pauses a PD majority: 2 of the 3 members.
     not_allowed = await inject_quorum_loss(wide, "majority", allow=False)
     over_limit = await inject_quorum_loss(narrow, "majority", allow=True)
     single_member = await inject_quorum_loss(wide, "pd1", allow=True)

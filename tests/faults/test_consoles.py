@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -25,6 +26,11 @@ from .journal_file import map_states, read_revert_reason
 from .shell import Shell
 
 
+def get_journal_path(session: Session) -> Path:
+    assert session.resources.recording is not None
+    return session.resources.recording.path.parents[1] / "console.db"
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("partition", "tikv2")])
 async def test_fault_expires_automatically(bed: Bed, sessions: Sessions, kind: str, target: str) -> None:
@@ -32,11 +38,11 @@ async def test_fault_expires_automatically(bed: Bed, sessions: Sessions, kind: s
     session = await sessions()
     await wait_until_observed(session)
     before = await bed.snapshot_service(target)
-    injection = await inject_or_fail(session, kind, target, bed.lasting_s)
+    injection = await inject_or_fail(session, kind, target, seconds=bed.lasting_s)
     assert await bed.snapshot_service(target) != before
 
     async def is_reverted() -> bool:
-        return map_states(session.resources.recording.path.parents[1] / "console.db")[injection.id] == "reverted"  # type: ignore[union-attr]
+        return map_states(get_journal_path(session))[injection.id] == "reverted"
 
     await bed.wait_until(is_reverted, "the end of the injection")
     assert await bed.snapshot_service(target) == before
@@ -49,6 +55,7 @@ async def _do_nothing(session: Session) -> None:
     """Leave the fault to end automatically."""
 
 
+# The expected reason, the options of a pause on one of the three stores, and the action that ends it.
 REASONS: list[tuple[str, dict[str, Any], Callable[[Session], Awaitable[object]]]] = [
     ("requested", {}, lambda session: session.operations.revert(session.view().active[0].id)),
     ("duration expired", {"duration_s": 6}, _do_nothing),
@@ -67,9 +74,8 @@ async def test_journal_records_the_revert_reason(
     await wait_until_observed(session)
     injections = await session.operations.inject(InjectionRequest("pause", "tikv1", **options))
     assert not isinstance(injections, Refusal), injections
-    assert session.resources.recording is not None
 
-    database = session.resources.recording.path.parents[1] / "console.db"
+    database = get_journal_path(session)
     await end(session)
 
     async def is_reverted() -> bool:
@@ -122,7 +128,7 @@ async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Ses
     is_detached, message = await first.operations.detach()
     assert is_detached
     assert message.startswith("still active: pause on tikv1; auto-revert within ")
-    assert await first.close("quit") == ()
+    assert await first.close("quit") == (), "nothing is reverted"
     assert (await bed.inspect("tikv1"))["State"]["Paused"]
 
     second = await sessions(record=False)
@@ -136,6 +142,7 @@ async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Ses
 async def test_refusal_names_the_owner_of_the_lab(bed: Bed, sessions: Sessions, shell: Shell) -> None:
     """The message gives the process that holds the lease, its owner and the next step."""
     await sessions(record=False)
+    # That console runs in this process and holds the lease, which a rehearsal also needs.
     refused = await shell.run("experiment", "rehearse", "tier-client", *shell.cluster_options)
 
     assert refused.code == ExitCode.REFUSED
@@ -176,7 +183,7 @@ async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions
     first, second = await sessions(), await sessions(record=False)
     await asyncio.gather(wait_until_observed(first), wait_until_observed(second))
     await inject_or_fail(first, "pause", "tikv0")
-    await first.operations.revert_all("too loud")
+    await first.operations.revert_all("too loud")  # the kill switch: it reverts and disarms
     assert (await bed.inspect("tikv0"))["State"]["Status"] == "running"
 
     async def wait_for_kill_switch(engaged: bool) -> None:
@@ -187,7 +194,7 @@ async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions
 
     await wait_for_kill_switch(engaged=True)
     assert "too loud" in second.view().disarmed
-    assert await first.operations.arm("quiet now") is None
+    assert await first.operations.arm("quiet now") is None, "arming is not refused"
 
     await wait_for_kill_switch(engaged=False)
     await inject_or_fail(first, "pause", "tikv0")

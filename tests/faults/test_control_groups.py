@@ -33,36 +33,48 @@ def patch_engine(injector: Injector, monkeypatch: pytest.MonkeyPatch, info: dict
     monkeypatch.setattr(engine, "inspect", inspect_with_parent)
 
 
-@pytest.mark.parametrize(
-    ("info", "parent", "procs_file"),
-    [
-        ({"CgroupVersion": "1"}, "", None),
-        ({"CgroupVersion": "2"}, "", "/cgroup/docker/{}/cgroup.procs"),
-        (SYSTEMD, "", "/cgroup/system.slice/docker-{}.scope/cgroup.procs"),
-        (SYSTEMD, "lab-kv.slice", "/cgroup/lab.slice/lab-kv.slice/docker-{}.scope/cgroup.procs"),
-        ({**SYSTEMD, "CgroupVersion": "1"}, "", "/cgroup/cpu/system.slice/docker-{}.scope/cgroup.procs"),
-    ],
-    ids=["version 1", "version 2", "systemd", "a slice", "systemd with version 1"],
-)
-async def test_target_cgroup_is_found(
-    info: dict[str, str], parent: str, procs_file: str | None, injector: Injector, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    patch_engine(injector, monkeypatch, info, parent)
+async def plan_cpu_stress(injector: Injector) -> tuple[str, str | None]:
+    """Return tikv1's container ID, and the file through which the stress process would join tikv1's cgroup."""
     lab = injector.actor.lab
-
     for kind in ("cpu-stress", "disk-slow"):
         availability = await KINDS[kind].check_availability(lab)
         assert availability.ok
 
     target = next(instance for instance in await lab.list_instances() if instance.service == "tikv1")
-    undo = await KINDS["cpu-stress"].plan(lab, target, InjectionSpec("test", {"workers": 2}, duration_s=60))
-    assert undo.get("members") == (procs_file and procs_file.format(target.id))
+    plan = await KINDS["cpu-stress"].plan(lab, target, InjectionSpec("test", {"workers": 2}, duration_s=60))
+    return target.id, plan.get("members")
+
+
+@pytest.mark.parametrize(
+    ("info", "parent", "procs_file"),
+    [
+        ({"CgroupVersion": "2"}, "", "/cgroup/docker/{id}/cgroup.procs"),
+        (SYSTEMD, "", "/cgroup/system.slice/docker-{id}.scope/cgroup.procs"),
+        (SYSTEMD, "lab-kv.slice", "/cgroup/lab.slice/lab-kv.slice/docker-{id}.scope/cgroup.procs"),
+        ({**SYSTEMD, "CgroupVersion": "1"}, "", "/cgroup/cpu/system.slice/docker-{id}.scope/cgroup.procs"),
+    ],
+    ids=["cgroupfs v2", "systemd v2", "a dash nests systemd slices", "systemd v1"],
+)
+async def test_target_cgroup_is_found(
+    info: dict[str, str], parent: str, procs_file: str, injector: Injector, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    patch_engine(injector, monkeypatch, info, parent)
+    container_id, planned_file = await plan_cpu_stress(injector)
+    assert planned_file == procs_file.format(id=container_id)
+
+
+async def test_cgroupfs_v1_needs_no_procs_file(injector: Injector, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Docker can start the stress container directly below the target's cgroup, so it has nothing to join."""
+    patch_engine(injector, monkeypatch, {"CgroupVersion": "1", "CgroupDriver": "cgroupfs"})
+    _, planned_file = await plan_cpu_stress(injector)
+    assert planned_file is None
 
 
 @pytest.mark.parametrize("kind", ["cpu-stress", "disk-slow"])
 @pytest.mark.parametrize(
     ("info", "reason"),
     [({**SYSTEMD, "SecurityOptions": ["name=rootless"]}, "rootless"), ({"CgroupDriver": "none"}, "managed by none")],
+    ids=["rootless engine", "no cgroup driver"],
 )
 async def test_fault_is_unavailable_without_cgroup_access(
     kind: str, info: dict[str, Any], reason: str, injector: Injector, monkeypatch: pytest.MonkeyPatch

@@ -36,19 +36,19 @@ async def test_correlation_id_links_intent_injection_and_revert(
     sessions: Sessions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SSH_CONNECTION", "10.0.0.7 50000 10.0.0.1 22")
-    read_login.cache_clear()
+    read_login.cache_clear()  # The audit log reads SSH_CONNECTION only once per process.
     log = LogLines()
     root = logging.getLogger("console")
     root.addHandler(log)
     root.setLevel(logging.INFO)
 
     try:
-        session = await sessions()
+        session = await sessions()  # audited as "session"
         await wait_until_observed(session)
         first = await inject_or_fail(session, "pause", "tikv1")
         await session.operations.revert(first.id)
         assert isinstance(await session.operations.inject(InjectionRequest("pause", "nosuch")), Refusal)
-        await session.operations.revert_all("enough")
+        await session.operations.revert_all("enough")  # the kill switch, audited as "disarm"
         session.note("that was all")
         await session.operations.arm("again")
     finally:

@@ -5,6 +5,9 @@ every combination.
 
 `bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 `shell` runs `chaos-console` commands.
+
+The `wait_until` calls are the assertions. They fail unless the journal shows every fault as reverted, and the cluster
+matches its earlier snapshot.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from console.sim.physics.world import World
 from .bed import SimBed
 from .shell import Shell
 
-ZONE_B = {"pd1", "tikv1", "tikv4"}
+ZONE_B = {"pd1", "tikv1", "tikv4"}  # Servers are assigned to zones a, b and c in turn.
 
 
 @pytest.fixture
@@ -46,14 +46,17 @@ async def test_zone_needs_a_confirmation_that_is_audited(shell: Shell) -> None:
     assert refused.code == ExitCode.REFUSED
     assert "BLAST_RADIUS: zone b has 3 targets; the limit is 1: confirm with --exceed-limit" in refused.err
 
+    # The name `zone-b` is normalized to `b`.
     injected = await shell.run("inject", "pause", "zone:zone-b", "--exceed-limit", "--json", *shell.cluster_options)
     assert {(each["target"], each["domain"]) for each in injected.data} == {(name, "zone:b") for name in ZONE_B}
     assert "exceed-limit" in (await shell.run("audit", "list")).out
 
+    # The flag does not allow a second zone while the first has a fault.
     second = await shell.run("inject", "latency", "zone:a", "--exceed-limit", *shell.cluster_options)
     assert second.code == ExitCode.REFUSED
     assert "3 already faulted" in second.err
 
+    # Reverting one of the zone's injections reverts all of them.
     reverted = await shell.run("revert", injected.data[1]["id"], "--json")
     assert {(each["target"], each["outcome"]) for each in reverted.data} == {(name, "COMPLETE") for name in ZONE_B}
 
@@ -66,9 +69,10 @@ async def test_confirmation_does_not_apply_to_other_selectors(shell: Shell) -> N
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("bed", [2], indirect=True)
-@pytest.mark.parametrize("confirmation", [(), ("--exceed-limit",)])
+@pytest.mark.parametrize("bed", [2], indirect=True, ids=["two zones"])
+@pytest.mark.parametrize("confirmation", [(), ("--exceed-limit",)], ids=["unconfirmed", "confirmed"])
 async def test_quorum_guard_applies_to_a_zone(shell: Shell, confirmation: tuple[str, ...]) -> None:
+    """With two zones, pd0 and pd2 are both in zone a."""
     result = await shell.run("inject", "kill", "zone:a", *confirmation, *shell.cluster_options)
     assert result.code == ExitCode.REFUSED
     assert "QUORUM: zone a holds 2 of 3 PD members" in result.err
@@ -89,6 +93,7 @@ async def test_partitioned_zone_stays_connected_internally(bed: SimBed, shell: S
 
 @pytest.mark.parametrize("seed", range(5))
 def test_blocks_cover_every_address_except_the_excluded(seed: int) -> None:
+    """A zone partition drops traffic for CIDR blocks that cover everything except the zone's own servers."""
     rng = random.Random(seed)
     excluded = {IPv4Address(f"172.{rng.choice((17, 23))}.0.{rng.randrange(256)}") for _ in range(5)}
     blocks = [IPv4Network(block) for block in exclude_addresses(map(str, excluded))]

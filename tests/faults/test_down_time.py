@@ -1,4 +1,8 @@
-"""Test `stop` with a reduced store down time, and the replica repair experiment that uses it."""
+"""Test `stop` with a reduced store down time, and the replica repair experiment that uses it.
+
+`down_time` temporarily lowers PD's max-store-down-time, so that PD replaces the stopped store's replicas sooner. Tests
+use a simulated cluster (`world`), and first wait 3s because injection requires monitoring data.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +35,15 @@ def read_settings(world: World) -> tuple[str, set[object]]:
 @pytest.mark.parametrize(
     ("stores", "target", "seconds", "reason"),
     [
-        (
+        pytest.param(
             3,
             "tikv1",
             40,
             "a repair requires a spare store: 2 stores would remain for 3 replicas; start the cluster with 4 stores",
+            id="no spare store",
         ),
-        (4, "tikv1", 39, "down_time applies only to stores and must be 0 or at least 40s"),
-        (4, "pd1", 40, "down_time applies only to stores and must be 0 or at least 40s"),
+        pytest.param(4, "tikv1", 39, "down_time applies only to stores and must be 0 or at least 40s", id="too short"),
+        pytest.param(4, "pd1", 40, "down_time applies only to stores and must be 0 or at least 40s", id="not a store"),
     ],
 )
 def test_unsupported_down_time_is_refused_before_any_change(
@@ -57,7 +62,8 @@ def test_unsupported_down_time_is_refused_before_any_change(
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "params"), [("stop", {"down_time": 40}), ("long-absence", {})])
 def test_tikv_older_than_7_4_is_refused(monkeypatch: pytest.MonkeyPatch, kind: str, params: dict) -> None:
-    monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.1.6")
+    """Both faults change TiKV settings online, which older versions would persist in their config file."""
+    monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.1.6")  # also reported for the stores
 
     async def scenario() -> None:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4)) as session:
@@ -94,7 +100,7 @@ def test_revert_does_not_modify_replaced_cluster(kind: str, params: dict) -> Non
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("is_target_gone", [False, True])
+@pytest.mark.parametrize("is_target_gone", [False, True], ids=["target exists", "target was removed"])
 def test_revert_restores_previous_settings(monkeypatch: pytest.MonkeyPatch, is_target_gone: bool) -> None:
     async def lose_target(*_: Any) -> None:
         raise TargetGoneError("it was removed")
@@ -114,7 +120,7 @@ def test_revert_restores_previous_settings(monkeypatch: pytest.MonkeyPatch, is_t
                 monkeypatch.setattr(get_platform(lab).kinds["stop"], "revert", lose_target)
             (revert,) = await session.operations.revert_injections([injections[0].id], "the test")
             assert revert.outcome is Outcome.COMPLETE
-            assert read_settings(lab.world) == ("1h0m0s", {"10m", "5m"})
+            assert read_settings(lab.world) == ("1h0m0s", {"10m", "5m"})  # the stores get TiKV's defaults back
 
     run_in_virtual_time(scenario())
 
@@ -126,7 +132,7 @@ def test_replica_repair_experiment_is_confirmed(tmp_path: Path) -> None:
             assert session.resources.actor is not None
             experiment = load_experiment("domain-replica-repair")
             run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
-        # The stopped store had six replicas, and none is left to repair.
+        # The stopped store starts with 6 replicas (8 regions * 3 replicas / 4 stores), and PD replaces them all.
         assert run.status == Status.CONFIRMED, run.why
         assert run.effects.lost_replicas == (6, 0), run.why
 

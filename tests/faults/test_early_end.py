@@ -2,6 +2,8 @@
 
 `bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
+
+`find_early_end` returns why a fault has ended, or "" while it is active. An ended fault becomes due for cleanup.
 """
 
 from __future__ import annotations
@@ -25,8 +27,8 @@ from .fixtures import Injector, InjectorFactory
     [
         ("kill", "start", "tikv1 was restarted"),
         ("pause", "unpause", "it was reverted externally: tikv1 is running"),
-        ("latency", "restart", "tikv1 was restarted"),
-        ("disk-slow", "restart", "tikv1 was restarted"),
+        ("latency", "restart", "tikv1 was restarted"),  # A restart creates a new network namespace.
+        ("disk-slow", "restart", "tikv1 was restarted"),  # A restart creates a new cgroup.
     ],
 )
 async def test_external_docker_command_ends_fault_early(
@@ -46,6 +48,7 @@ async def test_external_docker_command_ends_fault_early(
 
 @pytest.mark.thorough
 async def test_restart_does_not_end_cpu_limit(bed: Bed, injector: Injector) -> None:
+    """The limit is part of the container's config, so Docker applies it again."""
     injection = await injector.inject_or_fail("cpu", "tikv1")
     await bed.run_docker("restart", bed.name("tikv1"))
     assert await revert_procedure.find_early_end(injector.actor.lab, injection) == ""
@@ -53,9 +56,10 @@ async def test_restart_does_not_end_cpu_limit(bed: Bed, injector: Injector) -> N
 
 @pytest.mark.thorough
 async def test_watchdog_closes_externally_reverted_fault(open_injector: InjectorFactory) -> None:
-    injector = await open_injector(owner=DETACHED_OWNER)
+    injector = await open_injector(owner=DETACHED_OWNER)  # No console owns the fault, so the watchdog handles it.
     actor = injector.actor
     injection = await injector.inject_or_fail("eviction", "tikv1")
+    # An operator removes the scheduler that the fault added.
     await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
 
     revert_count = await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), timeout=60)

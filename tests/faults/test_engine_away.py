@@ -51,7 +51,7 @@ async def test_failed_revert_is_retried_until_the_engine_answers(
 
 @pytest.mark.thorough
 async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, relayed: ActorBehindRelay) -> None:
-    """If the engine returns soon enough, one revert suffices."""
+    """A revert retries for 4s here, which outlasts the 0.5s outage."""
     before = await bed.snapshot_service("tikv1")
     await relayed.injector.inject_or_fail("pause", "tikv1")
     await relayed.proxy.shut()
@@ -71,6 +71,7 @@ async def test_watchdog_retries_until_engine_returns(bed: Bed, relayed: ActorBeh
     injection = await relayed.injector.inject_or_fail("pause", "tikv1")
     await relayed.proxy.shut()
     stop = asyncio.Event()
+    # No console holds the lease, so the watchdog starts reverting the fault.
     watchdog = asyncio.create_task(run_watchdog(relayed.lab, relayed.db, stop=stop, idle_s=0.5))
 
     async def has_begun() -> bool:
@@ -93,7 +94,7 @@ async def test_watchdog_retries_until_engine_returns(bed: Bed, relayed: ActorBeh
 @pytest.mark.thorough
 async def test_injection_is_refused_without_an_engine(bed: Bed, relayed: ActorBehindRelay) -> None:
     """The injection is refused, and nothing is written to the journal."""
-    await relayed.injector.actor.list_availability()
+    await relayed.injector.actor.list_availability()  # Finish the preflight checks before the outage.
     await relayed.proxy.shut()
     refused = await relayed.injector.inject("pause", "tikv1")
 
@@ -110,7 +111,8 @@ async def test_session_survives_an_engine_outage(bed: Bed, sessions: Sessions, t
     session = await sessions(address=proxy.url, record=False)
     assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, seconds=20)
     assert session.resources.actor is not None
-    await session.resources.actor.list_availability()  # finished first: a helper could not be removed without an engine
+    # Finish the preflight checks first, because their helper containers cannot be removed during the outage.
+    await session.resources.actor.list_availability()
 
     await proxy.shut()
     assert await session.wait_until(lambda: not session.view().cluster.sources["docker"].ok, seconds=20)

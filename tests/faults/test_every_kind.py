@@ -19,7 +19,9 @@ from .feeling import EFFECT_CHECKS, InjectedFault
 from .fixtures import KINDS, Injector
 from .journal_file import list_steps
 
-JOURNAL_STEPS = ["intent", "applying", "applied", "verified", "reverting", "reverted"]
+INJECT_STEPS = ["intent", "applying", "applied", "verified"]
+REVERT_STEPS = ["reverting", "reverted"]
+ONE_SHOT_STEPS = ["intent", "applying", "applied", "reverted"]  # A fault such as a restart leaves nothing to revert.
 
 
 async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
@@ -41,8 +43,9 @@ async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
 @parametrize_first_quick(("kind", "target"), CASES)
 async def test_fault_takes_effect_and_is_reverted(bed: Bed, injector: Injector, kind: str, target: str) -> None:
     """Docker, HTTP requests and iptables-save confirm both the effect and the restored state."""
-    target = (await bed.read_pd_state())["leader"] if kind == "leader-transfer" else target
-    # The targets run on the last host.
+    if kind == "leader-transfer":  # The other cases target tikv1, pd1 or ycsb.
+        target = (await bed.read_pd_state())["leader"]
+    # `bed.cannot` lists the fault types that this engine lacks. With several hosts, the targets run on the last one.
     availability = await injector.actor.check_availability(kind, injector.actor.lab.hosts[-1:])
     assert availability.ok == (kind not in bed.cannot), (availability, bed.cannot.get(kind))
     baseline = await observe_before(bed, kind, target)
@@ -63,11 +66,11 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, injector: Injector, 
     injection = await injector.inject_or_fail(kind, target, **baseline.params)
     assert await EFFECT_CHECKS[kind](replace(baseline, injection=injection.id))
     if kind in ("kill", "stop", "partition"):
-        assert await bed.probe_port(target) in bed.lost_port
+        assert await bed.probe_port(target) in bed.lost_port  # refused, or no longer published
     if KINDS[kind].spec.momentary:
-        assert list_steps(injector.database, injection.id) == ["intent", "applying", "applied", "reverted"]
+        assert list_steps(injector.database, injection.id) == ONE_SHOT_STEPS
     else:
-        assert list_steps(injector.database, injection.id) == JOURNAL_STEPS[:4]
+        assert list_steps(injector.database, injection.id) == INJECT_STEPS
         assert injection.state is InjectionState.VERIFIED
 
     # Revert, then check that everything is restored.
@@ -75,12 +78,12 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, injector: Injector, 
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.snapshot_all() == snapshot
     assert await bed.list_helpers() == []
-    if target != "ycsb":
+    if target != "ycsb":  # go-ycsb has no health endpoint.
         assert await bed.probe_port(target) == 200
-    if baseline.reported:
+    if baseline.reported:  # PD's state, which is read only for control plane faults
         assert await bed.read_pd_state() == baseline.reported
     if not KINDS[kind].spec.momentary:
-        assert list_steps(injector.database, injection.id) == JOURNAL_STEPS
+        assert list_steps(injector.database, injection.id) == INJECT_STEPS + REVERT_STEPS
     assert not injector.actor.live
 
 
@@ -104,7 +107,7 @@ async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, injector: Inje
 
 @pytest.mark.thorough
 async def test_role_selects_its_container_at_injection(bed: Bed, injector: Injector) -> None:
-    """A role is resolved once, at injection. Later role changes do not affect the target."""
+    """A selector is resolved at injection, and the injection records the exact container that it chose."""
     injection = await injector.inject_or_fail("pause", "random")
     (target,) = injection.targets
     raw = await bed.inspect(target.service)

@@ -1,4 +1,8 @@
-"""Test the client impact that a preview predicts from the fault type and the roles of its targets."""
+"""Test the client impact that a preview predicts from the fault type and the roles of its targets.
+
+By default, pd0 is the PD leader, tikv0 and tikv1 lead regions, and tikv2 leads none. A region election takes 10 to 20
+ticks of 1s. A PD failover takes 2 to 3 election intervals of 3s plus the 5s lease, or 11 to 14s.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ from tests.support.builders import build_pd_store
 from .containers import SERVICE_NAMES, build_container
 
 INSTANCES = tuple(build_container(name) for name in (*SERVICE_NAMES, "tidb0", "tiflash0"))
+NO_PREDICTION = ""
 ELECTIONS = "expected: requests to its regions stall until new leaders are elected"
 PD_ELECTION = "transactions wait for TSO until PD elects a new leader"
 
@@ -61,7 +66,7 @@ def predict(kind: str, targets: str, cluster: Cluster | None = None, effect: Eff
             "expected: requests stall only if a store exits before its leaders have moved",
         ),
         ("pause", "pd0", f"expected: {PD_ELECTION} (11–14s)"),
-        ("stop", "pd0", f"expected: {PD_ELECTION}"),
+        ("stop", "pd0", f"expected: {PD_ELECTION}"),  # It resigns, so the failover time does not apply.
         ("pause", "pd1", "no impact expected"),
         ("kill", "tidb0", "expected: connections to tidb0 fail"),
         ("pause", "pd0,tikv2,tidb0", f"expected: {PD_ELECTION} (11–14s); connections to tidb0 hang"),
@@ -70,13 +75,13 @@ def predict(kind: str, targets: str, cluster: Cluster | None = None, effect: Eff
         ("quorum-loss", "pd1,pd2", "expected: transactions stall until the revert"),
         ("latency", "tikv1", "expected: slower requests to its regions"),
         ("loss", "tidb0", "expected: slower queries through tidb0"),
-        ("latency", "tikv2", ""),  # no prediction
-        ("latency", "pd1", ""),
-        ("kill", "tiflash0", ""),
-        ("isolate-pd", "tikv0,tikv1", ""),
-        ("memory", "tikv1", ""),
-        ("lying-disk", "tikv1", ""),
-        ("client-paused", "ycsb", ""),
+        pytest.param("latency", "tikv2", NO_PREDICTION, id="slow store without leaders"),
+        pytest.param("latency", "pd1", NO_PREDICTION, id="slow PD follower"),
+        pytest.param("kill", "tiflash0", NO_PREDICTION, id="client use of TiFlash is unknown"),
+        pytest.param("isolate-pd", "tikv0,tikv1", NO_PREDICTION, id="stores keep serving without PD"),
+        pytest.param("memory", "tikv1", NO_PREDICTION, id="time until OOM is unknown"),
+        pytest.param("lying-disk", "tikv1", NO_PREDICTION, id="fault destroys data"),
+        pytest.param("client-paused", "ycsb", NO_PREDICTION, id="target is the client"),
     ],
 )
 def test_impact_follows_from_the_fault_and_the_roles(kind: str, targets: str, expected: str) -> None:
@@ -93,18 +98,20 @@ def test_unknown_election_time_is_omitted() -> None:
 
 
 def test_unknown_leaders_do_not_predict_no_impact() -> None:
+    """A new PD leader reports zero leaders for every store, so all zeros mean unknown."""
     assert predict("kill", "tikv2", build_cluster(leaders=(0, 0, 0))).startswith(ELECTIONS)
-    assert predict("kill", "pd1", replace(build_cluster(), leader=None)) == ""
+    assert predict("kill", "pd1", replace(build_cluster(), leader=None)) == NO_PREDICTION
 
 
 def test_a_limit_slows_clients_only_if_the_target_reaches_it() -> None:
     assert predict("cpu", "tikv1", effect=Effect("it will hit the limit")) == "expected: slower requests to its regions"
-    assert predict("cpu", "tikv1", effect=Effect("no effect", is_felt=False)) == ""
-    assert predict("bandwidth", "tikv1") == ""
+    assert predict("cpu", "tikv1", effect=Effect("no effect", is_felt=False)) == NO_PREDICTION
+    assert predict("bandwidth", "tikv1") == NO_PREDICTION  # The target's usage is unknown.
 
 
 @pytest.mark.parametrize(("version", "stalls"), [("7.5.7", True), ("v8.5.4", True), ("8.5.10", False), ("?", False)])
 def test_stop_causes_an_election_on_older_stores(version: str, stalls: bool) -> None:
+    """Since 8.5.5, TiKV moves its leaders away before it exits. An unknown version is assumed to do so."""
     cluster = build_cluster()
     stores = {name: replace(each, pd=replace(each.pd, version=version)) for name, each in cluster.stores.items()}
 

@@ -1,4 +1,7 @@
-"""Test that a preview warns when a fault will have no effect, and suggests an effective value."""
+"""Test that a preview warns when a fault will have no effect, and suggests an effective value.
+
+`is_felt` is whether an effect is expected, and `offer` holds the suggested parameters.
+"""
 
 from __future__ import annotations
 
@@ -30,12 +33,12 @@ def list_defaults(kind: str) -> dict[str, float]:
 @pytest.mark.parametrize(
     ("kind", "message"),
     [
-        ("cpu", "tikv1 uses 8% of a core now"),
-        ("cpu-stress", "tikv1 may use 1.5 of 8 cores"),
-        ("memory", "tikv1 uses 100 MB now"),
-        ("disk-slow", "tikv1 writes 300 kB/s now"),
-        ("bandwidth", "tikv1 sends 900 kbit/s now"),
-        ("disk-full", "this fills 1% of the 99 GiB free on tikv1"),
+        pytest.param("cpu", "tikv1 uses 8% of a core now", id="default limit is 10%"),
+        pytest.param("cpu-stress", "tikv1 may use 1.5 of 8 cores", id="default 2 workers, but 3 needed"),
+        pytest.param("memory", "tikv1 uses 100 MB now", id="default limit is 128 MB"),
+        pytest.param("disk-slow", "tikv1 writes 300 kB/s now", id="default limit is 512 kB/s"),
+        pytest.param("bandwidth", "tikv1 sends 900 kbit/s now", id="default limit is 1000 kbit/s"),
+        pytest.param("disk-full", "this fills 1% of the 99 GiB free on tikv1", id="default size is 1 GiB"),
     ],
 )
 def test_ineffective_default_suggests_effective_value(kind: str, message: str) -> None:
@@ -50,8 +53,10 @@ def test_ineffective_default_suggests_effective_value(kind: str, message: str) -
 @pytest.mark.parametrize(
     ("kind", "use"),
     [
+        # Using up a 1.5-core quota takes 3 busy workers, each on its own core.
         ("cpu-stress", replace(IDLE, cores=2)),
-        ("disk-slow", replace(IDLE, written_kb=0.0)),
+        ("disk-slow", replace(IDLE, written_kb=0.0)),  # No limit is below zero.
+        # A store this small rejects writes only when its disk is full, and the fault always leaves 2 GiB free.
         ("disk-full", replace(IDLE, capacity_bytes=4 * GIB)),
     ],
 )

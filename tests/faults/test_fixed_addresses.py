@@ -1,4 +1,8 @@
-"""Test the addresses that a Docker scratch lab advertises, with and without static IP support."""
+"""Test the addresses that a Docker scratch lab advertises, with and without static IP support.
+
+A scratch lab is a disposable cluster. Its servers get static IPs from the lower half of the subnet: .2 to .4 for PD,
+and .5 onward for the stores. If that is impossible, they advertise their names.
+"""
 
 from __future__ import annotations
 
@@ -28,15 +32,15 @@ SPEC = InjectionSpec("test", params={}, duration_s=60)
 
 
 class StubEngine:
-    """An engine with one network, which chooses another subnet each time."""
+    """An engine with one network. It offers the subnet 172.18.0.0 first, then 172.19.0.0, and so on."""
 
     def __init__(
         self, *, subnet_conflicts: int = 0, prefix_length: int = 16, has_ranges: bool = True, refusal: str = ""
     ) -> None:
-        self.subnet_conflicts = subnet_conflicts
+        self.subnet_conflicts = subnet_conflicts  # how many requests for a specific subnet fail
         self.prefix_length = prefix_length
-        self.has_ranges = has_ranges
-        self.refusal = refusal  # of a container with a fixed address
+        self.has_ranges = has_ranges  # whether `IPRange` can keep dynamic IPs out of the lower half
+        self.refusal = refusal  # the error when a container with a static IP starts
         self.subnets = iter(range(18, 32))
         self.network: dict[str, Any] | None = None
         self.containers: dict[str, dict[str, Any]] = {}
@@ -99,7 +103,7 @@ async def build_lab(engine: StubEngine, stores: int = 1) -> list[InstanceFacts]:
         pytest.param({"subnet_conflicts": 2}, "172.20.0.5", id="third subnet is free"),
         pytest.param({"subnet_conflicts": 99}, "tikv0", id="no subnet is free"),
         pytest.param({"prefix_length": 27}, "172.18.0.5", id="smallest subnet"),
-        pytest.param({"prefix_length": 28}, "tikv0", id="subnet too small"),
+        pytest.param({"prefix_length": 28}, "tikv0", id="subnet too small"),  # for 3 PD members and 9 stores
         pytest.param({"has_ranges": False}, "tikv0", id="no IP ranges"),
         pytest.param({"refusal": "static ip is not supported"}, "tikv0", id="no static IPs"),
     ],
@@ -123,7 +127,7 @@ async def test_lab_advertises_fixed_addresses_or_falls_back_to_names(quirks: dic
 
 async def test_lab_on_a_network_of_an_earlier_version_keeps_its_names() -> None:
     engine = StubEngine()
-    await engine.create_network(LAB)
+    await engine.create_network(LAB)  # without a range reserved for static IPs
 
     pd0, *_ = await build_lab(engine)
 
@@ -141,6 +145,7 @@ async def test_partition_includes_fixed_address_of_stopped_peer() -> None:
 
 
 async def test_blind_detection_resolves_store_by_advertised_address() -> None:
+    """Blind detection hides Docker's network state, but must still map an address from PD to its store."""
     detection = Detection(blind=True)
     rows = [build_row(server) for server in await build_lab(StubEngine())]
     detection.feed(Observation(0, PLATFORM, "containers", rows))
@@ -148,8 +153,9 @@ async def test_blind_detection_resolves_store_by_advertised_address() -> None:
     assert "172.18.0.5" not in detection.cluster.instances["tikv0"].addresses
 
 
-@pytest.mark.parametrize(("has_ranges", "host"), [(True, "172.18.0.7"), (False, "tikv1")])
+@pytest.mark.parametrize(("has_ranges", "host"), [(True, "172.18.0.7"), (False, "tikv1")], ids=["static IPs", "names"])
 async def test_added_store_gets_unused_host(has_ranges: bool, host: str) -> None:
+    """The servers use .2 to .5 and PD lists another store at .6. The only store name in use is tikv0."""
     engine = StubEngine(has_ranges=has_ranges)
     servers = await build_lab(engine)
     queries = SimpleNamespace(list_stores=AsyncMock(return_value=[{"addr": "172.18.0.6:20160"}]))

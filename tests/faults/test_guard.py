@@ -21,7 +21,10 @@ from .fixtures import KINDS
 
 
 def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), **more: object) -> GuardInput:
-    """Return a request on a healthy cluster that was last observed at 100s, which is now."""
+    """Return a request on a healthy cluster of 3 PD members, 3 stores and go-ycsb, last observed now (at 100s).
+
+    Regions have 3 replicas. `live` lists the active faults, and `limit` (the blast radius) allows 1 faulted target.
+    """
     containers = tuple(build_container(n) for n in SERVICE_NAMES)
     base = GuardInput(
         fault=KINDS[kind].spec,
@@ -72,13 +75,13 @@ REFUSED_SITUATIONS = {
     "ENV_PRODUCTION": change_container(
         build_situation(), "pd2", labels={ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "Production"}
     ),
-    "NOT_ALLOWED": change_container(build_situation(), "tikv1", labels={}),
-    "WRONG_TARGET": build_situation("client-paused", ("tikv1",)),
+    "NOT_ALLOWED": change_container(build_situation(), "tikv1", labels={}),  # It lacks ALLOW_LABEL.
+    "WRONG_TARGET": build_situation("client-paused", ("tikv1",)),  # This fault applies only to go-ycsb.
     "UNAVAILABLE": build_situation(availability=Availability(ok=False, reason="no netem in this kernel")),
     "BAD_PARAMETER": build_situation("stop", params={"grace": 1e9}),
-    "BAD_DURATION": build_situation(duration_s=601),
-    "STUCK": build_situation(live=(build_live_injection("pd0", InjectionState.PARTIAL),)),
-    "CONFLICT": build_situation(live=(build_live_injection("tikv1"),), limit=5),
+    "BAD_DURATION": build_situation(duration_s=601),  # The range is 1s to 600s.
+    "STUCK": build_situation(live=(build_live_injection("pd0", InjectionState.PARTIAL),)),  # an incomplete revert
+    "CONFLICT": build_situation(live=(build_live_injection("tikv1"),), limit=5),  # The target already has a fault.
     "NOT_RUNNING": change_container(build_situation(), "tikv1", running=False, state="exited"),
     "SHARED_NETWORK": change_container(build_situation("latency"), "tikv1", network_mode="host"),
     "BLAST_RADIUS": build_situation(live=(build_live_injection("pd0"),)),
@@ -168,6 +171,7 @@ def test_monitoring_that_never_began_is_stale() -> None:
 
 
 def test_monitoring_that_went_quiet_is_stale() -> None:
+    """The last data is 50s old, and the guard accepts 8s."""
     assert find_refusal_code(build_situation(now=150.0)) == "STALE_MONITORING"
 
 
@@ -187,6 +191,7 @@ def test_monitoring_that_went_quiet_is_stale() -> None:
     ids=["probe refused", "disconnected in PD"],
 )
 def test_unhealthy_store_counts_against_quorum(unhealthy: dict[str, object]) -> None:
+    """With tikv0 unhealthy, killing tikv1 would leave 1 of 3 replicas."""
     base = build_situation()
     cluster = replace(base.cluster, **unhealthy)
     assert find_refusal_code(replace(base, cluster=cluster)) == "QUORUM"
@@ -194,7 +199,7 @@ def test_unhealthy_store_counts_against_quorum(unhealthy: dict[str, object]) -> 
 
 def test_unreachable_pd_member_counts_against_quorum() -> None:
     base = build_situation("kill", ("pd0",))
-    members = {"pd1": Member("pd1", health={"pd2": False}), "pd2": Member("pd2")}
+    members = {"pd1": Member("pd1", health={"pd2": False}), "pd2": Member("pd2")}  # pd1 reports pd2 as unhealthy.
     assert find_refusal_code(replace(base, cluster=replace(base.cluster, members=members))) == "QUORUM"
 
 
@@ -300,7 +305,7 @@ def test_allowed_quorum_loss_overrides_under_replication(peers: RegionPeers) -> 
 
 
 def test_only_listed_pd_members_are_targets_and_vote() -> None:
-    """pd1 and pd2 have PD's port, and pd0 is the only member."""
+    """The containers pd1 and pd2 run, but PD lists only pd0, which is therefore the entire quorum."""
     containers = {name: Instance(name, name, guess_role(name), "running") for name in SERVICE_NAMES}
     sources = build_situation().cluster.sources
     cluster = Cluster(sources=sources, instances=containers, member_names={"pd0": "pd0"}, member_count=1)
@@ -318,6 +323,8 @@ def test_member_that_never_started_counts_toward_quorum() -> None:
     assert find_refusal(build_situation("kill", ("tikv1",), cluster=cluster)) is None
 
 
+# A `Placement` takes one tuple of rules per key range. Each rule places `count` voters on stores that it does not
+# exclude.
 FIVE_STORES = tuple(build_container(f"tikv{n}") for n in range(5))
 ONLY_FIRST_TWO = VoterRule(count=2, excluded=frozenset(("tikv2", "tikv3", "tikv4")))
 ONLY_LAST_THREE = VoterRule(count=3, excluded=frozenset(("tikv0", "tikv1")))
@@ -362,6 +369,8 @@ def test_two_stores_can_be_killed_if_a_voter_majority_remains(placement: Placeme
     assert find_refusal(build_five_store_kill(placement, killed=2)) is None
 
 
+# Background faults, such as shuffle-leader and random-merge, add a PD scheduler. They do not count toward the limit,
+# and conflict only with a fault of the same type.
 BACKGROUND_SHUFFLE = replace(build_live_injection("pd0"), kind="shuffle-leader")
 STORE_PAUSE = build_live_injection("tikv1")
 
@@ -414,7 +423,7 @@ def test_blast_radius_refusal_counts_active_faults() -> None:
     ],
 )
 def test_confirmed_second_fault(targets: tuple[str, ...], alongside: tuple[str, ...], code: str | None) -> None:
-    """`alongside` lists the already faulted targets that the user saw when confirming."""
+    """A confirmation allows one more target, provided that the user saw all faulted targets (`alongside`)."""
     live = (build_live_injection("tikv0"),)
     situation = build_situation("kill", targets, live=live, exceed_limit=True, alongside=alongside)
     assert find_refusal_code(situation) == code

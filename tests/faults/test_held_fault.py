@@ -28,6 +28,7 @@ async def inject_if_possible(bed: Bed, injector: Injector, kind: str, duration_s
         pytest.skip(f"{kind} cannot work on this engine: {availability.reason}")
     if kind == "memory" and not (await bed.inspect("tikv1"))["HostConfig"]["Memory"]:
         pytest.skip("the store has no memory limit")
+    # `bed.params` scales some defaults down for tests, such as the size of the disk fill.
     defaults = {param.name: param.default for param in KINDS[kind].spec.params}
     return (await injector.inject_or_fail(kind, "tikv1", duration_s, **{**defaults, **bed.params.get(kind, {})})).id
 
@@ -53,7 +54,7 @@ async def test_the_revert_needs_no_new_container(
 async def test_revert_trusts_the_log_of_an_expired_helper(
     bed: Bed, injector: Injector, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The helper expired while no console was running."""
+    """A helper reverts its fault on expiry and logs that, so the console needs no new container to verify it."""
     before = await bed.snapshot_service("tikv1")
     injection = await inject_if_possible(bed, injector, kind, duration_s=1)
 
@@ -73,7 +74,7 @@ async def test_revert_trusts_the_log_of_an_expired_helper(
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
 async def test_new_helper_reverts_the_fault_of_a_killed_one(bed: Bed, injector: Injector, kind: str) -> None:
-    """The fault stays active after its helper is killed."""
+    """SIGKILL gives the helper no chance to revert, so the fault stays active."""
     before = await bed.snapshot_service("tikv1")
     injection = await inject_if_possible(bed, injector, kind)
     await bed.run_docker("kill", *await bed.list_helpers(injection))

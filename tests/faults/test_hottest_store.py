@@ -27,6 +27,8 @@ async def test_hottest_store_is_found_and_can_be_a_target(bed: SimBed, lab: Dock
 
 
 async def test_no_store_is_hottest_before_any_request(lab: DockerLab, monkeypatch: pytest.MonkeyPatch) -> None:
+    """PD's hotspot endpoint panics until the cluster is bootstrapped. The console must not guess a store."""
+
     async def answer_with_panic(*_: object, **__: object) -> PdResponse:
         return PdResponse("pd0", 500, None, "runtime error: invalid memory address")
 
@@ -48,4 +50,5 @@ async def test_no_store_is_hottest_before_any_request(lab: DockerLab, monkeypatc
     ],
 )
 def test_flow_prefers_requests_to_bytes(response: object, rate_by_store: dict[int, float]) -> None:
+    """Each response is from PD's /hotspot/stores, which lists rates by store ID."""
     assert reduce_flow(response) == rate_by_store

@@ -64,17 +64,18 @@ def build_progress_event(mebibytes):
 
 
 async def pull(steps, monkeypatch):
+    """Pull an image with a timeout of 20s without progress, and return the printed lines."""
     engine = EmptyEngine(steps)
     monkeypatch.setattr(images, "PROGRESS_PERIOD_S", 0)
     monkeypatch.setattr(images, "read_loop_time", lambda: engine.now)
     lines = []
     await images.pull_missing(engine, ["tikv", "tikv"], lines.append, stall_s=20)
-    assert engine.pulled == ["tikv"]
+    assert engine.pulled == ["tikv"], "an image that is listed twice is pulled once"
     return lines
 
 
 async def test_a_slow_download_outlasts_the_timeout(monkeypatch):
-    lines = await pull(map(build_progress_event, range(500)), monkeypatch)
+    lines = await pull(map(build_progress_event, range(500)), monkeypatch)  # 1 MiB per second for 500s
     assert lines[-1].endswith("MiB of 500 MiB")
 
 
@@ -86,40 +87,45 @@ async def test_repeated_events_are_not_progress(monkeypatch):
 async def test_a_failed_helper_build_lists_the_missing_faults():
     lines = []
     await images.provide_helper(EmptyEngine(), lines.append, stall_s=20)
-    assert "network unreachable" in lines[1]
-    faults = set(lines[2].rpartition(": ")[2].split(", "))
+    build_warning, faults_warning = lines[1:3]
+    assert "network unreachable" in build_warning
+    faults = set(faults_warning.rpartition(": ")[2].split(", "))
     assert faults >= {"latency", "isolate-peers", "disk-full", "disk-hang", "cpu-stress"}
-    assert faults.isdisjoint({"cpu", "memory", "partition"})
+    assert faults.isdisjoint({"cpu", "memory", "partition"})  # These use only the Docker API, not the helper image.
 
 
 @pytest.mark.parametrize(
-    ("info", "message"),
+    ("info", "needs_host_access", "message"),
     [
-        ({"MemTotal": 4096 * MIB}, "needs about 7 GiB .* has 4 GiB; give Docker more memory"),
-        ({"OperatingSystem": "Docker Desktop"}, "Docker Desktop does not route"),
-        ({"SecurityOptions": ["name=rootless"]}, "a rootless engine does not route"),
+        ({"MemTotal": 4096 * MIB}, False, "needs about 7 GiB .* has 4 GiB; give Docker more memory"),
+        ({"OperatingSystem": "Docker Desktop"}, True, "Docker Desktop does not route"),
+        ({"SecurityOptions": ["name=rootless"]}, True, "a rootless engine does not route"),
     ],
 )
-async def test_an_unsuitable_engine_is_refused_before_any_download(info, message, monkeypatch):
+async def test_an_unsuitable_engine_is_refused_before_any_download(info, needs_host_access, message, monkeypatch):
+    """`needs_host_access` means that an app on this host must be able to reach the containers."""
     engine = EmptyEngine(**info)
     monkeypatch.setattr(scratch_host, "_open_engine", lambda _: contextlib.nullcontext(engine))
-    request = ScratchRequest(ScratchSpec(version="8.5.5"), "docker", needs_host_access="MemTotal" not in info)
+    request = ScratchRequest(ScratchSpec(version="8.5.5"), "docker", needs_host_access=needs_host_access)
     with pytest.raises(EngineError, match=message):
         await scratch_labs.start_lab(request, print, timeout_s=60)
     assert engine.pulled == []
 
 
 def test_a_custom_image_on_a_small_engine_is_only_a_warning():
+    """A custom image may need less memory than the estimate."""
     budget = preflight.build_budget({"MemTotal": 4096 * MIB})
-    assert preflight.check_memory(budget, 7168 * MIB, "tikv-stripped").startswith("warning:")
+    assert preflight.check_memory(budget, need_bytes=7168 * MIB, image="tikv-stripped").startswith("warning:")
 
 
 def test_lab_that_fits_in_memory_gets_no_warning():
     budget = preflight.build_budget({"MemTotal": 4096 * MIB})
-    assert preflight.check_memory(budget, 3072 * MIB, "pingcap/tikv:v8.5.5") == ""
+    assert preflight.check_memory(budget, need_bytes=3072 * MIB, image="pingcap/tikv:v8.5.5") == ""
 
 
-@pytest.mark.parametrize("value", ["lots", "4", "-1g", "9" * 400])
+@pytest.mark.parametrize(
+    "value", ["lots", "4", "-1g", "9" * 400], ids=["not a size", "4 bytes", "negative", "too large"]
+)
 def test_an_invalid_memory_limit_is_refused(value, monkeypatch):
     monkeypatch.setenv("TIKV_MEMORY", value)
     with pytest.raises(EngineError, match="invalid TIKV_MEMORY"):
@@ -129,14 +135,17 @@ def test_an_invalid_memory_limit_is_refused(value, monkeypatch):
 @pytest.mark.parametrize(
     ("output", "expected"),
     [
-        ("config check successful", True),
-        ("unknown configuration options: raft, raftdb.other", True),
-        ("unknown configuration options: raftdb", False),
-        ("deprecated configuration\nConfig contains undefined item: x, raftdb.key", False),
-        ("Segmentation fault", False),
+        pytest.param("config check successful", True, id="check passes"),
+        pytest.param("unknown configuration options: raft, raftdb.other", True, id="other keys are unknown"),
+        pytest.param("unknown configuration options: raftdb", False, id="its table is unknown"),
+        pytest.param(
+            "deprecated configuration\nConfig contains undefined item: x, raftdb.key", False, id="key is unknown"
+        ),
+        pytest.param("Segmentation fault", False, id="check crashes"),
     ],
 )
 def test_config_check_decides_about_an_unlisted_key(output, expected):
+    """A key that the server's /config omits may still be valid, so the output of `--config-check` decides."""
     assert is_accepted("raftdb.key", output) is expected
 
 
@@ -155,7 +164,7 @@ def test_split_keys_divide_the_workload_evenly():
     keys_per_region = Counter(bisect.bisect(boundaries, key) for key in keys)
 
     assert [find_encoded_prefix(boundary) for boundary in boundaries] == boundaries
-    assert sorted(keys_per_region) == list(range(6))
+    assert sorted(keys_per_region) == list(range(6))  # 2 regions for each of 3 stores
     assert min(keys_per_region.values()) > YCSB_RECORDS / 7  # close to a sixth each
 
 
@@ -176,13 +185,14 @@ async def test_empty_regions_do_not_count_toward_the_balance():
             stores = [{"store": {"id": store, "state_name": "Up"}} for store in (1, 2, 3)]
             return PdResponse("pd0", 200, {"regions": regions, "stores": stores})
 
-    # Each store leads two regions, but store 1 leads two of the three that hold data.
+    # Only the regions next to a split key hold data: b"r", `first` and `second`. Store 1 leads two of them.
     assert await advance_layout(MockPd(), [first, second]) == "Balancing leaders"
-    assert await advance_layout(MockPd(), [first, second]) is None
+    assert await advance_layout(MockPd(), [first, second]) is None, "one transfer completes the layout"
     assert {leaders[key] for key in (b"r", first, second)} == {1, 2, 3}
 
 
 def test_a_typo_is_found_in_a_table_that_config_check_ignores():
+    """TiKV accepts any raftstore key, so the console has its own list of the valid keys that /config omits."""
     assert not is_accepted("raftstore.raft-base-tick-intervall", "config check successful")
     assert is_accepted("raftstore.region-compact-check-interval", "config check successful")
 
@@ -196,6 +206,7 @@ def test_a_typo_is_found_in_a_table_that_config_check_ignores():
     ],
 )
 async def test_a_config_check_supplies_the_reason_that_a_server_did_not_log(check, reason, monkeypatch) -> None:
+    """TiKV often exits before it logs the fatal line. If the check finds nothing, the last logged error is used."""
     host = mock.AsyncMock()
     host.read_outputs.return_value = ['[2026/01/01 00:00:00.000 +00:00] [ERROR] ["failed to enable heap profiling"]']
     host.run_config_check.side_effect = [check]

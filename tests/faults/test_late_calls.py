@@ -2,6 +2,8 @@
 
 `bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session. `sessions()` starts a console. `shell` runs `chaos-console` commands.
+
+The journal state `watched` means that a fault is reverted, but is rechecked because a pending call may still apply it.
 """
 
 from __future__ import annotations
@@ -44,9 +46,10 @@ async def proxy(bed: Bed, tmp_path: Path) -> AsyncIterator[EngineProxy]:
 
 
 async def kill_during_call(shell: Shell, proxy: EngineProxy) -> None:
-    """Kill a console while its call is on the way."""
+    """Start a console that pauses tikv1, and kill it while the proxy holds that call."""
     proxy.hold("/pause")
-    args = [str(shell.database), proxy.url, shell.bed.project, "pause", "tikv1", "never", "{}", "alone"]
+    crash_step, params, without_watchdog = "never", "{}", "alone"
+    args = [str(shell.database), proxy.url, shell.bed.project, "pause", "tikv1", crash_step, params, without_watchdog]
     process = await shell.start("-m", crashing.__name__, *args)
     async with asyncio.timeout(60):
         await proxy.holds.wait()
@@ -125,8 +128,8 @@ async def test_late_engine_call_is_reverted(
 async def test_helper_created_too_late_is_removed(
     bed: Bed, proxy: EngineProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The helper never runs, and is removed."""
-    monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
+    """The engine creates a helper container after the request has timed out. The orphan sweep removes it."""
+    monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)  # A sweep normally spares new helpers.
     engine = Engine(find_endpoint(proxy.url), deadline_s=0.5)
     lab = await DockerLab.create(engine, bed.project)
     proxy.hold("create?name=chaos-console-once")
@@ -147,6 +150,8 @@ async def test_injection_closes_when_no_call_can_land(
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
     injection = await injector.inject_or_fail("pause", "tikv1")
     await injector.actor.revert_injections([injection.id])
+
+    # Move it to `watched`, with a deadline for late calls that has long passed: 1s after boot.
     reverted = replace(injection, state=InjectionState.REVERTED)
     await injector.actor.journal.transition(reverted, InjectionEvent.RECOVERED_EARLY, lands_boot=1.0)
     await injector.actor.refresh()
@@ -160,6 +165,7 @@ async def test_injection_closes_when_no_call_can_land(
 
 @pytest.mark.thorough
 async def test_revert_by_another_process_is_still_reported(injector: Injector) -> None:
+    """The second revert uses an outdated copy of the injection, as another process would."""
     stale = await injector.inject_or_fail("pause", "tikv1")
     await injector.actor.revert_injections([stale.id])
     ended: list[str] = []

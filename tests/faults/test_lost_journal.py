@@ -33,6 +33,7 @@ from .fixtures import KINDS, Injector
 from .journal_file import kill_watchdog, map_states
 from .shell import Shell
 
+# These faults leave no marker that links them to the console. They show only as drift from the cluster's normal state.
 UNMARKED_KINDS = [
     ("pause", "tikv1", "tikv1 is paused"),
     ("kill", "tikv1", "tikv1 is exited with code 137"),
@@ -40,7 +41,7 @@ UNMARKED_KINDS = [
     ("memory", "tikv1", "tikv1: Memory is"),
     ("partition", "tikv1", "tikv1 has no network"),
     ("eviction", "tikv1", "PD is evicting leaders from tikv1"),
-    ("store-limit", "tikv1", "limit of tikv1 is 0.1, not"),
+    ("store-limit", "tikv1", "limit of tikv1 is 0.1, not"),  # 0.1 is the fault's default rate.
 ]
 
 
@@ -126,19 +127,26 @@ async def test_removed_container_does_not_block_injections(bed: Bed, injector: I
     assert map_states(injector.database)[injection.id] == "gone-with-target"
 
 
+async def open_default_database(bed: Bed, lab: DockerLab) -> Database:
+    """Open the database that `down` reads, which is temporary in tests. `injector` has a separate one."""
+    db = await Database.open_in(get_state_dir())
+    await remember_lab(db, lab.id, bed.docker_host, bed.project)
+    return db
+
+
+async def fail_verification(*_: Any) -> list[Check]:
+    return [Check(ok=False, message="it died again")]
+
+
 @pytest.mark.thorough
 async def test_down_closes_unreverted_injections(
     bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Faults that could not be reverted end with the lab."""
-    db = await Database.open_in(get_state_dir())
-    await remember_lab(db, lab.id, bed.docker_host, bed.project)
+    db = await open_default_database(bed, lab)
     journal = Journal(db, lab.id)
     injection = await injector.inject_or_fail("pause", "tikv1")
     await journal.begin(injection)
-
-    async def fail_verification(*_: Any) -> list[Check]:
-        return [Check(ok=False, message="it died again")]
 
     async def remove_containers(*_: str) -> Any:
         await bed.run_docker("rm", "-f", *map(bed.name, SERVICES))
@@ -157,9 +165,8 @@ async def test_down_closes_unreverted_injections(
 
 @pytest.mark.thorough
 async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, injector: Injector) -> None:
-    """An eviction ends only if the container is removed with its volumes."""
-    db = await Database.open_in(get_state_dir())
-    await remember_lab(db, lab.id, bed.docker_host, bed.project)
+    """An eviction is stored in PD's data, so it ends only if the lab is removed with its volumes."""
+    db = await open_default_database(bed, lab)
     injection = await injector.inject_or_fail("eviction", "tikv1")
     await Journal(db, lab.id).begin(injection)
     await db.close()
@@ -176,12 +183,9 @@ async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, inje
 async def test_injection_is_not_reverted_while_a_call_may_land(
     injector: Injector, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The injection stays open and the revert is retried."""
+    """The inject call may take effect for another 60s, so a partial revert stays `reverting` and is retried."""
     injection = await injector.inject_or_fail("pause", "tikv1")
     late = replace(injection, state=InjectionState.APPLYING, lands_boot=read_boot_clock() + 60)
-
-    async def fail_verification(*_: Any) -> list[Check]:
-        return [Check(ok=False, message="it died again")]
 
     with monkeypatch.context() as patch:
         patch.setattr(type(KINDS["pause"]), "verify", fail_verification)

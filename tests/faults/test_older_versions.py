@@ -22,7 +22,7 @@ class MockLab:
         self.pd = self.pd_queries = self
         self.response = PdResponse("pd0", status, body, str(body))
         self.stores = [{"id": n, "component": f"tikv{n}", "slow_score": 1, "leaders": 5} for n in range(3)]
-        self.failing_method = ""  # fails once
+        self.failing_method = ""  # The first request with this HTTP method gets a 503.
         self.methods: list[str] = []
 
     async def request_any(self, method: str, *_: Any, **__: Any) -> PdResponse:
@@ -47,19 +47,32 @@ class MockLab:
     ],
 )
 async def test_transient_errors_are_retryable_whatever_their_text(status: int, text: str, retryable: bool) -> None:
+    """Each PD release words its election errors differently, so any 5xx is retried unless known to be permanent."""
     with pytest.raises(PlatformError) as failure:
         await admin.request_pd(MockLab(status, text), "DELETE", "/schedulers/x")
     assert failure.value.retryable is retryable
 
 
-@pytest.mark.parametrize("config", ["not implements", {"recovery-duration": 600}])
-@pytest.mark.parametrize("slow_store_ids", [[], [1], [2], [1, 2]])
+@pytest.mark.parametrize("config", ["not implements", {"recovery-duration": 600}], ids=["no config", "no store list"])
+@pytest.mark.parametrize(
+    ("slow_store_ids", "warns", "cancels"),
+    [
+        pytest.param([], False, False, id="no slow store"),
+        pytest.param([1], True, True, id="target"),
+        pytest.param([2], False, False, id="other store"),
+        pytest.param([1, 2], True, False, id="canceling would also release the other store"),
+    ],
+)
 async def test_only_an_eviction_of_the_target_is_canceled(
-    config: Any, slow_store_ids: list[int], monkeypatch: pytest.MonkeyPatch
+    config: Any, slow_store_ids: list[int], warns: bool, cancels: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A revert cancels a slow-store eviction by deleting and recreating PD's scheduler.
+
+    Older PD versions do not list evicted stores, so a raised slow score with no leaders counts as an eviction.
+    """
     monkeypatch.setattr(slow_store_eviction, "POLL_S", 0)
     lab = MockLab(200, config)
-    lab.failing_method = "DELETE"
+    lab.failing_method = "DELETE"  # The release must retry.
     undo = {"service": "tikv1", "role": "store", **await slow_store_eviction.plan_release(lab)}
     for number in slow_store_ids:
         lab.stores[number].update(slow_score=90, leaders=0)
@@ -68,12 +81,11 @@ async def test_only_an_eviction_of_the_target_is_canceled(
     warning = await slow_store_eviction.describe_eviction(lab, undo)
     checks = await slow_store_eviction.release_store(lab, undo)
 
-    target_id = 1
     assert bool(next_plan) == (not slow_store_ids), "no release is planned while a store is already evicted"
-    assert bool(warning) == (target_id in slow_store_ids)
+    assert bool(warning) == warns
     assert all(check.ok for check in checks)
     was_scheduler_removed = "DELETE" in lab.methods
-    assert was_scheduler_removed == (slow_store_ids == [target_id])
+    assert was_scheduler_removed == cancels
 
 
 def test_election_settings_with_go_field_names() -> None:
@@ -81,8 +93,11 @@ def test_election_settings_with_go_field_names() -> None:
     assert reduce_election(config) == {"tick_s": 0.5, "election_s": 3, "lease_s": 3}
 
 
-@pytest.mark.parametrize(("internal", "external"), [("", ""), ('scope="true",', 'scope="false",')])
+@pytest.mark.parametrize(
+    ("internal", "external"), [("", ""), ('scope="true",', 'scope="false",')], ids=["TiDB 6.5", "scope label"]
+)
 def test_client_requests_count_once_with_and_without_the_scope_label(internal: str, external: str) -> None:
+    """Both metrics count the same requests. Store 1 receives only TiDB's internal ones."""
     page = (
         f'tidb_tikvclient_request_counter{{{internal}source="internal_ddl",store="1"}} 900\n'
         f'tidb_tikvclient_request_counter{{{external}source="external_Select",store="2"}} 7\n'
@@ -93,16 +108,16 @@ def test_client_requests_count_once_with_and_without_the_scope_label(internal: s
 
 
 async def test_doctor_states_what_a_version_lacks(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.5.7")
+    monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.5.7")  # also reported for the stores
     monkeypatch.setattr("console.faults.version_check.TIMEOUT_S", 60)
     pd, tikv = await check_versions(lab)
 
-    assert pd.ok is None
+    assert pd.ok is None  # informational: neither a pass nor a failure
     assert tikv.ok is None
     assert "7.5.7: slow-store evictions are inferred" in pd.message
     assert "do not move leaders" in tikv.message
 
 
-@pytest.mark.parametrize("status", [200, 503])
+@pytest.mark.parametrize("status", [200, 503], ids=["current", "unknown"])
 async def test_doctor_has_no_note_for_a_current_or_unknown_version(status: int) -> None:
     assert await check_versions(MockLab(status, {"members": [{"binary_version": "v8.5.7"}]})) == []

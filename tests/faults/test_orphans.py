@@ -2,6 +2,9 @@
 
 `bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session. `sessions()` starts a console. `shell` runs `chaos-console` commands.
+
+A helper is a container that holds a fault. `sweep` returns (orphan, removal error) pairs, and spares the injections in
+`live_ids` and helpers younger than `HELPER_GRACE_S`. A qdisc orphan carries no injection ID.
 """
 
 from __future__ import annotations
@@ -91,6 +94,7 @@ async def test_console_sweeps_at_its_start(
     """The next console has its own state directory and finds a fault that only the dead one's journal has."""
     await skip_if_unavailable(injector, "one-way")
     before = await bed.snapshot_service("tikv1")
+    # A console without a watchdog dies once its fault on tikv1 is active.
     await crash_console(bed, shell, ("one-way", "store", "verified"), watched=False)
     assert len(await bed.list_helpers()) == 1
 
@@ -148,17 +152,18 @@ async def test_owner_is_known_by_its_folder_lock(tmp_path: Path, monkeypatch: py
     await db.close()
     assert not helper_owner.is_owned_elsewhere(labels, ours), "the owner has exited"
 
-    machine, rest = labels[helper_owner.OWNER_LABEL].split(" ", 1)
+    machine, rest = labels[helper_owner.OWNER_LABEL].split(" ", 1)  # The label is "MACHINE PID DIRECTORY".
     elsewhere = {**labels, helper_owner.OWNER_LABEL: f"{machine}x {rest}"}
     assert helper_owner.is_owned_elsewhere(elsewhere, ours), "a helper from another machine is owned until it expires"
-    assert not helper_owner.is_maker_alive({helper_owner.OWNER_LABEL: f"{machine} 999999999 "})
+    unused_pid = 999999999
+    assert not helper_owner.is_maker_alive({helper_owner.OWNER_LABEL: f"{machine} {unused_pid} "})
 
 
 @pytest.mark.thorough
 async def test_failed_search_is_reported(
     bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A failed search is not reported as an empty one."""
+    """A container that could not be scanned is reported as "unseen" instead of being assumed clean."""
     await skip_if_unavailable(injector, "one-way")
 
     async def raise_timeout(*_: object) -> str:

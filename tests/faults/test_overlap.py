@@ -16,7 +16,8 @@ def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
         async with open_virtual_session(seed=1) as session:
             schedulers = get_world_lab(session).world.pd.schedule.schedulers
             before = set(schedulers)
-            await asyncio.sleep(5)
+            await asyncio.sleep(5)  # Injection requires monitoring data.
+            # The first two faults each add a PD scheduler. Removing those needs a PD leader, which the third kills.
             for kind in ("shuffle-leader", "random-merge", "kill"):
                 injections = await session.operations.inject(InjectionRequest(kind, "pd-leader"))
                 assert not isinstance(injections, Refusal), injections
@@ -36,7 +37,7 @@ def test_revert_removes_scheduler_that_starts_late() -> None:
         async with open_virtual_session(seed=1) as session:
             pd = get_world_lab(session).world.pd
             name = "shuffle-region-scheduler"
-            await asyncio.sleep(5)
+            await asyncio.sleep(5)  # Injection requires monitoring data.
             injections = await session.operations.inject(InjectionRequest("shuffle-region", "pd-leader"))
             assert not isinstance(injections, Refusal), injections
             stored = [{"type": "shuffle-region", "disable": False}]
@@ -47,7 +48,7 @@ def test_revert_removes_scheduler_that_starts_late() -> None:
             reverting = asyncio.create_task(session.operations.revert_all("kill switch"))
             await asyncio.sleep(4)
             pd.schedule.schedulers[name] = scheduler
-            stored.clear()  # A real PD does that with the removal.
+            stored.clear()  # Unlike a real PD, the simulator does not drop this entry when the scheduler is removed.
 
             assert [revert.outcome for revert in await reverting] == [Outcome.COMPLETE]
             assert name not in pd.schedule.schedulers

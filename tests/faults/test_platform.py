@@ -1,4 +1,8 @@
-"""Test that adding one file, `paper_platform.py`, is enough to add a platform."""
+"""Test that adding one file, `paper_platform.py`, is enough to add a platform.
+
+That platform owns `paper://` addresses, and has three in-memory stores and no PD. It supports only kill and pause. The
+only repair command that it defines is `pencil write NAME`, which starts a store.
+"""
 
 from __future__ import annotations
 
@@ -49,9 +53,8 @@ async def session(paper_platform: None, tmp_path: Path) -> AsyncIterator[Session
 async def test_plugin_platform_is_observed_injected_diagnosed_and_reverted(
     session: Session, kind: str, commands: tuple[str]
 ) -> None:
-    injections = await session.operations.inject(
-        InjectionRequest(kind, "tikv1", allow_quorum_loss=True)
-    )  # it has no PD
+    # Without PD, the guard cannot verify quorum.
+    injections = await session.operations.inject(InjectionRequest(kind, "tikv1", allow_quorum_loss=True))
     assert not isinstance(injections, Refusal), injections
     assert await session.wait_until(
         lambda: getattr(session.view().diagnosis, "diagnosis", None) is not None, DEADLINE_S
@@ -60,7 +63,7 @@ async def test_plugin_platform_is_observed_injected_diagnosed_and_reverted(
     assert diagnosis.fault == kind
     assert diagnosis.component == "tikv1"
     assert diagnosis.commands == commands
-    assert diagnosis.hypotheses[0].supporting[0].startswith("paper ")
+    assert diagnosis.hypotheses[0].supporting[0].startswith("paper ")  # Evidence starts with its source.
     assert "docker" not in repr(diagnosis).lower()
 
     (result,) = await session.resources.actor.revert_all("enough", disarm=False)
@@ -85,6 +88,7 @@ def test_docker_addresses_resolve_to_docker_platform(paper_platform: None, addre
 
 
 async def test_an_address_that_no_platform_owns_is_an_error(tmp_path: Path) -> None:
+    """This test does not install the paper platform."""
     with pytest.raises(OpenError, match="unknown platform scheme paper://") as raised:
         await open_session(Options(address=ADDRESS, home=tmp_path))
     assert raised.value.code is ExitCode.USAGE

@@ -17,7 +17,7 @@ from .fixtures import KINDS
 
 @pytest_asyncio.fixture
 async def labs() -> AsyncIterator[tuple[DockerLab, DockerLab]]:
-    """The same project, as two sessions one after the other find it."""
+    """Two connections to one simulated Podman cluster, as two consecutive sessions would open them."""
     server = SimServer(seed=5, engine="podman")
     addresses = server.start()
     engines = [Engine(find_endpoint(addresses.docker_host)) for _ in range(2)]
@@ -29,6 +29,7 @@ async def labs() -> AsyncIterator[tuple[DockerLab, DockerLab]]:
 
 
 async def test_the_next_session_finds_the_same_lab(labs: tuple[DockerLab, DockerLab]) -> None:
+    """Podman reports a new engine ID each time. The lab ID selects the journal, so it must not change."""
     first, second = labs
     assert (await first.engine.read_info())["ID"] != (await second.engine.read_info())["ID"]
     assert first.id == second.id
@@ -43,7 +44,7 @@ async def test_resource_limit_faults_are_unavailable(labs: tuple[DockerLab, Dock
 
 
 async def test_a_container_gets_its_address_back(labs: tuple[DockerLab, DockerLab]) -> None:
-    """Podman does not say which addresses were fixed, so each counts as fixed."""
+    """Podman does not report which IPs are static, so the revert plan always reconnects with the same IP."""
     lab = labs[0]
     target = next(instance for instance in await lab.list_instances() if instance.service == "tikv1")
     undo = await KINDS["partition"].plan(lab, target, InjectionSpec("partition", params={}, duration_s=10.0))

@@ -38,6 +38,8 @@ def test_documented_example_fault_works_end_to_end(tmp_path: Path) -> None:
     insert_before(source / "platforms/docker/platform.py", "*build_process_kinds(", listed_kind)
     insert_before(source / "platforms/kubernetes/platform.py", "FaultType.PAUSE:", unsupported_reason)
     insert_before(source / "platforms/processes/platform.py", "FaultType.DNS:", unsupported_reason)
+    # This fails unless all these tests pass in the copy. The first injects, diagnoses and reverts the example fault,
+    # `hangup`. The others check that it is registered everywhere.
     run_tests_in(
         tmp_path,
         "tests/faults/invented_fault.py",

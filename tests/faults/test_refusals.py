@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import sqlite3
 import time
-from functools import partial
+from collections.abc import Iterator
 from itertools import chain, repeat
 from pathlib import Path
 from typing import Any
@@ -31,18 +31,19 @@ from .fixtures import Injector, InjectorFactory, build_monitored_cluster, read_m
 from .journal_file import map_states
 
 NO_PARAMS: dict[str, float] = {}
+# The expected code, the request, and overrides of the console's policy.
 REFUSED_REQUESTS: list[tuple[str, InjectionRequest, dict[str, Any]]] = [
     ("UNKNOWN_KIND", InjectionRequest("meltdown", "tikv1", NO_PARAMS), {}),
     ("NO_TARGET", InjectionRequest("kill", "tikv77", NO_PARAMS), {}),
     ("NO_TARGET", InjectionRequest("kill", "", NO_PARAMS), {}),
-    ("WRONG_TARGET", InjectionRequest("client-paused", "tikv1", NO_PARAMS), {}),
-    ("WRONG_TARGET", InjectionRequest("kill", "ycsb", NO_PARAMS), {}),
-    ("BAD_PARAMETER", InjectionRequest("stop", "tikv1", {"grace": 61}), {}),
+    ("WRONG_TARGET", InjectionRequest("client-paused", "tikv1", NO_PARAMS), {}),  # only for go-ycsb
+    ("WRONG_TARGET", InjectionRequest("kill", "ycsb", NO_PARAMS), {}),  # only for servers
+    ("BAD_PARAMETER", InjectionRequest("stop", "tikv1", {"grace": 61}), {}),  # The maximum is 60s.
     ("BAD_PARAMETER", InjectionRequest("stop", "tikv1", {"grace": float("nan")}), {}),
-    ("BAD_PARAMETER", InjectionRequest("kill", "tikv1", {"force": 1}), {}),
-    ("BAD_DURATION", InjectionRequest("kill", "tikv1", NO_PARAMS, duration_s=601), {}),
-    ("BAD_DURATION", InjectionRequest("kill", "tikv1", NO_PARAMS, float("inf")), {}),
-    ("BLAST_RADIUS", InjectionRequest("kill", "random:2", NO_PARAMS), {}),
+    ("BAD_PARAMETER", InjectionRequest("kill", "tikv1", {"force": 1}), {}),  # no such parameter
+    ("BAD_DURATION", InjectionRequest("kill", "tikv1", NO_PARAMS, duration_s=601), {}),  # The maximum is 600s.
+    ("BAD_DURATION", InjectionRequest("kill", "tikv1", NO_PARAMS, duration_s=float("inf")), {}),
+    ("BLAST_RADIUS", InjectionRequest("kill", "random:2", NO_PARAMS), {}),  # The limit is 1 target.
     ("READ_ONLY", InjectionRequest("kill", "tikv1", NO_PARAMS), {"read_only": "started with --read-only"}),
 ]
 
@@ -111,7 +112,7 @@ async def test_loss_of_the_majority_is_refused(bed: Bed, injector: Injector) -> 
 @pytest.mark.thorough
 async def test_injection_waits_for_fresh_monitoring(injector: Injector) -> None:
     """Data that comes late delays the injection, and leaves no refusal in the audit log."""
-    stale = [Cluster()]
+    stale = [Cluster()]  # Only the first read has no monitoring data.
 
     def read_cluster() -> tuple[Cluster, float]:
         return stale.pop() if stale else build_monitored_cluster(), time.monotonic()
@@ -127,9 +128,11 @@ async def test_stale_monitoring_refuses_injection(bed: Bed, injector: Injector) 
     """Without fresh monitoring nothing is injected."""
     now = time.monotonic()
     old = SourceHealth("docker", ok=True, since=now - 60, at=now - 60, last_ok=now - 60)
-    for cluster in (Cluster(), replace(build_monitored_cluster(), sources={"docker": old})):
+    never_observed = Cluster()
+    observed_a_minute_ago = replace(build_monitored_cluster(), sources={"docker": old})
+    for cluster in (never_observed, observed_a_minute_ago):
         refused = await injector.actor.inject(
-            InjectionRequest("kill", "tikv1", NO_PARAMS), partial(tuple, (cluster, now))
+            InjectionRequest("kill", "tikv1", NO_PARAMS), lambda cluster=cluster: (cluster, now)
         )
         assert isinstance(refused, Refusal)
         assert refused.code == "STALE_MONITORING"
@@ -140,7 +143,7 @@ async def test_stale_monitoring_refuses_injection(bed: Bed, injector: Injector) 
 @pytest.mark.thorough
 async def test_missing_or_production_label_refuses_injection(bed: Bed, injector: Injector) -> None:
     """Injection is refused if the target lacks the allow label, or another container is labeled as production."""
-    await bed.add_guest("tikv7", {})
+    await bed.add_guest("tikv7", labels={})
     began = await bed.read_time()
     assert (await injector.inject("kill", "tikv7")).code == "NOT_ALLOWED"
 
@@ -198,32 +201,38 @@ async def test_killing_two_of_three_replicas_is_refused(bed: Bed, open_injector:
     injector = await open_injector(limit=3)
     assert (await injector.actor.lab.pd_queries.read_placement()).layouts == Placement.from_count(3).layouts
 
+    # `n-2` selects two random stores.
     refused = await injector.actor.inject(InjectionRequest("kill", "n-2", NO_PARAMS), read_monitored_cluster)
     assert isinstance(refused, Refusal)
     assert refused.code == "QUORUM"
     assert "1 of 3 may be lost" in refused.reason
 
 
-@pytest.mark.parametrize("catches_up", [True, False])
-async def test_the_guard_waits_a_while_for_a_replica_that_lags(
-    injector: Injector, monkeypatch, catches_up: bool
-) -> None:
-    lagging = RegionPeers(
-        (RegionVoters(id=12, voters=frozenset({"tikv0", "tikv1", "tikv2"}), lagging=frozenset({"tikv2"})),)
-    )
-    answers = chain([lagging, lagging], repeat(RegionPeers() if catches_up else lagging))
+ALL_IN_SYNC = RegionPeers()
+TIKV2_LAGS = RegionPeers(
+    (RegionVoters(id=12, voters=frozenset({"tikv0", "tikv1", "tikv2"}), lagging=frozenset({"tikv2"})),)
+)
+
+
+def mock_region_peers(monkeypatch: pytest.MonkeyPatch, responses: Iterator[RegionPeers]) -> None:
+    """Give the guard the next response each time it polls PD, and shorten its polling interval."""
 
     async def read_peers(_) -> RegionPeers:
-        return next(answers)
+        return next(responses)
 
     monkeypatch.setattr(PdQueries, "read_region_peers", read_peers)
     monkeypatch.setattr(injection_planner, "SHARED_RESPONSE_S", 0.01)
-    if not catches_up:
-        monkeypatch.setattr(injection_planner, "REPLICA_WAIT_S", 0.05)
 
+
+async def test_the_guard_waits_a_while_for_a_replica_that_lags(injector: Injector, monkeypatch) -> None:
+    mock_region_peers(monkeypatch, chain([TIKV2_LAGS, TIKV2_LAGS], repeat(ALL_IN_SYNC)))
     preview = await injector.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)
+    assert preview.refusal is None
 
-    if catches_up:
-        assert preview.refusal is None
-    else:
-        assert "tikv2 is not up to date" in preview.refusal.reason
+
+async def test_kill_is_refused_if_another_replica_keeps_lagging(injector: Injector, monkeypatch) -> None:
+    """Without tikv1, only 1 of the 3 voters would be up to date."""
+    mock_region_peers(monkeypatch, repeat(TIKV2_LAGS))
+    monkeypatch.setattr(injection_planner, "REPLICA_WAIT_S", 0.05)
+    preview = await injector.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)
+    assert "tikv2 is not up to date" in preview.refusal.reason

@@ -1,4 +1,8 @@
-"""Test reading region voters. An oversized or missing response is never treated as healthy."""
+"""Test reading region voters. An oversized or missing response is never treated as healthy.
+
+Up to `MAX_REGIONS_READ` (8,000) regions are read from /regions/key. In a larger cluster, the console reads only PD's
+`REGION_CHECKS` lists (miss-peer, down-peer and pending-peer), each up to the same limit.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ from .bed import SimBed
 
 
 def build_degraded_regions(number: int) -> bytes:
-    """Return `number` regions of three peers, one of them down, as PD v8.5.5 lists them."""
+    """Return `number` regions with peers on stores a, b and c, of which c is down, as PD v8.5.5 lists them."""
     peers = [{"role_name": "Voter", "id": 100_000 + s, "store_id": s} for s in (1, 2, 3)]
     more = {"cpu_usage": 0, "written_bytes": 0, "read_bytes": 0, "written_keys": 0, "read_keys": 0,
             "approximate_size": 20, "approximate_keys": 10_000}  # fmt: skip
@@ -41,7 +45,10 @@ STORE_NAMES = {1: "a", 2: "b", 3: "c", 4: "d"}
 
 
 async def read_peers(answer: Callable[[str], bytes | None], count: int) -> tuple[RegionPeers, list[str]]:
-    """Return the peers in a cluster of `count` regions, and the lists that were requested from PD."""
+    """Return the peers in a cluster of `count` regions, and the lists that were requested from PD.
+
+    `answer` maps the last path segment, such as "key" or "down-peer", to the HTTP response.
+    """
     paths: list[str] = []
 
     async def answer_request(method: str, path: str) -> bytes | None:
@@ -141,10 +148,10 @@ async def test_oversized_list_is_reported_as_unread() -> None:
 @pytest.mark.parametrize(
     "answer",
     [
-        build_http_response(500, b"no leader"),
-        build_http_response(200, b"<html>"),
-        build_http_response(200, b'{"count":2,"regions":7}'),
-        build_http_response(200, b"[]"),
+        pytest.param(build_http_response(500, b"no leader"), id="server error"),
+        pytest.param(build_http_response(200, b"<html>"), id="not JSON"),
+        pytest.param(build_http_response(200, b'{"count":2,"regions":7}'), id="regions is not a list"),
+        pytest.param(build_http_response(200, b"[]"), id="not an object"),
     ],
 )
 async def test_missing_response_is_reported_as_unread(answer: bytes) -> None:
@@ -160,14 +167,14 @@ async def test_oversized_pending_peer_list_from_simulator_is_unread() -> None:
     lab = await DockerLab.create(engine, bed.project)
     lab.pd.deadline_s = 30.0  # a list of 30,000 regions on a busy machine
     try:
-        assert await lab.pd_queries.read_region_peers() == RegionPeers()
+        assert await lab.pd_queries.read_region_peers() == RegionPeers()  # No region is under-replicated.
 
         def delay_replicas(world: World) -> None:
             for region in world.raft.regions.values():
                 region.reported_pending = frozenset((next(iter(region.peers)),))
 
         await asyncio.to_thread(bed.server.call, delay_replicas)
-        lab.forget("region peers")
+        lab.forget("region peers")  # Drop the cached response.
         found = await lab.pd_queries.read_region_peers()
     finally:
         await lab.close()

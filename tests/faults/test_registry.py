@@ -1,4 +1,7 @@
-"""Test journal reads that race with writes: injections keep their owner, and reverted ones stay reverted."""
+"""Test journal reads that race with writes: injections keep their owner, and reverted ones stay reverted.
+
+The registry is a console's in-memory copy of the journal, which all processes share. `read_journal` refreshes it.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ from console.model.fault import Injection, InjectionEvent, Target
 from console.storage import Database
 from console.storage.journal import Journal
 
-OWN_INJECTION = Injection("a1", "lab/1", "kill", (Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z"),))
+INJECTION = Injection("a1", "lab/1", "kill", (Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z"),))
 
 
 class ReadDuringWriteJournal(Journal):
-    """A journal that is read at a chosen moment of a write."""
+    """A journal that triggers a refresh in the middle of a write."""
 
     registry: Registry
 
@@ -32,9 +35,9 @@ class LaggingJournal(Journal):
     registry: Registry
 
     async def list_recent(self, limit: int = MAX_JOURNAL_ROWS) -> list[Injection]:
-        """Return the rows from before the injection was reverted."""
+        """Read the rows, mark the injection as reverted, and return the now outdated rows."""
         rows = await super().list_recent(limit)
-        await self.registry.transition(self.registry[OWN_INJECTION.id], InjectionEvent.RECOVERED)
+        await self.registry.transition(self.registry[INJECTION.id], InjectionEvent.RECOVERED)
         return rows
 
 
@@ -56,16 +59,16 @@ async def test_own_injection_is_not_reported_as_foreign(db: Database) -> None:
     journal = ReadDuringWriteJournal(db, "lab/1")
     journal.registry = registry = Registry(journal)
     reported = record_changes(registry)
-    await registry.begin(OWN_INJECTION)
+    await registry.begin(INJECTION)
     assert reported == []
-    assert registry.live == (OWN_INJECTION,)
+    assert registry.live == (INJECTION,)
 
 
 async def test_injection_reverted_concurrently_stays_reverted(db: Database) -> None:
     journal = LaggingJournal(db, "lab/1")
     journal.registry = registry = Registry(journal)
     reported = record_changes(registry)
-    await registry.begin(OWN_INJECTION)
+    await registry.begin(INJECTION)
     await registry.read_journal()
 
     assert registry.live == ()
@@ -75,6 +78,7 @@ async def test_injection_reverted_concurrently_stays_reverted(db: Database) -> N
 async def test_injection_of_another_process_is_reported(db: Database) -> None:
     registry = Registry(Journal(db, "lab/1"))
     reported = record_changes(registry)
-    await Journal(db, "lab/1").begin(OWN_INJECTION)
+    other_process = Journal(db, "lab/1")
+    await other_process.begin(INJECTION)
     await registry.read_journal()
-    assert [(before, after.id) for before, after in reported] == [(None, OWN_INJECTION.id)]
+    assert [(before, after.id) for before, after in reported] == [(None, INJECTION.id)]

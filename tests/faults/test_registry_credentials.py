@@ -20,11 +20,12 @@ from console.platforms.docker.engine.credentials import DOCKER_HUB, find_registr
 from tests.support.marks import parametrize_first_quick
 
 PASSWORD = "correct-horse"
+# Installed as docker-credential-NAME. The helper "missing" is deliberately absent.
 HELPER_SCRIPTS = {
     "working": f"""echo '{{"Username": "me", "Secret": "{PASSWORD}"}}'""",
     "stale": """echo '{"Username": "me", "Secret": "expired-password"}'""",
     "expired": "echo 'token has expired'; exit 1",
-    "empty": "echo 'credentials not found in native keychain'; exit 1",
+    "empty": "echo 'credentials not found in native keychain'; exit 1",  # the standard "not logged in" response
     "garbled": "echo 'please log in'",
     "endless": "yes",
     "hung": "sleep 600",
@@ -35,7 +36,7 @@ class MockEngine:
     """Serves public images to anyone but a client with a wrong password, as Docker Hub does."""
 
     def __init__(self) -> None:
-        self.passwords: list[str | None] = []
+        self.passwords: list[str | None] = []  # one per pull or build; None is anonymous
 
     async def respond(self, request: web.BaseRequest) -> web.StreamResponse:
         await request.read()
@@ -89,7 +90,7 @@ def write_config(**config: Any) -> None:
 
 
 async def pull_and_build(engine: Engine) -> list[str]:
-    """Return the warnings."""
+    """Pull a public image and build the console's own image, both from Docker Hub. Return the warnings."""
     lines: list[str] = []
     await images.pull_missing(engine, ["public/image:1"], lines.append, stall_s=120)
     await images.build_helper(engine, lines.append, stall_s=120)
@@ -125,12 +126,24 @@ async def test_public_images_need_no_working_helper(engine, mock, helper, reason
 @pytest.mark.parametrize(
     ("config", "password"),
     [
-        ({}, None),
-        ({"credsStore": "empty"}, None),
-        ({"credHelpers": {"other.invalid": "expired", "more.invalid": "missing"}}, None),
-        ({"credsStore": "working", "credHelpers": {"other.invalid": "expired"}}, PASSWORD),
-        ({"credsStore": "missing", "credHelpers": {DOCKER_HUB: "working"}}, PASSWORD),
-        ({"auths": {DOCKER_HUB: {"auth": base64.b64encode(f"me:{PASSWORD}".encode()).decode()}}}, PASSWORD),
+        pytest.param({}, None, id="no config"),
+        pytest.param({"credsStore": "empty"}, None, id="not logged in"),
+        pytest.param(
+            {"credHelpers": {"other.invalid": "expired", "more.invalid": "missing"}}, None, id="other registries only"
+        ),
+        pytest.param(
+            {"credsStore": "working", "credHelpers": {"other.invalid": "expired"}}, PASSWORD, id="default store"
+        ),
+        pytest.param(
+            {"credsStore": "missing", "credHelpers": {DOCKER_HUB: "working"}},
+            PASSWORD,
+            id="registry helper overrides the store",
+        ),
+        pytest.param(
+            {"auths": {DOCKER_HUB: {"auth": base64.b64encode(f"me:{PASSWORD}".encode()).decode()}}},
+            PASSWORD,
+            id="inline login",
+        ),
     ],
 )
 async def test_only_the_login_of_the_needed_registry_is_used(engine, mock, config, password) -> None:
@@ -164,6 +177,8 @@ def test_find_registry(image: str, registry: str) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("helper", "keeps_logins"), [("missing", False), ("working", True)])
 async def test_compose_builds_without_a_broken_helper(engine, helper, keeps_logins, tmp_path: Path) -> None:
+    """Compose fails if a credential helper does, so it then gets a copy of the config without the logins."""
+    # The mock `docker` copies the config that it is given to the file `seen`.
     script = f'[ "$2" = version ] || cat "$DOCKER_CONFIG/config.json" "$DOCKER_CONFIG/contexts" > {tmp_path}/seen'
     write_program(tmp_path / "docker", script)
     (tmp_path / "contexts").write_text("the contexts")

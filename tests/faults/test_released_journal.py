@@ -16,7 +16,7 @@ from .crash_cases import snapshot_cluster
 from .fixtures import InjectorFactory, read_monitored_cluster
 from .released_journal import build_same_request, map_rows_by_kind, revert_released, write_released_database
 
-ROWS_BY_KIND = map_rows_by_kind(on_pods=False)
+ROWS_BY_KIND = map_rows_by_kind(on_pods=False)  # from released_journal.sql, one row per target
 
 
 @pytest.mark.thorough
@@ -26,6 +26,8 @@ async def test_fault_from_released_journal_is_reverted(
 ) -> None:
     rows = ROWS_BY_KIND[kind]
     before = await snapshot_cluster(bed, kind)
+
+    # Recreate the fault that the rows describe, with the same injection IDs.
     injector = await open_injector(limit=len(rows))
     injections = await injector.actor.inject(build_same_request(lab, rows), read_monitored_cluster)
     assert isinstance(injections, tuple), injections
@@ -33,6 +35,7 @@ async def test_fault_from_released_journal_is_reverted(
     for injection in injections:
         injector.actor.registry.forget(injection.id)  # From here on only the released journal knows of it.
 
+    # A new console opens that journal. `revert_released` asserts that every revert completes.
     write_released_database(tmp_path / "released.db", rows, injections)
     await revert_released(lab, tmp_path / "released.db", bed.pace)
     assert await snapshot_cluster(bed, kind) == before

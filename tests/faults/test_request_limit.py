@@ -6,13 +6,17 @@ from unittest import mock
 
 import pytest
 
-from console.model.fault import InjectionRequest
+from console.model.fault import InjectionRequest, Refusal
 from console.util.structs import replace
 
 from .bed import Bed
 from .fixtures import InjectorFactory, read_monitored_cluster
 
-ALL_STORES = "all-stores"
+ALL_STORES = "all-stores"  # 3 targets
+
+
+def get_code(refusal: Refusal | None) -> str | None:
+    return None if refusal is None else refusal.code
 
 
 @pytest.mark.thorough
@@ -47,15 +51,18 @@ async def test_narrower_limit_applies(
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("scratch", "code"), [(None, "BLAST_RADIUS"), (mock.sentinel.record, None)])
+@pytest.mark.parametrize(
+    ("scratch", "code"), [(None, "BLAST_RADIUS"), (mock.sentinel.record, None)], ids=["ordinary lab", "scratch lab"]
+)
 async def test_only_a_scratch_lab_grants_the_whole_cluster(
     bed: Bed, open_injector: InjectorFactory, scratch: object, code: str | None
 ) -> None:
+    """`whole_cluster` lifts the limit, but only in a disposable (scratch) lab and only if the request sets it."""
     actor = (await open_injector(limit=1)).actor
     request = InjectionRequest("pause", ALL_STORES, allow_quorum_loss=True)
     with mock.patch.object(actor.lab, "find_scratch", return_value=scratch):
         wide = await actor.preview(replace(request, whole_cluster=True), read_monitored_cluster)
         plain = await actor.preview(request, read_monitored_cluster)
 
-    assert (wide.refusal and wide.refusal.code) == code
+    assert get_code(wide.refusal) == code
     assert plain.refusal.code == "BLAST_RADIUS"

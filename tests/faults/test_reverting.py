@@ -77,7 +77,7 @@ async def test_revert_completes_after_a_manual_revert(
     ((network, endpoint),) = snapshot["networks"].items()
     await injector.inject_or_fail(kind, target)
     network_args = []
-    if docker_command == "network connect":
+    if docker_command == "network connect":  # A full manual revert also restores the DNS aliases.
         for alias in endpoint["aliases"]:
             network_args += ["--alias", alias]
         network_args.append(network)
@@ -164,7 +164,7 @@ async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, injecto
 @pytest.mark.thorough
 async def test_revert_is_partial_if_the_process_dies_again(bed: Bed, open_injector: InjectorFactory) -> None:
     """The start succeeded but the process died a moment later: PARTIAL, not COMPLETE."""
-    await bed.make_short_lived("tikv1")
+    await bed.make_short_lived("tikv1")  # After each start, it exits before it has been up for `stable_s`.
     injector = await open_injector(pace=RevertPace(undo_s=10, verify_s=5, stable_s=2, poll_s=0.05))
     injection = await injector.inject_or_fail("kill", "tikv1")
 
@@ -185,7 +185,7 @@ async def test_revert_is_partial_if_the_process_dies_again(bed: Bed, open_inject
 async def test_failed_revert_does_not_stop_the_others(bed: Bed, open_injector: InjectorFactory) -> None:
     """One of two reverts fails: the other succeeds, and each has its own result."""
     injector = await open_injector(pace=replace(bed.pace, verify_s=12, stable_s=1), limit=2)
-    await bed.make_short_lived("tikv1")
+    await bed.make_short_lived("tikv1")  # After each start, it exits before it has been up for `stable_s`.
     failing = await injector.inject_or_fail("kill", "tikv1")
     recoverable = await injector.inject_or_fail("pause", "tikv2")
 
@@ -203,12 +203,14 @@ async def test_kill_switch_reverts_a_stop_in_progress(bed: Bed, injector: Inject
     injecting = asyncio.create_task(injector.inject("stop", "tikv1", grace=9))
 
     async def is_signalled() -> bool:
+        # Docker emits a "kill" event for any signal.
         return any(each.startswith("kill") for each in await bed.list_changes(began))
 
     await bed.wait_until(is_signalled, "SIGTERM")
 
     (result,) = await injector.actor.revert_all("the kill switch", disarm=False)
     refused = await injecting
+    # The two race: either the injection is interrupted, or it finishes and is reverted.
     assert isinstance(refused, Refusal) or result.outcome is Outcome.COMPLETE
 
     async def is_settled() -> bool:

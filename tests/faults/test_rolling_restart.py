@@ -1,5 +1,7 @@
 """Test the order and the waits of a rolling restart, on a mock clock.
 
+A rolling restart evicts a store's leaders, checks that the restart is still safe, restarts it and awaits its recovery.
+
 `injector` injects and reverts faults without a session.
 """
 
@@ -21,7 +23,7 @@ from console.util.structs import replace
 
 from .fixtures import Injector, read_monitored_cluster
 
-LEADERS = 20_000
+LEADERS = 20_000  # enough for the longest eviction timeout, 400s
 STORE_ID = 1  # tikv1, the restarted store
 PEER_ID = 2
 
@@ -36,7 +38,8 @@ async def restart_store(
 ) -> str:
     """Restart a store whose leader count is a function of time, and return the reported effect.
 
-    Each poll takes 10s and the shutdown takes `stop_s`. `evicted` lists the stores that PD is evicting.
+    Each poll takes 10s. The shutdown takes `stop_s`, with a grace period of 90s. In the safety check, PD is evicting
+    the stores in `evicted`, fails `failed_reads` store list requests, and then reports another store as `peer_state`.
     """
     clock = SimpleNamespace(now=0.0)
 
@@ -55,6 +58,8 @@ async def restart_store(
     patch.setattr(process, "check_running", AsyncMock(return_value=[]))
     patch.setattr(process.Restart, "send_signal", restart)
     patch.setattr(process.Restart, "check_effect", AsyncMock(return_value="restarted"))
+
+    # A failed read is an empty list. Reads are retried for 10s, and each attempt takes 1s.
     patch.setattr(leader_handover.pd_admin, "RETRY_DELAY_S", 0)
     patch.setattr(leader_handover.pd_admin, "read_loop_time", count().__next__)
     unreadable = [[]] * failed_reads
@@ -62,6 +67,7 @@ async def restart_store(
         side_effect=[[{"id": PEER_ID, "state": "Up"}], *unreadable, [{"id": PEER_ID, "state": peer_state}]]
     )
     lab = SimpleNamespace(pd_queries=SimpleNamespace(find_store=find_store, list_stores=list_stores))
+
     undo = {
         "service": "tikv1",
         "container": "c",
@@ -91,6 +97,7 @@ async def test_unfinished_eviction_and_forced_kill_are_reported(monkeypatch: pyt
 
 
 async def test_store_is_not_restarted_after_an_external_revert(monkeypatch: pytest.MonkeyPatch) -> None:
+    """PD no longer evicts the store, which means that someone else has reverted the fault."""
     with pytest.raises(PlatformError, match="tikv1 was not restarted"):
         await restart_store(monkeypatch, lambda _: LEADERS, stop_s=1, evicted=[])
 

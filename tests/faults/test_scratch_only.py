@@ -2,6 +2,8 @@
 
 `bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
+
+A scratch lab is a disposable cluster that the console created. Only there may a fault destroy data.
 """
 
 from __future__ import annotations
@@ -10,7 +12,7 @@ import pytest
 
 from console.faults.kind import InjectionSpec
 from console.faults.scratch import record as records
-from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
+from console.faults.scratch.kinds import LyingDisk
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
@@ -32,19 +34,20 @@ async def test_ordinary_lab_refuses_destructive_faults(bed: Bed, injector: Injec
 async def test_destructive_fault_requires_original_scratch_container(
     lab: DockerLab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The project and service names match those of a scratch lab."""
+    """The project and service names match those in a scratch lab's record, but only container IDs count."""
     record = records.ScratchRecord(
-        lab.project, "docker", ScratchSpec(), ports={}, programs={}, address="", is_ready=True, instances=("a",)
+        lab.project, "docker", ScratchSpec(), ports={}, programs={}, address="", is_ready=True, instances=("other-id",)
     )
     monkeypatch.setattr(docker_lab, "read_record", lambda _: record)
-    kind = DESTRUCTIVE_KINDS[0]
     assert await lab.find_scratch() is None
 
     # Record the real container ID of every server except tikv1.
     containers = {instance.service: instance for instance in await lab.list_instances()}
     ids = ["another" if name == "tikv1" else containers[name].id for name in record.spec.server_names]
-    record = replace(record, instances=tuple(ids))  # The patched `read_record` now returns this one.
+    without_tikv1 = replace(record, instances=tuple(ids))
+    monkeypatch.setattr(docker_lab, "read_record", lambda _: without_tikv1)
 
+    kind = LyingDisk()
     undo = await kind.plan(lab, containers["tikv0"], InjectionSpec("a", params={}, duration_s=1))
     assert undo["lab"] == lab.project
     with pytest.raises(PlatformError, match="not one of the scratch lab's original stores"):

@@ -1,6 +1,7 @@
 """Test that the SDK-based Docker CLI emulation matches the real CLI.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
+`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. If the CLI path `DOCKER` is
+None, it emulates the CLI with the Docker SDK.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from .bed import DOCKER, SERVICES, SimBed
 async def test_sdk_and_command_line_see_the_same_cluster(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
     began = await bed.read_time()
     await bed.run_docker("kill", bed.name("tikv1"))
-    await bed.add_guest("guest", {"of": "nobody"})
+    await bed.add_guest("guest", {"of": "nobody"})  # Create an extra container with this label.
 
     results: list[dict[str, Any]] = []
     for docker in (DOCKER, None):  # None makes the test bed use the SDK.
@@ -37,7 +38,7 @@ async def test_sdk_and_command_line_see_the_same_cluster(bed: SimBed, monkeypatc
 
     from_cli, from_sdk = results
     assert from_cli == from_sdk
-    assert len(from_cli["changes"]) >= 3
+    assert len(from_cli["changes"]) >= 3  # at least tikv1's kill and die, and the guest's create
 
 
 @pytest.mark.thorough
@@ -49,7 +50,7 @@ async def test_the_sdk_acts_as_the_command_line_does(bed: SimBed, monkeypatch: p
     assert "is not running" in await bed.run_docker("kill", bed.name("tikv1"), code=1)
     assert "No such container" in await bed.run_docker("inspect", "nobody", code=1)
 
-    await bed.recreate_container("tikv2")
+    await bed.recreate_container("tikv2")  # `docker rm`, then `docker run ... sleep 600`
     assert (await bed.inspect("tikv2"))["Config"]["Cmd"] == ["sleep", "600"]
 
 

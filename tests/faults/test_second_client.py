@@ -17,18 +17,23 @@ def build_spec(kind: HotKeys | Overload) -> InjectionSpec:
 
 
 @pytest.mark.parametrize(
-    ("entrypoint", "command"), [(["/bin/sh", "-c"], [LAB_COMMAND]), (["go-ycsb"], ["run", "tikv"])]
+    ("entrypoint", "command"),
+    [(["/bin/sh", "-c"], [LAB_COMMAND]), (["go-ycsb"], ["run", "tikv"])],
+    ids=["shell script", "direct"],
 )
-@pytest.mark.parametrize("kind", [HotKeys(), Overload()])
+@pytest.mark.parametrize(
+    ("kind", "uses_one_record"), [(HotKeys(), True), (Overload(), False)], ids=["hot-keys", "overload"]
+)
 def test_simulator_parses_second_client_arguments(
-    kind: HotKeys | Overload, entrypoint: list[str], command: list[str]
+    kind: HotKeys | Overload, uses_one_record: bool, entrypoint: list[str], command: list[str]
 ) -> None:
     """`hot-keys` uses one record. Keys are hashed, so a percentage of the records would not form a hot region."""
+    # The second client reuses the first client's command, with the fault's properties added.
     arguments = add_properties(entrypoint, command, kind.build_properties(build_spec(kind)))
     assert "go-ycsb load" not in " ".join(arguments), "the records are there already"
     load = parse_foreign_load(" ".join([*entrypoint, *arguments]).split())
     assert load is not None
-    assert load.hot is isinstance(kind, HotKeys)
+    assert load.hot is uses_one_record
     assert load.threads == int(build_spec(kind).params["threads"])
 
 

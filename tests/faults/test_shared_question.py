@@ -1,4 +1,7 @@
-"""Test request coalescing: an error reaches every waiting caller and is not cached."""
+"""Test request coalescing: an error reaches every waiting caller and is not cached.
+
+`lab.request_once(key, send)` runs `send` in its own task, and shares the result among all callers with that key.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ async def test_error_after_caller_cancels_is_not_cached_or_logged(lab: DockerLab
         return "an answer"
 
     caller = asyncio.create_task(lab.request_once("a question", fail))
-    await asyncio.sleep(0)
+    await asyncio.sleep(0)  # Let the request start.
     caller.cancel()
     with pytest.raises(asyncio.CancelledError):
         await caller
@@ -35,7 +38,7 @@ async def test_error_after_caller_cancels_is_not_cached_or_logged(lab: DockerLab
 
     assert await lab.request_once("a question", succeed) == "an answer"
     assert await lab.request_once("a question", fail) == "an answer"  # A success is cached.
-    assert not loop_errors
+    assert not loop_errors  # such as "Task exception was never retrieved"
 
 
 async def test_error_reaches_every_waiting_caller(lab: DockerLab) -> None:

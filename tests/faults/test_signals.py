@@ -25,7 +25,7 @@ PAUSE_COMMAND = b":inject pause tikv1\r"
 
 
 class RunTerminal(Terminal):
-    """`chaos-console run` on a pty."""
+    """`chaos-console run` on a pty, with relaxed timeouts for busy machines."""
 
     program = ("-m", unhurried.MODULE_NAME, "run")
 
@@ -38,7 +38,7 @@ async def inject_pause(bed: Bed, console: RunTerminal) -> None:
     """
     await asyncio.to_thread(console.read_until, "HEALTHY", 120)
     await asyncio.to_thread(console.send, PAUSE_COMMAND)
-    await asyncio.to_thread(console.read_until, "symptoms", 60)
+    await asyncio.to_thread(console.read_until, "symptoms", 60)  # the preview, which Enter confirms
     await asyncio.to_thread(console.send, b"\r")
     await asyncio.to_thread(console.read_until, "FAULT ACTIVE", 60)
     await bed.wait_for_status("tikv1", "paused", seconds=60)
@@ -76,7 +76,7 @@ async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -
         await inject_pause(bed, console)
 
         async def is_journalled() -> bool:
-            """A call that is interrupted earlier is watched for two minutes, which test_crash.py covers."""
+            """Killing the console before this would delay the `reverted` state by a two-minute wait for late calls."""
             return set(map_states(home / "console.db").values()) <= {"applied", "verified"}
 
         await bed.wait_until(is_journalled, "the applied state in the journal")
@@ -107,7 +107,7 @@ async def test_watchdog_ignores_terminal_signals(bed: Bed, shell: Shell) -> None
         return map_states(shell.database)[injected.data["id"]] == "reverted"
 
     await bed.wait_until(is_reverted, "the watchdog", seconds=40)
-    assert find_watchdog(shell.database) in (pid, None)
+    assert find_watchdog(shell.database) in (pid, None), "no replacement watchdog did the revert"
     assert await bed.snapshot_service("tikv1") == before
 
 

@@ -34,7 +34,11 @@ def build_search(
 ) -> SinglePointSearch:
     """Build a search over stores tikv0, tikv1, ... with labels such as `zone=a rack=r1`.
 
-    `hosts` and `zones` have one letter per server, PD members first. Each region is a string of store numbers.
+    `location_labels` is PD's setting, outermost first. The placement rule spreads replicas by the same labels, unless
+    `rule_labels` differs. A region such as "02" has voters on tikv0 and tikv2.
+
+    `hosts` and `zones` are what the platform reports, with one letter for each of pd0, pd1, pd2, tikv0, tikv1 and
+    tikv2. Results name these locations as `zone:a`, and those from store labels as `zone=a`.
     """
     stores = {
         f"tikv{number}": PlacedStore(dict(label.split("=") for label in text.split()))
@@ -96,14 +100,14 @@ SAME_RACK_NAME = ("zone=a rack=r1", "zone=b rack=r1", "zone=c rack=r1")
         pytest.param(
             build_search(THREE_ZONES, location_labels="zone", regions=["023", "012"]), ["zone=a"], id="misplaced region"
         ),
-        pytest.param(
-            build_search(THREE_ZONES, regions=["023"]), ["zone=a"], id="spread by chance"
-        ),  # PD may move a replica there at any time.
+        # Without location labels, PD may move a second replica into zone a at any time.
+        pytest.param(build_search(THREE_ZONES, regions=["023"]), ["zone=a"], id="spread by chance"),
         pytest.param(
             build_search((*THREE_ZONES, "zone=a"), location_labels="zone", replicas=5),
             ["zone=a"],
             id="3 of 5 replicas in a zone",
         ),
+        # As in PD, racks with the same name in different zones are different racks.
         pytest.param(build_search(SAME_RACK_NAME, location_labels="zone rack"), [], id="racks within zones"),
         pytest.param(build_search(SAME_RACK_NAME, location_labels="zone"), [], id="rack label unused"),
         pytest.param(
@@ -116,7 +120,7 @@ SAME_RACK_NAME = ("zone=a rack=r1", "zone=b rack=r1", "zone=c rack=r1")
             id="nested domains",
         ),
         pytest.param(build_search(hosts="abcabc"), [], id="3 hosts"),
-        pytest.param(build_search(hosts="aababb"), ["host:a", "host:b"], id="2 hosts"),
+        pytest.param(build_search(hosts="aababb"), ["host:a", "host:b"], id="PD majority on a, store majority on b"),
         pytest.param(build_search(zones="aababc"), ["zone:a"], id="PD majority in a zone"),
         pytest.param(build_search(zones="abcabb"), ["zone:b"], id="store majority in a zone"),
         pytest.param(build_search(TWO_IN_A, zones="abcaab"), ["zone=a"], id="zone reported once"),
@@ -148,6 +152,7 @@ def test_store_without_a_location_label_is_a_gap() -> None:
 
 
 async def test_labels_are_read_from_pd(bed: SimBed, lab: DockerLab) -> None:
+    """Each simulated store has a `host` label with its own name."""
     assert await lab.pd_queries.read_store_labels() == {name: {"host": name} for name in STORES}
     change = {"replication.location-labels": "zone, host"}
     await asyncio.to_thread(bed.server.call, lambda world: world.pd.config.update_values(change))

@@ -2,6 +2,9 @@
 
 `bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
+
+PD keeps a slow store's leaders evicted for `recovery-duration` after it recovers. A revert releases the store by
+recreating the scheduler, unless someone else has changed it. The result's `remains` then holds a warning.
 """
 
 from __future__ import annotations
@@ -137,10 +140,10 @@ async def test_external_scheduler_changes_are_kept_and_reported(bed: Bed, lab: L
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("was_added", [False, True])
+@pytest.mark.parametrize("was_added", [False, True], ids=["scheduler is missing", "scheduler has default settings"])
 async def test_interrupted_release_is_finished(lab: Lab, injector: Injector, was_added: bool) -> None:
     before = await set_recovery(lab, seconds=900)
-    injection = await injector.inject_or_fail("cpu", "tikv1")
+    injection = await injector.inject_or_fail("cpu", "tikv1")  # This journals the scheduler's settings.
 
     # A release removes the scheduler, adds it again and restores its settings. Stop after step one or two.
     await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{SCHEDULER}")
@@ -155,6 +158,7 @@ async def test_interrupted_release_is_finished(lab: Lab, injector: Injector, was
 
 @pytest.mark.thorough
 async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: Lab, injector: Injector) -> None:
+    """This fault targets the load generator and can slow any store, so its revert releases whichever is evicted."""
     injection = await injector.inject_or_fail("hot-keys", "load")
     store = await lab.pd_queries.find_store_id("tikv2")
 
@@ -169,7 +173,10 @@ async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: 
 
 @pytest.mark.thorough
 async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, injector: Injector) -> None:
+    """PD before 8.5.5 does not list evicted stores, so the console infers the eviction from the slow score."""
+
     def hide_and_read_eviction(world: Any) -> Any:
+        """Keep evictions out of the simulated PD's responses, and return the store that it really evicts."""
         world.pd.schedule.slow_hold.is_reported = False
         return world.pd.schedule.slow_hold.store
 

@@ -1,4 +1,7 @@
-"""Test which log line is reported when a scratch lab server fails to start."""
+"""Test which log line is reported when a scratch lab server fails to start.
+
+In order of preference, it is a panic or FATAL entry, an error printed outside the log, or the last ERROR entry.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +14,11 @@ def format_entry(level: str, message: str) -> str:
     return f'[2026/01/01 00:00:00.000 +00:00] [{level}] [lib.rs:1] ["{message}"]\n'
 
 
-WELCOME = format_entry("INFO", "Welcome to TiKV")
+WELCOME = format_entry("INFO", "Welcome to TiKV")  # marks a new start
+# A harmless notice, which is ignored although it contains "Error".
 NOTICE = "deprecated configuration, log-level has been moved to log.level\noverride log.level with log-level, Error\n"
 VARIANTS = ", ".join(f"`choice-{number}`" for number in range(20))
+# A very long panic message. Truncation must not drop the key at its end.
 BAD_VALUE = f"""thread 'main' panicked at src/main.rs:188:17:
 invalid auto generated configuration file /{"long/" * 60}tikv0.toml, err expected one of {VARIANTS} for key `a.b`
 note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace

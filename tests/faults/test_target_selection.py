@@ -1,4 +1,8 @@
-"""Test target selectors and their error messages."""
+"""Test target selectors and their error messages.
+
+The cluster has pd0 to pd2, tikv0 to tikv2, and ycsb. `roles` is what the fault can target: by default, only stores. It
+filters patterns, labels and groups, but not selectors that identify one component.
+"""
 
 from __future__ import annotations
 
@@ -39,11 +43,11 @@ def choose_targets(selector: str, roles: tuple[Role, ...] = STORE_ROLES, seed: i
     ("selector", "services"),
     [
         ("tikv1", ["tikv1"]),
-        (" lab-tikv1-1 ", ["tikv1"]),
-        ("tikv", []),
+        (" lab-tikv1-1 ", ["tikv1"]),  # the container name
+        ("tikv", []),  # A prefix is not a match.
         ("pd-leader", ["pd1"]),
-        ("pd-follower", ["pd0"]),
-        ("store-with-most-leaders", ["tikv1"]),
+        ("pd-follower", ["pd0"]),  # the first by name
+        ("store-with-most-leaders", ["tikv1"]),  # The name breaks the tie with tikv2.
         ("load", ["ycsb"]),
         ("tikv*", ["tikv0", "tikv1", "tikv2"]),
         ("tikv2, tikv0", ["tikv0", "tikv2"]),
@@ -52,7 +56,7 @@ def choose_targets(selector: str, roles: tuple[Role, ...] = STORE_ROLES, seed: i
         ("zone:a", ["tikv0"]),
         ("zone=c", []),
         ("all", ["tikv0", "tikv1", "tikv2"]),
-        ("all-pd", []),
+        ("all-pd", []),  # The fault cannot target PD.
         ("", []),
     ],
 )
@@ -70,6 +74,7 @@ def test_label_selector_matches_all_roles_of_fault() -> None:
 
 
 def test_pd_selector_applies_to_pd_only_faults() -> None:
+    """For a PD-only fault, `pd` means the PD leader, unless a service has exactly that name."""
     assert choose_targets("pd", (Role.PD,)) == ["pd1"]
     assert choose_targets("pd", (Role.STORE, Role.PD)) == []
     assert choose_targets("pd", (Role.PD,), containers=[build_container("pd")]) == ["pd"]
@@ -105,10 +110,10 @@ def test_hottest_store_selector() -> None:
         ("random", 1),
         ("random:2", 2),
         ("random:store:2", 2),
-        ("random:9", 3),
-        ("n-1", 1),
+        ("random:9", 3),  # There are only 3 stores.
+        ("n-1", 1),  # as in "N-1 redundancy": lose one store
         ("N-2", 2),
-        ("40%", 1),
+        ("40%", 1),  # Percentages round down, but select at least one.
         ("67%", 2),
         ("1%", 1),
         ("100 %", 3),
@@ -135,7 +140,7 @@ def test_invalid_counts_and_percentages_are_rejected(selector: str) -> None:
 @given(st.sampled_from(["random", "random:2", "n-2", "50%"]), st.integers(0, 2**16))
 def test_random_choice_repeats_by_seed_and_takes_only_running_targets(selector: str, seed: int) -> None:
     containers = [
-        *ALL_CONTAINERS[:-1],
+        *ALL_CONTAINERS[:-1],  # without ycsb
         build_container("tikv9", running=False, state="exited"),
         build_container("tikv8", paused=True),
     ]
@@ -195,15 +200,19 @@ def choose_sides(selector: str) -> tuple[list[str], list[str]]:
     [
         ("tikv0~tikv2", ["tikv0"], ["tikv2"]),
         ("zone:a~zone:c", ["tikv0", "tikv1"], ["tikv3"]),
-        ("tikv1", ["tikv1"], ["tikv2"]),
-        ("tikv3", ["tikv3"], ["tikv0"]),
+        ("tikv1", ["tikv1"], ["tikv2"]),  # The far side defaults to the next store.
+        ("tikv3", ["tikv3"], ["tikv0"]),  # The search wraps around.
     ],
 )
 def test_two_sided_selector(selector: str, near: list[str], far: list[str]) -> None:
     assert choose_sides(selector) == (near, far)
 
 
-@pytest.mark.parametrize("selector", ["tikv0~tikv0", "zone:a~tikv1", "tikv0~pd0", "tikv0~nobody", "all"])
+@pytest.mark.parametrize(
+    "selector",
+    ["tikv0~tikv0", "zone:a~tikv1", "tikv0~pd0", "tikv0~nobody", "all"],
+    ids=["same store", "store within the zone", "not a store", "no match", "no store is left"],
+)
 def test_far_side_must_be_other_stores(selector: str) -> None:
     with pytest.raises(SelectorError, match="the far side must be other stores"):
         choose_sides(selector)

@@ -41,7 +41,7 @@ from .fixtures import Injector
 from .journal_file import map_states
 from .shell import Shell
 
-DEFAULT_LOG_LIMIT = "196608"  # Raft log entries
+DEFAULT_LOG_LIMIT = "196608"  # the simulated stores' default Raft log limit, in entries
 CRASHES = Path(__file__).parents[1] / "records" / "crashes"
 
 
@@ -81,13 +81,19 @@ def list_diagnoses(session: Session) -> list[tuple[str, str]]:
     ids=["own crash", "other message", "other store", "after the fault"],
 )
 def test_disk_hang_expects_only_its_own_crash(component: str, t: float, log: str, is_unexpected: bool) -> None:
+    """TiKV exits on purpose when its disk hangs ("fail-fast" in disk-hang.log). Any other crash is unexpected."""
     crash = Crash(component, t, read_crash_log(log))
+    # The fault is active on tikv1 from 10s to 100s.
     hang = OrderedEnd("tikv1", since=10, until=100, expected_crashes=FAULTS["disk-hang"].expected_crashes)
     found = list_crashes(Cluster(crashes=(crash,)), incidents=(), since=0, ordered_ends=[hang], allows_kills=False)
     assert found == ((crash,) if is_unexpected else ())
 
 
-@pytest.mark.parametrize(("message", "is_unexpected"), [(SYNC_ERROR, False), (DAMAGED_LOG_ERROR, True)])
+@pytest.mark.parametrize(
+    ("message", "is_unexpected"),
+    [(SYNC_ERROR, False), (DAMAGED_LOG_ERROR, True)],
+    ids=["failed sync", "damaged Raft log"],
+)
 def test_disk_error_expects_only_sync_crash(message: str, is_unexpected: bool) -> None:
     crash = Crash("tikv1", t=20, log=CrashLog(message))
     injection = Injection("x", "lab", "disk-error", (Target("tikv1", "c", "n", "s"),))
@@ -120,7 +126,7 @@ def test_disk_hang_is_diagnosed(target: str) -> None:
 async def test_revert_restarts_store_that_exited(bed: SimBed, injector: Injector) -> None:
     injection = await injector.inject_or_fail("disk-hang", "tikv1")
     await wait_in_world(bed, lambda world: not world.find_container("tikv1").alive)
-    assert (await bed.inspect("tikv1"))["State"]["ExitCode"] == 1
+    assert (await bed.inspect("tikv1"))["State"]["ExitCode"] == 1  # TiKV's fail-fast exit
     (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.probe_port("tikv1") == 200
@@ -131,14 +137,18 @@ async def test_revert_restarts_store_that_exited(bed: SimBed, injector: Injector
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("kind", "entries", "reported"),
+    ("kind", "entries", "needs_snapshots", "reported"),
     [
-        ("long-absence", 20, "have sent 12 snapshots so far, and tikv1 has applied 12"),
-        ("isolate-peers", 20, "have sent 12 snapshots so far, and tikv1 has applied 12"),
-        ("long-absence", 100_000, "no snapshot was sent"),
+        ("long-absence", 20, True, "have sent 12 snapshots so far, and tikv1 has applied 12"),
+        ("isolate-peers", 20, True, "have sent 12 snapshots so far, and tikv1 has applied 12"),
+        ("long-absence", 100_000, False, "no snapshot was sent"),
     ],
 )
-def test_the_revert_says_whether_snapshots_were_sent(kind: str, entries: int, reported: str) -> None:
+def test_the_revert_says_whether_snapshots_were_sent(
+    kind: str, entries: int, needs_snapshots: bool, reported: str
+) -> None:
+    """If tikv1 falls more than `entries` behind, each of the 12 simulated regions must send it a snapshot."""
+
     async def scenario() -> None:
         async with open_virtual_session(seed=1) as session:
             await wait_for(session, seconds=6)
@@ -161,8 +171,7 @@ def test_the_revert_says_whether_snapshots_were_sent(kind: str, entries: int, re
 
             await wait_for(session, seconds=6)
             is_diagnosed = ("long-absence", "tikv1") in list_diagnoses(session)
-            needed_snapshots = entries == 20
-            assert is_diagnosed == needed_snapshots
+            assert is_diagnosed == needs_snapshots
 
     run_in_virtual_time(scenario())
 
@@ -195,7 +204,7 @@ async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, injecto
     assert map_states(injector.database) == {injection.id: InjectionState.REVERTING}
 
     (added_container,) = await lab.engine.list_containers({"chaos-console.store-address": None})
-    with pytest.raises(RevertUnderWayError, match="still holds"):  # the sweep after a lost journal
+    with pytest.raises(RevertUnderWayError, match="still holds"):  # The orphan sweep also leaves it running.
         await remove_helper(lab, added_container)
     assert (await bed.inspect_named(added_container["Id"]))["State"]["Running"]
 
@@ -209,29 +218,36 @@ async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, injecto
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("is_labelled", [True, False])
-async def test_revert_keeps_new_store_at_reused_address(bed: SimBed, injector: Injector, is_labelled: bool) -> None:
+@pytest.mark.parametrize(
+    ("has_strict_labels", "started_later_s"), [(False, 0), (True, 3600)], ids=["by label", "by start time"]
+)
+async def test_revert_keeps_new_store_at_reused_address(
+    bed: SimBed, injector: Injector, has_strict_labels: bool, started_later_s: int
+) -> None:
+    """Someone replaces the added store with store 9001, which the revert must not mistake for its own."""
+
     def replace_store(world: World) -> None:
         added = world.pd.stores.metas[max(world.stores)]
         added.state = StoreState.TOMBSTONE
         successor = StoreMeta(9001, added.address, added.status_address)
-        successor.start_wall = added.start_wall + (0 if is_labelled else 3600)
+        successor.start_wall = added.start_wall + started_later_s
         world.pd.stores.metas = {9001: successor, **world.pd.stores.metas}
 
-    set_strict_labels(bed, is_on=not is_labelled)
+    set_strict_labels(bed, is_on=has_strict_labels)
     injection = await injector.inject_or_fail("scale-out", "tikv1")
     bed.server.call(replace_store)
 
     (added_container,) = await injector.actor.lab.engine.list_containers({"chaos-console.store-address": None})
-    await remove_helper(injector.actor.lab, added_container)  # the sweep
+    await remove_helper(injector.actor.lab, added_container)  # as the orphan sweep would
     (result,) = await injector.actor.revert_injections([injection.id])
 
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert "store 9001 at the same address was kept" in result.verified[-1]
-    assert bed.server.call(list_states) == [StoreState.UP] * 4
+    assert bed.server.call(list_states) == [StoreState.UP] * 4  # the original 3 and store 9001
 
 
 def set_strict_labels(bed: SimBed, *, is_on: bool) -> None:
+    """With strict labels, the console cannot label the store that it adds, and identifies it by its start time."""
     values = {"replication.strictly-match-label": json.dumps(is_on)}
     bed.server.call(lambda world: world.pd.config.update_values(values))
 
@@ -240,6 +256,7 @@ def set_strict_labels(bed: SimBed, *, is_on: bool) -> None:
 async def test_unlabeled_added_store_is_found_and_removed(bed: SimBed, injector: Injector) -> None:
     set_strict_labels(bed, is_on=True)
     injection = await injector.inject_or_fail("scale-out", "tikv1")
+    # The added store, tikv3, has only the location label that it copied from the target.
     assert bed.server.call(lambda world: world.pd.stores.metas[max(world.stores)].labels) == {"host": "tikv1"}
     assert (await injector.actor.lab.find_added_store("tikv3:20160")).service == "tikv3"
 
@@ -254,6 +271,7 @@ def test_added_store_inherits_security_config() -> None:
 
 
 async def test_scale_out_is_refused_if_tombstone_exists(bed: SimBed, injector: Injector) -> None:
+    """PD can only remove all tombstones at once, so the revert would also remove someone else's."""
     tombstone = StoreMeta(99, "old:20160", "old:20180", state=StoreState.TOMBSTONE)
     bed.server.call(lambda world: world.pd.stores.metas.update({99: tombstone}))
     refusal = await injector.inject("scale-out", "tikv1")
@@ -289,6 +307,6 @@ def test_expected_disk_hang_crash_does_not_fail_experiment(tmp_path: Path) -> No
             (crash,) = session.view().cluster.crashes
             assert crash.log.message.startswith("fail-fast")
         assert run.status == Status.CONFIRMED, run.why
-        assert run.crashes == (), run.why
+        assert run.crashes == (), run.why  # A run lists only unexpected crashes.
 
     run_in_virtual_time(scenario())

@@ -30,6 +30,7 @@ from .journal_file import kill_watchdog, map_states
 from .shell import ROOT
 
 TIMEOUT_S = 60
+# The simulator assigns the servers of each role to the two hosts in turn.
 ON_HOST_A = {"pd0", "pd2", "tikv0", "tikv2", "ycsb"}
 ON_HOST_B = {"pd1", "tikv1"}
 
@@ -53,7 +54,7 @@ class TwoHosts:
 async def hosts(tmp_path: Path) -> AsyncIterator[TwoHosts]:
     server = SimServer(seed=3, speed=10.0, warmup=30.0, hosts=2)
     addresses = server.start()
-    first, second = (e.partition("=")[2] for e in addresses.docker_host.split())
+    first, second = (e.partition("=")[2] for e in addresses.docker_host.split())  # "NAME=URL NAME=URL"
     proxy = EngineProxy(second, tmp_path)
     await proxy.open()
     yield TwoHosts(server, f"a={first} b={proxy.url}", proxy, tmp_path / "state", addresses.project)
@@ -137,7 +138,7 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
     results = {result.component: result for result in await session.operations.revert_all("enough")}
     assert results["tikv0"].outcome is Outcome.COMPLETE
     assert results["tikv1"].outcome is Outcome.FAILED
-    assert "b: " in results["tikv1"].detail
+    assert "b: " in results["tikv1"].detail  # the name of the host
     assert "does not expire automatically" in results["tikv1"].detail
     assert hosts.read_status("tikv0") == "running"
     assert hosts.read_status("tikv1") == "paused"
@@ -171,6 +172,7 @@ async def test_engine_order_does_not_change_the_lab(hosts: TwoHosts) -> None:
 
 
 async def test_partition_requires_address_of_remote_peer(hosts: TwoHosts) -> None:
+    """A partition drops packets by IP. For a peer without a known IP, the target's /etc/hosts entry is used."""
     lab = await DockerLab.create(map(Engine, find_endpoints(hosts.address)), hosts.project)
     containers = {instance.service: instance for instance in await lab.list_instances()}
     await lab.disconnect()
@@ -195,7 +197,7 @@ async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
     hosts.proxy.let_go()
 
     assert "the engine on b did not respond" in output
-    assert "None" not in output
+    assert "None" not in output, "a missing value leaked into the output"
 
 
 async def test_status_names_an_engine_whose_request_outlasts_the_wait(hosts: TwoHosts, monkeypatch) -> None:

@@ -2,6 +2,8 @@
 
 `bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
+
+The journal state `intent` means that a fault is planned, and that the engine has not been called yet.
 """
 
 from __future__ import annotations
@@ -43,7 +45,8 @@ async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: Docke
 
     async def revert_unapplied(name: str, kind: FaultKind) -> str:
         """Plan and revert a fault without applying it. Return the error, or "" on success."""
-        target = pd_state["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[kind.spec.targets[0].value]
+        role = kind.spec.targets[0].value  # Any role that the fault supports will do.
+        target = pd_state["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[role]
         container = next(each for each in containers if each.service == target)
         params = {param.name: param.default for param in kind.spec.params} | bed.params.get(name, {})
         try:
@@ -71,6 +74,7 @@ async def test_reverting_an_intent_makes_no_engine_call(
         raise AssertionError("the engine was asked to undo what was never done")
 
     injection = await injector.inject_or_fail("pause", "tikv1")
+    # Rewind the journal entry to `intent`. The real pause remains, and is cleaned up at the end.
     journal: Journal = injector.actor.journal
     await injector.actor.db.execute("UPDATE injections SET state = 'intent'")
     intent = replace(injection, state=InjectionState.INTENT)
@@ -119,7 +123,7 @@ async def test_intent_closed_first_is_not_applied(
 @pytest.mark.thorough
 async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: DockerLab, injector: Injector) -> None:
     injection = await injector.inject_or_fail("pause", "tikv1")
-    await injector.actor.db.execute("UPDATE injections SET undo = '{\"cont'")
+    await injector.actor.db.execute("UPDATE injections SET undo = '{\"cont'")  # Truncate the JSON revert plan.
     (damaged,) = await injector.actor.journal.list_live()
 
     result = await revert_procedure.revert_one(lab, injector.actor.journal, damaged)
@@ -127,7 +131,7 @@ async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: Do
     assert result.outcome is Outcome.FAILED
     assert "revert it manually" in result.detail
     assert [each.id for each in await injector.actor.journal.list_live()] == [injection.id]
-    await injector.actor.revert_injections([injection.id])
+    await injector.actor.revert_injections([injection.id])  # cleanup
 
 
 @pytest.mark.thorough
@@ -140,10 +144,11 @@ async def test_a_revert_has_priority_and_its_timeout_names_the_platform(
     kind = revert_procedure.find_kind(lab, injection)
 
     async def hang(*_: object) -> None:
-        assert is_reverting()
+        assert is_reverting()  # This flag gives the revert's requests priority.
         await asyncio.Event().wait()
 
     with monkeypatch.context() as patch:
+        # Keep the Docker fault, but make its revert hang and the lab report another platform.
         patch.setattr(revert_procedure, "find_kind", lambda *_: kind)
         patch.setattr(type(kind), "revert", hang)
         patch.setattr(type(lab), "platform", platform)

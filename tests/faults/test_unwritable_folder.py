@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 
 import pytest
 
@@ -23,16 +24,17 @@ from .fixtures import Injector, Sessions
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("disk_failure", ["fill", "read_only"])
+@pytest.mark.parametrize("break_disk", [SmallDisk.fill, SmallDisk.read_only])
 async def test_faults_are_reverted_with_an_unwritable_folder(
     bed: Bed,
     lab: DockerLab,
     small_disk: SmallDisk,
     sessions: Sessions,
     monkeypatch: pytest.MonkeyPatch,
-    disk_failure: str,
+    break_disk: Callable[[SmallDisk], None],
 ) -> None:
     """Both `revert` and a newly opened console revert the fault."""
+    # Inject a fault with the data directory on a 2 MB tmpfs, then make that unwritable.
     home = small_disk.folder / "state"
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(home))
     db = await Database.open_in(home)
@@ -40,7 +42,7 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
     injection = await injector.inject_or_fail("pause", "tikv1")
     await db.close()
-    getattr(small_disk, disk_failure)()
+    break_disk(small_disk)
 
     # `revert` works without a console, and reports the write error.
     assert [each.id for each in await list_injections(everything=False)] == [injection.id]

@@ -1,4 +1,8 @@
-"""Test watchdog startup: retries, failures and process lifetime."""
+"""Test watchdog startup: retries, failures and process lifetime.
+
+The watchdog is a separate process that reverts faults if the console dies. It counts as running once it holds its lease
+in the database.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ async def _ensure_running(db: Database) -> None:
 
 
 async def test_new_watchdog_starts_after_one_that_yielded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first one exits because a terminating watchdog still holds the lease."""
+    """Exit code 0 means that a watchdog yielded to one that was about to exit, so another must be started."""
     db = await Database.open(tmp_path / "console.db")
     loop = asyncio.get_running_loop()
     started: list[subprocess.Popen[bytes]] = []
@@ -75,7 +79,10 @@ with watchdog_process.keep_watchdog_ready(watchdog.main):
 
 
 def fork_watchdog(database: Path, *steps: str) -> int:
-    """Run a command that forks a watchdog until its output ends, and return the watchdog's pid."""
+    """Run a command that forks a standby watchdog, and return the watchdog's PID.
+
+    The step "hand over" gives it a lab to watch. The step "die" sends SIGKILL to the command's process group.
+    """
     command = [sys.executable, "-c", FORKING_COMMAND, str(database), *steps]
     return int(subprocess.run(command, stdout=subprocess.PIPE, start_new_session=True, check=False).stdout)
 
@@ -93,6 +100,7 @@ class TestForkedWatchdog:
         pid = fork_watchdog(tmp_path / "console.db", "hand over", "die")
         process = psutil.Process(pid)
         assert find_watchdog(tmp_path / "console.db") == pid
+        # It is fully detached. Its own process title keeps `killall chaos-console` from matching it.
         assert process.cmdline()[0].split()[0] == watchdog_process.MODULE
         assert process.cwd() == "/"
         assert os.getsid(pid) == pid
@@ -102,7 +110,7 @@ class TestForkedWatchdog:
         wait_until_ended(pid)
         assert (tmp_path / "watchdog.log").read_text() == ""
 
-    @pytest.mark.parametrize("steps", [(), ("die",)])
+    @pytest.mark.parametrize("steps", [(), ("die",)], ids=["command exits", "command is killed"])
     def test_watchdog_without_a_lab_ends(self, tmp_path: Path, steps: tuple[str, ...]) -> None:
         wait_until_ended(fork_watchdog(tmp_path / "console.db", *steps))
         assert not (tmp_path / "console.db").exists()

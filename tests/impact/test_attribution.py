@@ -1,6 +1,7 @@
 """Test that each impact period is attributed to one fault, even if faults overlap or ended long ago.
 
-`build_cluster` takes the throughput of each second after `FAULT_AT`, as a percentage of the baseline.
+`build_cluster` takes the throughput of each second after `FAULT_AT`, as a percentage of the baseline (100 ops/s).
+A fault with `is_exact` has a known injection time. Without it, the start is an estimate.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from .clusters import DURING_FAULT, FAULT_AT, build_cluster
 
 
 def test_overlapping_faults_share_a_stall_and_neither_recovers_early() -> None:
+    """The stall begins with the kill. The slowdown fits both faults, so the later one gets it. It never ends."""
     impact = measure_impact(build_cluster([0] * 14 + [10] * 23), DURING_FAULT)
     spans = [FaultSpan("kill", FAULT_AT, is_exact=True), FaultSpan("latency", FAULT_AT + 5, is_exact=True)]
 
@@ -44,11 +46,12 @@ def test_stall_attribution_persists_after_fault_record_closes() -> None:
     tracker = FaultTracker()
     latency = inject("pd1", "latency", FAULT_AT)
     kill = inject("tikv1", "kill", FAULT_AT + 50)
-    tracker.take(FaultRemoved(FAULT_AT + 80, kill))
+    tracker.take(FaultRemoved(FAULT_AT + 80, kill))  # The kill is reverted after 30s.
 
     # Clients stall for 12s after the kill. The latency fault stays active, but never takes over that stall.
-    for seconds in (90, 250, 300):
-        cluster = build_cluster([100] * 50 + [0] * 12 + [100] * (seconds - 62))
+    until_recovery = [100] * 50 + [0] * 12
+    for seconds in (90, 250, 300):  # shortly after the revert, and long after the record of the kill is final
+        cluster = build_cluster(until_recovery + [100] * (seconds - len(until_recovery)))
         tracker.update([latency, replace(kill, state=InjectionState.REVERTED)], [], None, cluster)
         latency_record, kill_record = tracker.records
         assert latency_record.impact.stalled_s == 0
@@ -89,6 +92,7 @@ def test_ended_fault_does_not_take_errors_of_next_fault() -> None:
 
 @pytest.mark.parametrize(("has_tidb", "stall_owner"), [(True, "pd"), (False, "store")])
 def test_pd_outage_is_assigned_to_pd_fault(has_tidb: bool, stall_owner: str) -> None:
+    """A TSO outage (BLOCKED) goes to the PD fault. So does a simultaneous stall of SQL clients, which need TSO."""
     blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, began=35, ended=45)
     stalled = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, began=35, ended=45)
     store = FaultSpan("store", began=30, rank=(True,), is_exact=True)  # outranks the PD fault

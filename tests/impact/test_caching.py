@@ -47,6 +47,7 @@ def test_sliding_window_is_rated_as_in_one_uncached_pass(seed: int, monkeypatch:
     began, ended, restart, second_fault_began = sorted(rng.uniform(0, samples[-1].t) for _ in range(4))
 
     def rate_windows() -> list:
+        """Compare samples with their baseline in a sliding window of 120, both with and without faults."""
         return [
             baseline.rate_samples(samples[:stop][-120:], source, faults, restarts=[restart], is_truncated=stop >= 120)
             for stop in range(0, len(samples), 7)
@@ -61,10 +62,11 @@ def test_sliding_window_is_rated_as_in_one_uncached_pass(seed: int, monkeypatch:
 
 
 def test_only_the_edges_of_a_sliding_window_are_processed_again() -> None:
+    """Chunks end at fixed times, so moving the window by one sample changes only the first and the last chunk."""
     samples = [build_traffic(t=t, ops=1.0) for t in range(901)]
     processed = []
     for window in (samples[:-1], samples[1:]):
-        processed.clear()
+        processed.clear()  # Count only the second pass.
         for process, chunk in memoize_by_chunk(processed.extend, window):
             process(chunk)
 

@@ -1,4 +1,8 @@
-"""Test each source's impact periods against the operations that the simulated client completed."""
+"""Test each source's impact periods against the operations that the simulated client completed.
+
+One simulation is rendered as the output of go-ycsb, sysbench, go-tpc and TiDB metrics. `YCSB` is the channel for any
+client log, and `READER` is the channel for read probes.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +34,12 @@ TARGET_OPS = 1000
 BASELINE_S = 45
 FAULT_S = 30
 RECOVERY_S = 30
+# Fractions of the target rate. They leave a margin around the console's thresholds: 0.3 for a stall, 0.75 for a loss.
+MUST_REPORT_STALL_BELOW = 0.01
+MAY_REPORT_STALL_BELOW = 0.5
+MUST_REPORT_LOSS_BELOW = 0.6
+MAY_REPORT_LOSS_BELOW = 0.8
+# Every store or PD fault that the simulator can apply (`ACT_BY_NAME`).
 # Faults on the load generator change what it reports, which the classifier's own tests cover.
 KINDS = [kind for kind in FAULTS if kind in ACT_BY_NAME and {Role.STORE, Role.PD} & set(FAULTS[kind].targets)]
 
@@ -132,22 +142,22 @@ def check_source(simulation: Simulation, name: str) -> None:
     context = name, [(period.type.value, period.span) for period in losses]
 
     # Every true outage and slowdown is reported.
-    for outage in simulation.list_spans_below(0.01, min_seconds=tolerance_s + 1):
+    for outage in simulation.list_spans_below(MUST_REPORT_STALL_BELOW, min_seconds=tolerance_s + 1):
         covered_s = sum(measure_overlap(outage, stall.span) for stall in stalls)
         assert covered_s >= outage.seconds - tolerance_s, ("missed outage", outage, context)
-    for slowdown in simulation.list_spans_below(0.6, min_seconds=10):
+    for slowdown in simulation.list_spans_below(MUST_REPORT_LOSS_BELOW, min_seconds=10):
         covered_s = sum(measure_overlap(slowdown, loss.span) for loss in losses)
         assert covered_s >= slowdown.seconds - 2 * tolerance_s, ("missed slowdown", slowdown, context)
 
     # Every reported stall and loss really happened.
-    low_spans = simulation.list_spans_below(0.5, min_seconds=0)
+    low_spans = simulation.list_spans_below(MAY_REPORT_STALL_BELOW, min_seconds=0)
     for stall in stalls:
         inside = [span for span in low_spans if measure_overlap(span, stall.span)]
         assert inside, ("invented stall", stall, context)
         assert inside[0].began - tolerance_s <= stall.began < stall.ended <= inside[-1].ended + tolerance_s, context
     for loss in losses:
         lowest = min(simulation.measure_share(t, t + 1) for t in simulation.times if loss.began - 1 <= t < loss.ended)
-        assert lowest < 0.8, ("invented loss", loss, context)
+        assert lowest < MAY_REPORT_LOSS_BELOW, ("invented loss", loss, context)
 
     # Each loss belongs to exactly one fault.
     spans = [FaultSpan(str(number), *fault) for number, fault in enumerate(simulation.faults)]
@@ -165,8 +175,8 @@ def test_the_impact_of_each_fault_type(kind: str) -> None:
     revert()
     simulation.run(RECOVERY_S)
 
-    if kind == "kill":
-        assert simulation.list_spans_below(0.01, min_seconds=5), "the oracle must see the election"
+    if kind == "kill":  # A known outage shows that the checks below are not vacuous.
+        assert simulation.list_spans_below(MUST_REPORT_STALL_BELOW, min_seconds=5), "the oracle must see the election"
     for name in SOURCES:
         check_source(simulation, name)
 

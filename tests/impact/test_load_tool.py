@@ -36,7 +36,7 @@ INCONCLUSIVE = None
 
 
 class MockTool:
-    """Folds what a supervised tool prints, with one sample per second as an experiment takes them."""
+    """A load tool that the console supervises. Its output updates `cluster`, which is sampled once per second."""
 
     def __init__(self, tool: str = "sysbench") -> None:
         self.tool = tool
@@ -76,6 +76,7 @@ class MockTool:
         self.run_process(*[ops] * seconds)
 
     def crash(self, down_s: int) -> None:
+        """Print one error 2013, exit, and stay down for `down_s`."""
         self.feed("line", LOST_CONNECTION_LINE)
         self.report("restarting")
         self.wait(down_s)
@@ -165,7 +166,7 @@ def test_failed_restarts_form_one_downtime_until_stop() -> None:
     assert down.seconds == 5
     assert down.is_ongoing is False
     assert down.to_data()["errors_by_code"] == {"2013": 2, "2002": 1}
-    assert mock_tool.summarize().stalled_s is None
+    assert mock_tool.summarize().stalled_s is None  # unknown, because no load ran during the fault
 
 
 @pytest.mark.parametrize(
@@ -180,6 +181,11 @@ def test_failed_restarts_form_one_downtime_until_stop() -> None:
 def test_no_criterion_passes_on_time_without_load(
     down_s: int, ops: int, throughput_passes: bool | None, minimum_passes: bool | None
 ) -> None:
+    """Downtime can turn a pass into inconclusive, but never hides a failure.
+
+    `throughput_min` tolerates no downtime. `throughput` is the median of the fault's second half, and needs the tool to
+    run for at least half of that.
+    """
     mock_tool = MockTool()
     mock_tool.run_steadily(ops=100, seconds=30 if down_s else 60)
     if down_s:
@@ -214,11 +220,12 @@ def test_first_go_tpc_report_is_as_long_as_its_longest_row() -> None:
 
     (interval,) = mock_tool.cluster.workload.intervals
     assert interval.seconds == 10
-    assert interval.ops == 20
+    assert interval.ops == 20  # (10 + 190) / 10s
     assert interval.idle_s == 0
 
 
 def test_go_tpc_rate_is_not_inflated_by_a_late_first_transaction() -> None:
+    """go-tpc times a report from its first completion (0.0s here), so the usual 1s report period is used instead."""
     mock_tool = MockTool("go-tpc")
     mock_tool.run_process(4, 4, 4)
     mock_tool.crash(down_s=3)
@@ -230,7 +237,7 @@ def test_go_tpc_rate_is_not_inflated_by_a_late_first_transaction() -> None:
 def test_flood_of_errors_is_counted_exactly_once() -> None:
     mock_tool = MockTool("go-tpc")
     mock_tool.run_steadily(ops=100, seconds=30)
-    thinner = LogThinner(LOAD_TOOL)
+    thinner = LogThinner(LOAD_TOOL)  # drops repeated lines, but still counts their error codes
     lines = [GO_TPC_ERROR.format("exec x failed Error 9005 (HY000): Region is unavailable")] * 40
     lines += [GO_TPC_ERROR.format("invalid connection")] * 9
     report = [GO_TPC.format(op=op, takes=1.0, count=n) for op, n in (("PAYMENT", 100), ("PAYMENT_ERR", 45))]
@@ -247,6 +254,7 @@ def test_flood_of_errors_is_counted_exactly_once() -> None:
 
 
 def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
+    """Two ticks have 9 errors each. The invalid code "[red]" is dropped, which leaves 1 per tick as "other"."""
     cluster = Cluster()
     for t in range(1, 50):
         codes = {"2013": 6, "timeout": 2, "[red]": 5} if t in (31, 32) else {}
@@ -271,11 +279,12 @@ def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
         ("FATAL: mysql_drv_query() returned error 8027 (Information schema is out of date) for query 'BEGIN'", "8027"),
         ("FATAL: error 1045: Access denied for user 'root'@'127.0.0.1' (using password: YES)", "1045"),
         ("DEBUG: Ignoring error 9007 Write conflict, txnStartTS=1, ", "9007"),
+        # This repeats an error that sysbench has already printed, so it must not count again.
         ("FATAL: `thread_run' function failed: oltp_common.lua:419: SQL error, errno = 2013, state = 'HY000'", ""),
         (GO_TPC_ERROR.format("exec UPDATE failed Error 1205 (HY000): Lock wait timeout exceeded"), "1205"),
         (GO_TPC_ERROR.format("Error 9002: TiKV server timeout"), "9002"),
         (GO_TPC_ERROR.format("dial tcp 127.0.0.1:4000: connect: connection refused"), "other"),
-        ("execute run failed, err Error 9002: TiKV server timeout", ""),
+        ("execute run failed, err Error 9002: TiKV server timeout", ""),  # no timestamp, so not a go-tpc error line
         ("operation err: Error 1105 (HY000): unknown", "1105"),
     ],
 )
@@ -303,4 +312,5 @@ def test_error_code_sums_are_bounded_and_keep_total(seed: int) -> None:
     ],
 )
 def test_describe_error_codes(code: str, stated_total: int | None, text: str) -> None:
+    """The count is omitted if the surrounding text already states it as the total. 4321 has no known meaning."""
     assert describe_error_codes(((code, 2),), stated_total) == text

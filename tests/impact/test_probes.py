@@ -1,6 +1,7 @@
 """Test the impact estimated without client reports against the simulated client's own counts.
 
 `fold_rounds` takes probe rounds by second. `served` holds [store ID, latency in ms], and `stalled` holds store IDs.
+`{}` is a healthy round, which samples 9 regions and reads in 2ms. `build_stall` includes both `first` and `last`.
 """
 
 from __future__ import annotations
@@ -97,12 +98,12 @@ NO_STALL = "Read probes did not stall. Other clients were not measured."
     ("rounds", "message"),
     [
         pytest.param(HEALTHY_ROUNDS, NO_STALL, id="healthy"),
-        pytest.param(HEALTHY_ROUNDS | build_stall(first=15, last=15), NO_STALL, id="1s stall"),
+        pytest.param(HEALTHY_ROUNDS | build_stall(first=15, last=15), NO_STALL, id="1s is too short"),
         pytest.param(HEALTHY_ROUNDS | build_stall(first=15, last=26), "Read probes stalled for 12s.", id="12s stall"),
         pytest.param(
             HEALTHY_ROUNDS | build_stall(first=15, last=18) | build_stall(first=25, last=27),
             "Read probes stalled for 4s (7s total).",
-            id="two stalls",
+            id="longest of two stalls",
         ),
         pytest.param(
             HEALTHY_ROUNDS | {t: {"served": [[1, 110.0]]} for t in range(15, 25)},
@@ -111,7 +112,7 @@ NO_STALL = "Read probes did not stall. Other clients were not measured."
         ),
         pytest.param({t: {} for t in HEALTHY_ROUNDS if not 15 <= t <= 25}, NOT_MEASURED, id="gap"),
         pytest.param({t: {"regions": 0} for t in HEALTHY_ROUNDS}, NOT_MEASURED, id="no regions"),
-        pytest.param({t: {"stalled": [1] * 10} for t in HEALTHY_ROUNDS}, NOT_MEASURED, id="bad count"),
+        pytest.param({t: {"stalled": [1] * 10} for t in HEALTHY_ROUNDS}, NOT_MEASURED, id="10 of 9 regions stalled"),
         pytest.param({t: {"served": "none"} for t in HEALTHY_ROUNDS}, NOT_MEASURED, id="bad type"),
     ],
 )
@@ -120,6 +121,7 @@ def test_client_summary_follows_the_read_rounds(rounds: dict[int, dict], message
 
 
 def test_check_clients_are_fallback_impact_source() -> None:
+    """Without a load generator, impact is measured from the consistency check's own requests."""
     cluster = Cluster()
     for t in range(1, 31):
         served = 0 if 20 <= t < 26 else 100  # 100 requests per second, each 4ms, with a 6s outage
@@ -137,6 +139,7 @@ def test_check_clients_are_fallback_impact_source() -> None:
 
 @pytest.mark.thorough
 def test_finished_client_is_not_reported_as_stalled() -> None:
+    """Store counters drop to zero, but no cluster fault explains that, and read probes still succeed."""
     simulation = ProbeOnlySimulation(seed=0)
     simulation.world.advance(simulation.world.now + 20)
 
@@ -170,6 +173,7 @@ def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
     """The data is from a real TiKV cluster under isolate-peers, where the client stalled for 20s."""
     times = [*range(140, 206, 5), 211.4, 220.3, 225.5, 230.3, 236.1, 240.6, 246.1]  # every 5s, but 220.3 is late
     rates = [*[90.0] * 14, 85.7, 49.5, 0.2, 0.1, 13.2, 30.8, 103.7]
+    # The sample at 225.5s lacks a scrape of all stores (`scraped_at=None`), but the next one confirms the stall.
     intervals = tuple(
         build_traffic(t=t, seconds=t - before, count=int(ops * 5), ops=ops, scraped_at=None if t == 225.5 else t - 3)
         for before, t, ops in zip([135, *times], times, rates, strict=False)
@@ -180,7 +184,7 @@ def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
     assert summarize(cluster, began=212.0, ended=246.0).stalled_s == pytest.approx(20, abs=3)
 
 
-@pytest.mark.parametrize(("served_rounds", "longest_s"), [(1, 10), (2, 11), (3, 5)])
+@pytest.mark.parametrize(("served_rounds", "longest_s"), [(1, 5 + 1 + 4), (2, 5 + 2 + 4), (3, 5)])
 def test_brief_read_recovery_does_not_split_outage(served_rounds: int, longest_s: int) -> None:
     # A 5s stall and a 4s stall. They merge unless at least 3 served rounds separate them.
     rounds = HEALTHY_ROUNDS | build_stall(11, 15) | build_stall(16 + served_rounds, 19 + served_rounds)

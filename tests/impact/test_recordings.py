@@ -1,4 +1,7 @@
-"""Test the impact periods of real recordings against independent client measurements."""
+"""Test the impact periods of real recordings against independent client measurements.
+
+Each recording in `records` has a CSV file with the client's own per-second counts, which the console never saw.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,7 @@ LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED)
 def read_client_losses(path: Path) -> list[tuple[ImpactType, Period]]:
     """Return the stretches of at least 4s below 65% of the client's rate. One with 2s below 30% is a stall."""
     with path.open() as file:
+        # The columns are (time, operations) or (time, reads, updates, errors). A row covers the preceding second.
         rows = [(float(row[0]), sum(map(int, row[1:3]))) for row in list(csv.reader(file))[1:]]
     baseline = median(ops for _, ops in rows)
     losses = []
@@ -42,7 +46,7 @@ def test_tidb_counters_match_client_impact_behind_haproxy(records: Path) -> None
     diagnosed = evaluate_record(read_record(records / "tidb_behind_haproxy.jsonl.gz")).diagnosed
     reported = [period for incident in diagnosed for period in incident.impact.periods if period.type in LOSS_TYPES]
 
-    assert len(expected) == 7
+    assert len(expected) == 7  # The CSV shows 7 losses during the recording's 9 faults.
     assert [period.type for period in reported] == [impact_type for impact_type, _ in expected]
     for period, (_, truth) in zip(reported, expected, strict=True):
         assert (period.began, period.seconds) == pytest.approx((truth.began, truth.seconds), abs=TOLERANCE_S)
@@ -53,9 +57,10 @@ def test_store_counters_report_no_false_stall_or_false_all_clear(records: Path) 
     expected = read_client_losses(records / "clients" / "tikv_bare_processes.csv")
     diagnosed = evaluate_record(read_record(records / "tikv_bare_processes.jsonl.gz")).diagnosed
 
-    assert len(diagnosed) == 12
+    assert len(diagnosed) == 12  # The recording has 12 faults.
     for incident in diagnosed:
         assert "unaffected" not in incident.diagnosis.narrative
-        assert incident.diagnosis.stalled_s != 0
+        assert incident.diagnosis.stalled_s != 0  # 0 would claim that there was no stall. None means unknown.
+        # More than half of each reported period must lie within a real loss.
         for period in incident.impact.periods:
             assert any(measure_overlap(period.span, truth) > period.seconds / 2 for _, truth in expected)

@@ -1,4 +1,8 @@
-"""Test that TSO stalls are measured and reported separately from read stalls."""
+"""Test that TSO stalls are measured and reported separately from read stalls.
+
+The console probes reads and TSO once per second (a round). `blocked_s` is the TSO stall and `stalled_s` is the read
+stall. `summarize` reports the impact of a fault from `began` to `ended`.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +45,7 @@ def test_ongoing_tso_stall_is_reported_separately_from_reads() -> None:
 
 def test_past_tso_and_read_stalls_have_separate_durations() -> None:
     rounds = build_rounds(until=40, stalled=range(15, 29))
+    # Reads also stall in 4 of those 14 rounds.
     rounds |= {t: rounds[t] | fields for t, fields in build_stall(first=20, last=23).items()}
 
     summary = summarize(fold_rounds(rounds), began=10.0, ended=35.0)
@@ -65,11 +70,13 @@ def test_round_with_invalid_tso_wait_is_dropped(invalid_wait: object) -> None:
 
 
 def test_round_is_urgent_only_with_tso_wait() -> None:
+    """An urgent observation triggers detection immediately."""
     assert not is_urgent(Observation(1, READER, "round", {"timestamp_waited_s": 0.0}))
     assert is_urgent(Observation(1, READER, "round", {"timestamp_waited_s": 1.0}))
 
 
 def test_stall_stays_open_when_measurement_stops() -> None:
+    """One round without TSO data is no evidence of recovery."""
     rounds = build_rounds(until=8, stalled=range(5, 9))
     rounds[9] = {}  # This round has no TSO data.
     (period,) = measure_impact(fold_rounds(rounds), ()).periods
@@ -79,8 +86,9 @@ def test_stall_stays_open_when_measurement_stops() -> None:
 
 @pytest.mark.thorough
 async def test_paused_pd_leader_blocks_transactions_but_not_rawkv() -> None:
+    # `play` runs steps on a simulated cluster and returns the UI states. A number is a wait in seconds.
     leader = (await asyncio.to_thread(play, 1))[-1].cluster.leader
-    views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)  # numbers are seconds to wait
+    views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)
 
     # 6s into the stall, the status and the map show it at every terminal size.
     stalled_view = next(
@@ -88,7 +96,7 @@ async def test_paused_pd_leader_blocks_transactions_but_not_rawkv() -> None:
     )
     status = build_cluster_status(stalled_view)
     assert status.state.summary == "transactions blocked 6s"
-    assert status.client_state is None
+    assert status.client_state is None  # The simulated RawKV client is unaffected.
     assert "clients: transactions blocked 6s" in await read_map(stalled_view, (44, 24))
     assert "clients: active · transactions blocked 6s" in await read_map(stalled_view, (80, 24))
     assert "clients: active · transactions blocked 6s" in await read_map(stalled_view, (120, 40))

@@ -27,18 +27,24 @@ def read_offset(server: SimServer, name: str) -> float:
     return server.call(lambda world: world.find_container(name).clock_offset)
 
 
-@pytest.mark.parametrize(("target", "offset"), [("tikv1", -600), ("tikv1", 300), ("pd0", 30), ("pd0", -600)])
+@pytest.mark.parametrize(
+    ("target", "offset", "expected"),
+    [
+        ("tikv1", -600, "is restored"),
+        # TiKV's Date header never decreases, so it freezes when the revert sets the clock back.
+        ("tikv1", 300, "moved back again: its Date header stopped advancing"),
+        ("pd0", 30, "is restored"),
+        ("pd0", -600, "is restored"),
+    ],
+)
 async def test_clock_skew_is_injected_and_reverted(
-    session: Session, server: SimServer, target: str, offset: float
+    session: Session, server: SimServer, target: str, offset: float, expected: str
 ) -> None:
     injection = await inject_skew(session, target, offset)
     assert read_offset(server, target) == offset
 
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.COMPLETE, result
-
-    is_stuck = target == "tikv1" and offset > 0  # the date of a store never goes back
-    expected = "moved back again: its Date header stopped advancing" if is_stuck else "is restored"
     assert f"{target}'s clock {expected}" in result.verified
     assert read_offset(server, target) == 0
 
@@ -72,6 +78,7 @@ async def test_pd_leader_clock_skew_causes_no_false_store_failure(session: Sessi
 
 
 async def test_a_skew_that_cannot_be_read_back_is_refused(session: Session) -> None:
+    """A skew is verified through HTTP Date headers, whose 1s resolution is too coarse for a small offset."""
     refused = await session.operations.inject(InjectionRequest("clock-skew", "tikv1", {"offset": 2}))
     assert isinstance(refused, Refusal)
     assert "under 5s" in refused.reason

@@ -1,7 +1,8 @@
 """Test injecting, detecting and reverting each fault type on Kubernetes pods.
 
 `server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
-server.
+server, with the pods in the namespace `tidb`. `count_objects` counts its Chaos Mesh objects, which the console names
+`cc-INJECTION_ID`.
 """
 
 from __future__ import annotations
@@ -53,6 +54,7 @@ async def test_fault_is_injected_and_reverted(session: Session, server: SimServe
 async def test_exited_process_restarts_automatically(
     session: Session, server: SimServer, kube: KubeServer, kind: str
 ) -> None:
+    """These faults need no Chaos Mesh object, and Kubernetes restarts the store without a revert."""
     await inject(session, kind)
     assert count_objects(server, kube) == 0
     assert await session.wait_until(lambda: any("tikv1 exited" in e.text for e in session.timeline.events), TIMEOUT_S)
@@ -96,7 +98,8 @@ async def test_namespace_without_allow_label_is_refused(session: Session, server
 
 
 async def test_pd_fault_is_shorter_than_the_operator_failover(session: Session) -> None:
-    # On a starved machine the other members may seem lost, which is not what this test is about.
+    """TiDB Operator replaces a PD member and its data after five unhealthy minutes."""
+    # Quorum loss is allowed only because other members can appear down on an overloaded host.
     default = await session.operations.preview(InjectionRequest("kill", "pd0", allow_quorum_loss=True))
     too_long = await session.operations.preview(InjectionRequest("kill", "pd0", duration_s=300, allow_quorum_loss=True))
 
@@ -109,6 +112,7 @@ async def test_pd_fault_is_shorter_than_the_operator_failover(session: Session) 
 async def test_stop_may_use_full_grace_period(
     session: Session, server: SimServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The wait for the exit includes the grace period, even with no other time allowed for the effect."""
     monkeypatch.setattr(apply, "EFFECT_TIMEOUT_S", 0.0)
     process = server.call(lambda world: world.find_container("tikv1").process)
     monkeypatch.setattr(process, "handle_signal", lambda _: None)  # the store ignores SIGTERM
@@ -119,7 +123,7 @@ async def test_stop_may_use_full_grace_period(
 
 
 async def test_partitioned_pod_is_unreachable(session: Session) -> None:
-    """The port bridge still accepts connections, which must not make the pod look paused."""
+    """The console's local port forwarder still accepts connections, which must not make the pod look paused."""
     await inject(session, "partition")
 
     def is_found() -> bool:
@@ -129,7 +133,8 @@ async def test_partitioned_pod_is_unreachable(session: Session) -> None:
 
     view = session.view()
     evidence = gather_evidence(view.incidents[-1], view.cluster, "tikv1", blind=False)
-    assert Symptom.SILENT not in evidence.clues
+    assert Symptom.SILENT not in evidence.clues  # accepting connections without responding
+    # A partitioned pod stays attached to its network, which must not count against the diagnosis.
     assert not evidence.is_missing(Symptom.NO_NETWORK)
 
 
@@ -149,13 +154,13 @@ async def wait_until_ended(session: Session, injection: str) -> str:
 
 
 async def test_killed_pod_is_not_reported_as_crashed(session: Session) -> None:
-    """Exit code 128 comes from the kubelet failing to run the command in the pause image."""
+    """Chaos Mesh kills a pod by swapping in a pause image. The resulting exit code 128 is not a TiKV crash."""
     injection = await inject(session, "kill")
     assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.diagnosed), TIMEOUT_S)
     diagnosis = session.diagnosed[-1].diagnosis
     assert "Its container was switched to a pause image." in diagnosis.narrative
     assert diagnosis.commands == ("kubectl describe pod tikv1 -n tidb",)
-    assert diagnosis.hypotheses[0].supporting[0].startswith("pods +0.0s")
+    assert diagnosis.hypotheses[0].supporting[0].startswith("pods +0.0s")  # the evidence source and its time offset
 
     await session.operations.revert(injection)
     assert [j.diagnosis.fault for j in session.diagnosed if j.diagnosis.component == "tikv1"] == ["kill"]
@@ -164,6 +169,7 @@ async def test_killed_pod_is_not_reported_as_crashed(session: Session) -> None:
 async def test_disk_full_ends_early_when_container_restarts(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
+    """On Kubernetes, this fault fails every write. TiKV crashes, and the container restart removes the fault."""
     note = await wait_until_ended(session, await inject(session, "disk-full"))
     assert "ended early: the container of tikv1 was restarted" in note
     assert any("disk-full on tikv1 ended early" in event.text for event in session.timeline.events)
@@ -171,6 +177,7 @@ async def test_disk_full_ends_early_when_container_restarts(
 
 
 async def test_quorum_guard_applies_to_disk_full(session: Session, server: SimServer, kube: KubeServer) -> None:
+    """The fault would crash tikv1 while tikv0 is already down."""
     server.call(lambda world: kube.chaos._apply_pod_action({"action": "pod-failure"}, world.find_container("tikv0")))
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv0"].state != "running", TIMEOUT_S)
     preview = await session.operations.preview(InjectionRequest("disk-full", "tikv1"))
@@ -219,6 +226,7 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
 
 
 async def test_missing_withdraw_permission_reports_manual_fix(session: Session, kube: KubeServer) -> None:
+    """Withdrawing a fault that failed to apply requires patching the pod's PodNetworkChaos object."""
     kube.chaos.apply_error = "unable to set tcs for pod tikv1"
     kube.denied.add("patch podnetworkchaos")
     refused = await session.operations.inject(InjectionRequest("latency", "tikv1"))
@@ -231,10 +239,12 @@ async def test_a_bandwidth_cap_queues_for_less_than_a_second(session: Session, k
     (injection,) = await session.operations.inject(InjectionRequest("bandwidth", "tikv1", {"rate": 100}))
     bucket = kube.state.objects["networkchaos"][f"cc-{injection.id}"]["spec"]["bandwidth"]
     assert bucket["rate"] == "12500bps"  # 100 kbit/s, in bytes per second
-    assert 0 < bucket["limit"] - bucket["buffer"] < 12500
+    queued_bytes = bucket["limit"] - bucket["buffer"]
+    assert 0 < queued_bytes < 12500  # A longer queue would act like a partition.
 
 
 async def test_canary_is_skipped_without_container_exec(session: Session) -> None:
+    """Experiments write their data-integrity records (the canary) by running a client inside a container."""
     harness = RunHarness(session, session.resources.database.path.parent)
     context = SessionContext(harness, mock.Mock(raw={}))
 

@@ -1,7 +1,4 @@
-"""Test that kubeconfig files are found and merged as in kubectl, and that errors give the file and field.
-
-`server` is the simulator, and `server.call` runs a function in its thread.
-"""
+"""Test that kubeconfig files are found and merged as in kubectl, and that errors give the file and field."""
 
 from __future__ import annotations
 
@@ -20,6 +17,8 @@ from console.platforms.kubernetes.api.login import KubeLogin
 from console.platforms.kubernetes.api.proxy import choose_proxy
 from console.util.own_process import build_own_environment
 
+PROXY = "http://proxy.test:3128"
+DIRECT = None
 HTTP_CONFIG = """
 current-context: lab
 contexts: [{name: lab, context: {cluster: here, user: me, namespace: tidb}}, {name: other, context: {cluster: gone}}]
@@ -46,6 +45,7 @@ def test_current_context_is_used(config: Path) -> None:
 def test_first_entry_wins_across_files(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first = config.parent / "more" / "first"
     first.parent.mkdir()
+    # This file overrides only the user. Its BOM, CRLFs, nulls and empty second document must all be tolerated.
     first.write_text("\ufeffclusters: null\r\nusers: [{name: me, user: {tokenFile: t, exec: null}}]\r\n---\r\n")
     monkeypatch.chdir(config.parent)
     monkeypatch.setenv("KUBECONFIG", os.pathsep.join(("more/first", "/nowhere/at/all", "", str(config))))
@@ -53,43 +53,44 @@ def test_first_entry_wins_across_files(config: Path, monkeypatch: pytest.MonkeyP
     access = load_access()
 
     assert access.user == UserEntry(token_file="t")
-    assert access.user_folder == first.parent
+    assert access.user_folder == first.parent  # Relative paths resolve against the file that has the entry.
     assert access.cluster_folder == config.parent
-    assert build_own_environment()["KUBECONFIG"].startswith(str(first))  # the watchdog has another working directory
+    # Subprocesses get an absolute path, because the watchdog has another working directory.
+    assert build_own_environment()["KUBECONFIG"].startswith(str(first))
 
 
 @pytest.mark.parametrize(
-    ("server", "no_proxy", "is_proxied"),
+    ("server", "no_proxy", "expected"),
     [
-        ("https://api.lab.test", "", True),
-        ("http://api.lab.test", "", False),
-        ("https://localhost:6443", "", False),
-        ("https://127.0.0.2", "", False),
-        ("https://api.lab.test", "*", False),
-        ("https://api.lab.test", "other.test, lab.test", False),
-        ("https://lab.test", ".lab.test", True),
-        ("https://api.lab.test", "*.lab.test", False),
-        ("https://mylab.test", "lab.test", True),
-        ("https://lab.test:6443", "lab.test:443", True),
-        ("https://lab.test:6443", "lab.test:6443", False),
-        ("https://192.0.2.7", "192.0.2.0/24", False),
-        ("https://[2001:db8::1]", "[2001:db8::1]:443", False),
+        pytest.param("https://api.lab.test", "", PROXY, id="no exemption"),
+        pytest.param("http://api.lab.test", "", DIRECT, id="only https_proxy is set"),
+        pytest.param("https://localhost:6443", "", DIRECT, id="localhost"),
+        pytest.param("https://127.0.0.2", "", DIRECT, id="loopback IP"),
+        pytest.param("https://api.lab.test", "*", DIRECT, id="wildcard"),
+        pytest.param("https://api.lab.test", "other.test, lab.test", DIRECT, id="parent domain"),
+        pytest.param("https://lab.test", ".lab.test", PROXY, id="leading dot matches only subdomains"),
+        pytest.param("https://api.lab.test", "*.lab.test", DIRECT, id="subdomain wildcard"),
+        pytest.param("https://mylab.test", "lab.test", PROXY, id="suffix is not a parent domain"),
+        pytest.param("https://lab.test:6443", "lab.test:443", PROXY, id="other port"),
+        pytest.param("https://lab.test:6443", "lab.test:6443", DIRECT, id="same port"),
+        pytest.param("https://192.0.2.7", "192.0.2.0/24", DIRECT, id="CIDR"),
+        pytest.param("https://[2001:db8::1]", "[2001:db8::1]:443", DIRECT, id="IPv6 with default port"),
     ],
 )
 def test_proxy_is_read_from_environment(
-    server: str, no_proxy: str, is_proxied: bool, monkeypatch: pytest.MonkeyPatch
+    server: str, no_proxy: str, expected: str | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("HTTPS_PROXY", "HTTP_PROXY", "http_proxy", "NO_PROXY"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("https_proxy", "proxy.test:3128")
     monkeypatch.setenv("no_proxy", no_proxy)
-    assert choose_proxy(server, "") == ("http://proxy.test:3128" if is_proxied else None)
-    assert choose_proxy(server, "socks5://own.test") == "socks5://own.test"
+    assert choose_proxy(server, proxy_url="") == expected
+    assert choose_proxy(server, proxy_url="socks5://own.test") == "socks5://own.test", "the kubeconfig always wins"
 
 
 @pytest.mark.thorough
 async def test_a_pod_uses_its_service_account(config: Path, pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    config.with_name("config").write_text("")
+    config.with_name("config").write_text("")  # With an empty kubeconfig, the in-cluster credentials apply.
     for name, content in (("token", "first"), ("namespace", "tidb\n"), ("ca.crt", (pki / "ca.pem").read_text())):
         config.with_name(name).write_text(content)
     monkeypatch.setattr(kube_config, "SERVICE_ACCOUNT", config.parent)
@@ -126,12 +127,13 @@ def with_user(user: str) -> str:
             "",
             "current-context is not set; specify one with --kube CONTEXT",
         ),
-        ("contexts: [}", "", "config: "),
+        ("contexts: [}", "", "config: "),  # invalid YAML
         (with_cluster('certificate-authority-data: "%"'), "", "certificate-authority-data is not base64"),
         (with_cluster("certificate-authority: no.crt"), "", r"no\.crt: No such file"),
+        # The path `config` is the kubeconfig itself: a file that exists, but is not PEM.
         (with_cluster("certificate-authority: config"), "", "certificate-authority cannot be used"),
         (with_cluster("certificate-authority: a, insecure-skip-tls-verify: true"), "", "mutually exclusive"),
-        (with_cluster("insecure-skip-tls-verify: 'no'"), "", "at `insecure-skip-tls-verify`"),
+        (with_cluster("insecure-skip-tls-verify: 'no'"), "", "at `insecure-skip-tls-verify`"),  # not a boolean
         (with_cluster("proxy-url: 'ftp://me:hidden@a'"), "", "proxy-url must be .* not 'ftp://a'"),
         (HTTP_CONFIG.replace(":1/", ":port"), "", "server must have the form"),
         (HTTP_CONFIG.replace("//", "//me:hidden@"), "", "credentials in the server URL"),
@@ -142,7 +144,7 @@ def with_user(user: str) -> str:
         (with_user("{}").replace("user: me", "user: you"), "", "references undefined user 'you'"),
         (with_user('{token: "a\\nb"}'), "", "line break .* in the kubeconfig token"),
         (with_user('{as: "a\\nb"}'), "", "has a line break"),
-        (with_user("{as: a, as-groups: b}"), "", "at `as-groups`"),
+        (with_user("{as: a, as-groups: b}"), "", "at `as-groups`"),  # not a list
         (with_user("{as-groups: [b]}"), "", "need a user in `as`"),
         (with_user("{token: a, username: b}"), "", "token and username are mutually exclusive"),
         (with_user("{tokenFile: none}"), "", "tokenFile .*none: No such file"),

@@ -1,6 +1,7 @@
 """Test the credentials sent for a kubeconfig. If kubectl is installed, it must send the same ones.
 
-The `login_server` fixture is a mock API server that records the credentials of each request.
+The `login_server` fixture is a mock API server that records the credentials of each request. Its `write_plugin`
+returns a kubeconfig user whose exec plugin runs a script, and `format_answer` builds one that prints an ExecCredential.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from .login_server import CERTIFICATE, LoginServer, format_answer
 
 TOKEN = {"token": "own"}
 BEARER = "authorization: Bearer own"
+BASIC_AUTH = "authorization: Basic bWU6cHc="  # base64 of me:pw
 IMPERSONATION = {"as": "viewer", "as-uid": "7", "as-groups": ["a", "b"], "as-user-extra": {"lab.test/why": ["x", "y"]}}
 IMPERSONATION_HEADERS = [
     *("impersonate-extra-lab.test%2fwhy: x", "impersonate-extra-lab.test%2fwhy: y"),
@@ -64,13 +66,13 @@ async def send(
 @pytest.mark.parametrize(
     ("user", "headers", "has_certificate"),
     [
-        ({**TOKEN, **IMPERSONATION}, [BEARER, *IMPERSONATION_HEADERS], False),
-        ({"token": "", **CERTIFICATE}, [], True),
-        ({**TOKEN, **CERTIFICATE}, [BEARER], True),
-        ({**TOKEN, "tokenFile": "token"}, ["authorization: Bearer filed"], False),
-        ({**TOKEN, "tokenFile": "missing"}, [BEARER], False),
-        ({"username": "me", "password": "pw"}, ["authorization: Basic bWU6cHc="], False),  # base64 of me:pw
-        ({"auth-provider": OIDC}, [f"authorization: Bearer {LASTING_JWT}"], False),
+        pytest.param({**TOKEN, **IMPERSONATION}, [BEARER, *IMPERSONATION_HEADERS], False, id="impersonation"),
+        pytest.param({"token": "", **CERTIFICATE}, [], True, id="certificate only"),
+        pytest.param({**TOKEN, **CERTIFICATE}, [BEARER], True, id="token and certificate"),
+        pytest.param({**TOKEN, "tokenFile": "token"}, ["authorization: Bearer filed"], False, id="token file wins"),
+        pytest.param({**TOKEN, "tokenFile": "missing"}, [BEARER], False, id="missing token file falls back"),
+        pytest.param({"username": "me", "password": "pw"}, [BASIC_AUTH], False, id="basic auth"),
+        pytest.param({"auth-provider": OIDC}, [f"authorization: Bearer {LASTING_JWT}"], False, id="OIDC"),
     ],
 )
 async def test_user_credentials_are_sent(
@@ -101,25 +103,35 @@ async def test_ca_data_may_contain_comments_and_line_breaks(client: str, login_s
     assert await send(client, login_server, TOKEN, cluster) == TOKEN_ONLY
 
 
-@pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
-async def test_proxy_credentials_are_sent(client: str, login_server: LoginServer, scheme: str) -> None:
-    proxy_url = await login_server.start_proxy(scheme)
+@pytest.mark.parametrize(
+    ("scheme", "encoded_login"),
+    [
+        pytest.param("http", base64.b64encode(b"me:pass@word"), id="http"),
+        pytest.param("https", base64.b64encode(b"me:pass@word"), id="https"),
+        pytest.param("socks5", b"\2me\x09pass@word", id="socks5"),  # Each field is prefixed with its length.
+    ],
+)
+async def test_proxy_credentials_are_sent(
+    client: str, login_server: LoginServer, scheme: str, encoded_login: bytes
+) -> None:
+    proxy_url = await login_server.start_proxy(scheme)  # SCHEME://me:pass%40word@127.0.0.1:PORT
 
     credentials = await send(client, login_server, TOKEN, {"proxy-url": proxy_url})
 
     assert credentials == TOKEN_ONLY
     handshake = b"".join(login_server.proxied)
-    # SOCKS5 prefixes the username and the password with their lengths.
-    assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in handshake
+    assert encoded_login in handshake
     assert b"Bearer" not in handshake
 
 
 async def test_tls_server_name_overrides_hostname(client: str, login_server: LoginServer) -> None:
+    """The server's certificate is valid for 127.0.0.1, but not for localhost."""
     cluster = {"server": f"https://localhost:{login_server.port}", "tls-server-name": "127.0.0.1"}
     assert await send(client, login_server, TOKEN, cluster) == TOKEN_ONLY
 
 
 async def test_plugin_receives_its_cluster_info(client: str, login_server: LoginServer) -> None:
+    # The plugin saves its argument, its variable and the exec info as a JSON array.
     script = f'echo "[\\"$1\\", \\"$NAME\\", $KUBERNETES_EXEC_INFO]" > inputs.json; {format_answer(token="own")}'
     user = login_server.write_plugin(
         script, args=["a b"], env=[{"name": "NAME", "value": "c"}], provideClusterInfo=True

@@ -9,6 +9,7 @@ import pytest
 from console.platforms.kubernetes.checks import CHAOS_MESH_FAULTS
 from console.platforms.kubernetes.faults.chaos_kinds import ChaosFault
 
+# These faults start from the shared fault catalog, and must override any text that is true only on Docker.
 DOCKER_ONLY = re.compile(r"helper|engine|qdisc|aliases|code 137|does not resolve")
 
 

@@ -58,6 +58,7 @@ async def test_old_token_is_used_during_early_renewal(login_server: LoginServer,
     api = login_server.open_api(login_server.write_plugin(build_token_script(clock.now + 60)))
     await collect_request_errors(api)
 
+    # The renewal prints a prompt and then hangs, so requests can only succeed with the old token.
     login_server.write_plugin("echo waiting >&2; exec sleep 600")
     clock.now += 59  # 1s before expiry
     renewal_started = asyncio.Event()
@@ -96,20 +97,22 @@ async def test_plugin_failure_is_reported_and_retried_with_backoff(
     for advance_s, total_plugin_runs in ((0, 1), (0, 1), (1, 2), (1, 2), (1, 3), (3, 3)):
         clock.now += advance_s
         (error,) = await collect_request_errors(api)
+        # Only the first and the last line of stderr are quoted.
         assert error == "the kubeconfig plugin ./plugin failed with exit code 3: log in first … -h  help"
         assert login_server.count_runs() == total_plugin_runs
 
 
 @pytest.mark.thorough
 async def test_401_reloads_kubeconfig(login_server: LoginServer, clock: SimpleNamespace) -> None:
-    api = login_server.open_api({"token": "a\n"})
+    api = login_server.open_api({"token": "a\n"})  # A trailing newline is tolerated.
     login_server.token = "b"
 
+    # A reloaded token is not used if it is meant for another server.
     login_server.write_config({"token": "b"}, {"server": f"{login_server.url}/another"})
     assert "points to a different server" in (await collect_request_errors(api))[0]
 
     login_server.write_config({"token": "b", **CERTIFICATE})
-    clock.now += 1
+    clock.now += 1  # Wait out the backoff.
     assert await collect_request_errors(api) == []
     path, headers, has_certificate = login_server.seen[-1]
     assert path == "/version"
@@ -120,6 +123,7 @@ async def test_401_reloads_kubeconfig(login_server: LoginServer, clock: SimpleNa
 async def test_login_prompt_is_shown_and_ignores_request_deadline(
     login_server: LoginServer, capfd: pytest.CaptureFixture
 ) -> None:
+    """The plugin outlasts the 0.05s deadline and fails on its own. Its prompt is shown without the escape code."""
     api = login_server.open_api(login_server.write_plugin("printf 'code AB-12: \\033[2J' >&2; sleep 0.2; exit 1"))
     with pytest.raises(PlatformError, match="plugin failed"):
         await api.request("GET", "/version", deadline_s=0.05)
@@ -143,11 +147,12 @@ async def test_login_before_ui_start_is_reused(login_server: LoginServer, monkey
         ("", {"interactiveMode": "Always"}, r"requires a terminal \(interactiveMode: Always\)"),
         ("exec yes", {}, "printed more than"),
         ("echo Please log in", {}, "printed no ExecCredential object: Please log in"),
-        ("echo 0123456789abcdef0123", {}, "printed no ExecCredential object$"),
+        ("echo 0123456789abcdef0123", {}, "printed no ExecCredential object$"),  # not quoted: it may be a secret
         (format_answer(), {}, "neither a token nor a certificate"),
         (format_answer(token="a", expirationTimestamp="soon"), {}, "at `expirationTimestamp`"),
         (format_answer(clientCertificateData="a"), {}, "only one of"),
         (format_answer(clientCertificateData="a", clientKeyData="b"), {}, "clientCertificateData and its key cannot"),
+        # The kubeconfig asks for v1beta1, but the plugin responds with v1.
         (format_answer(token="a"), {"apiVersion": "client.authentication.k8s.io/v1beta1"}, "returned apiVersion"),
     ],
 )
@@ -183,11 +188,12 @@ SIGN_IN_PAGE = {
     ],
 )
 async def test_gateway_error_is_named_and_retryable(login_server: LoginServer, response: dict, message: str) -> None:
+    """None of these responses is Kubernetes JSON, so they must come from something in front of the API server."""
     login_server.answer = lambda: web.Response(**response)
     with pytest.raises(PlatformError, match=f"^a gateway at {login_server.url} .*{message}") as failed:
         await login_server.open_api({}).request("GET", "/version")
     assert failed.value.retryable
-    assert not failed.value.missing  # a revert would take its object for gone
+    assert not failed.value.missing  # Otherwise, a revert would treat a gateway's 404 as a deleted object.
 
 
 async def test_a_websocket_follows_no_redirect(login_server: LoginServer) -> None:
@@ -202,26 +208,32 @@ async def test_a_websocket_follows_no_redirect(login_server: LoginServer) -> Non
     [
         ("http", b"HTTP/1.1 407 Who are you\r\n\r\n", "refused to connect to .*: HTTP 407 Who are you"),
         ("socks5", b"\5\xff", "cannot be used: it requires authentication"),
-        ("http", b"", "cannot be used: connection refused"),
-        ("socks5", b"", "cannot be used: connection refused"),
     ],
-    ids=["HTTP login rejected", "SOCKS login rejected", "HTTP port closed", "SOCKS port closed"],
+    ids=["HTTP login rejected", "SOCKS login rejected"],
 )
 async def test_proxy_failure_identifies_proxy(
     login_server: LoginServer, scheme: str, refusal: bytes, message: str
 ) -> None:
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        if refusal:
-            proxy = await login_server.start_proxy(scheme, refusal)
-        else:
-            proxy = f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
+    proxy = await login_server.start_proxy(scheme, refusal)
+    with pytest.raises(PlatformError, match=rf"^the proxy {scheme}://127.0.0.1:\d+ {message}"):
+        await login_server.open_api({}, {"proxy-url": proxy}).request("GET", "/version")
 
-        with pytest.raises(PlatformError, match=rf"^the proxy {scheme}://127.0.0.1:\d+ {message}"):
+
+@pytest.mark.parametrize("scheme", ["http", "socks5"])
+async def test_closed_proxy_port_identifies_proxy(login_server: LoginServer, scheme: str) -> None:
+    with socket.socket() as not_listening:
+        not_listening.bind(("127.0.0.1", 0))
+        proxy = f"{scheme}://127.0.0.1:{not_listening.getsockname()[1]}"
+        message = rf"^the proxy {scheme}://127.0.0.1:\d+ cannot be used: connection refused"
+        with pytest.raises(PlatformError, match=message):
             await login_server.open_api({}, {"proxy-url": proxy}).request("GET", "/version")
 
 
-@pytest.mark.parametrize(("field", "value"), [("tls-server-name", "other.test"), ("certificate-authority", "cert.pem")])
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("tls-server-name", "other.test"), ("certificate-authority", "cert.pem")],
+    ids=["name is not in the certificate", "file is not the signing CA"],
+)
 async def test_certificate_error_names_kubeconfig_field(login_server: LoginServer, field: str, value: str) -> None:
     with pytest.raises(PlatformError, match=f"certificate was rejected .* the kubeconfig {field}"):
         await login_server.open_api({}, {field: value}).request("GET", "/version")

@@ -22,6 +22,7 @@ from tests.faults.journal_file import kill_watchdog
 
 async def test_cancellation_during_audit_log_poll_is_not_lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def cancel_and_answer(_: AuditAlerts) -> list[object]:
+        """Cancel the watch just as its poll succeeds. A second poll means that the cancellation was lost."""
         assert not running.cancelling(), "the watch went on after it was cancelled"
         running.cancel()
         return []
@@ -46,11 +47,13 @@ async def test_the_first_alert_names_a_fault_that_another_process_has_just_injec
         injector, watcher = await open_session(options), await open_session(replace(options, read_only=True))
         for session in (injector, watcher):
             stack.push_async_callback(session.close, "the test is over")
-            session.sources.start()  # without the keeper, which reads the journal every second
+            # `session.start()` would also poll the journal. Here the watch must read it before it alerts.
+            session.sources.start()
 
         # One session injects, and the other watches.
         assert await wait_until_observed(injector, 60)
-        assert isinstance(await injector.operations.inject(InjectionRequest("pause", "tikv1")), tuple)
+        injections = await injector.operations.inject(InjectionRequest("pause", "tikv1"))
+        assert isinstance(injections, tuple), f"refused: {injections}"
         watch = Watch(watcher, Settings(), tmp_path, print)
         while not (alerts := [alert for alert in await watch._collect_due_alerts() if "tikv1" in alert.title]):
             await watcher.resources.clock.sleep(0.1)
