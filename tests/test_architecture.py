@@ -20,7 +20,9 @@ DOCUMENTS = [
 ]
 _QUOTED_FILE = re.compile(r"`([\w./-]+\.py)`")
 _FULL_PATH = re.compile(r"(?<![\w/.-])(console/[\w/-]+\.py)\b")
+# A row of the package table, such as "| `console/detect/` | `fusion.py`, ... |".
 _PACKAGE_ROW = re.compile(r"^\| `console/(?P<package>\w+)(?P<end>/|\.py)` \|(?P<row>.*)$", re.MULTILINE)
+# The layers as prose, from `platforms` to `util`. "/" separates layers; "|" and ":" separate packages within one.
 _LAYER_ORDER = re.compile(r"^`platforms` /.*?`util`$", re.MULTILINE | re.DOTALL)
 
 
@@ -30,24 +32,26 @@ def list_files(root: Path) -> set[str]:
 
 
 def list_missing(text: str, known: set[str]) -> list[str]:
-    """Return files that a text names and that do not exist. `detect/fusion.py` and `fusion.py` suffice for a file of
-    that name; in the table of packages a file belongs to its row's package."""
+    """Return the files that a text names but that do not exist.
+
+    A path suffix such as `detect/fusion.py` is enough. In the package table, a file must be in its row's package.
+    """
     missing = []
     for name, package in _list_named(text):
-        package_path = f"console/{package}/{name}"
-        suffix = f"/{name}"
-        found = package_path in known if package else name in known or any(path.endswith(suffix) for path in known)
-        if not found:
-            missing.append(package_path if package else name)
+        if package:
+            if (package_path := f"console/{package}/{name}") not in known:
+                missing.append(package_path)
+        elif name not in known and not any(path.endswith(f"/{name}") for path in known):
+            missing.append(name)
     return missing
 
 
 def _list_named(text: str) -> Iterator[tuple[str, str]]:
-    """Yield each file and, for a row of the table, the package of that row."""
-    rows = {match.start("row"): match for match in _PACKAGE_ROW.finditer(text)}
-    for row in rows.values():
+    """Yield (file, package). The package is empty outside the package table."""
+    for row in _PACKAGE_ROW.finditer(text):
         if row["end"] == "/":
             yield from ((match[1], row["package"]) for match in _QUOTED_FILE.finditer(row["row"]))
+    # Drop the rows handled above. Of a single-module row, keep only the module's path.
     rest = _PACKAGE_ROW.sub(lambda m: f"`console/{m['package']}.py`" if m["end"] == ".py" else "", text)
     yield from ((m[1], "") for pattern in (_QUOTED_FILE, _FULL_PATH) for m in pattern.finditer(rest))
 
@@ -98,6 +102,7 @@ def test_documented_layers_match_the_enforced_ones() -> None:
 def test_missing_files_are_named() -> None:
     known = {"console/detect/fusion.py", "console/log.py", "tests/test_log.py"}
     assert list_missing("`detect/fusion.py`, `fusion.py`, `console/log.py`, tests and `tests/test_log.py`", known) == []
+    # A suffix must consist of whole path components, so ion.py does not match fusion.py.
     assert list_missing("see console/detect/ledger.py, `ion.py` and `cluster/fusion.py`", known) == [
         "ion.py", "cluster/fusion.py", "console/detect/ledger.py",
     ]  # fmt: skip
@@ -108,12 +113,13 @@ def test_missing_files_are_named() -> None:
     "package", sorted(p.name for p in (ROOT / "console").iterdir() if (p / "__init__.py").is_file())
 )
 def test_every_module_starts_with_summary_line(package: str) -> None:
-    """The summary lines serve as a package overview, so each must be complete on one line."""
+    """The first lines serve as a package overview, so each must open a docstring with more than 12 characters."""
     for path in sorted((ROOT / "console" / package).rglob("*.py")):
         first = path.read_text(encoding="utf-8").partition("\n")[0]
         assert re.match(r'"""\S.{12,}', first), f"{path.relative_to(ROOT)}: {first!r}"
 
 
 def test_only_the_session_package_reads_its_resources() -> None:
+    """The `resources` attribute is internal to a session. Importing from the module of that name is allowed."""
     outside = [path for path in (ROOT / "console").rglob("*.py") if "session" not in path.relative_to(ROOT).parts]
     assert [path.name for path in outside if re.search(r"session\.resources\b(?! import)", path.read_text())] == []

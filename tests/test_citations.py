@@ -1,4 +1,8 @@
-"""Test that citations of fact sections, recordings and documents resolve."""
+"""Test that citations in the source, tests and docs resolve.
+
+A citation names a document, a recording in tests/records, or a numbered section or table row of a page in docs/facts,
+such as "docs/facts/tikv.md 5.1 row 2". The checker comes first, and the tests at the end show what it accepts.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +23,13 @@ CITING_PATHS = (
     "docs/**/*.md",
     "README.md",
 )
-THIS_FILE = Path(__file__).name  # the texts below cite what is not there
+THIS_FILE = Path(__file__).name  # excluded, because its examples are broken on purpose
 
-_NEXT_LINE = re.compile(r"\n[ \t]*(?:#+[ \t]?)?(?=\S)")  # a message goes on, in a comment or not
+_NEXT_LINE = re.compile(r"\n[ \t]*(?:#+[ \t]?)?(?=\S)")  # a line wrap, including the "#" of a continued comment
 _SECTION = r"\d+(?:\.\d+)+"
-_ROW_NUMBER = r"\d+(?![\d.]*\d)"
-_ROWS = rf"{_ROW_NUMBER}(?:(?:,\s*|\s+and\s+|-){_ROW_NUMBER})*"
-_ITEM = rf"{_SECTION}(?:[-\u2013]{_SECTION})?(?:\s+rows?\s+{_ROWS})?"
+_ROW_NUMBER = r"\d+(?![\d.]*\d)"  # not the start of a section number
+_ROWS = rf"{_ROW_NUMBER}(?:(?:,\s*|\s+and\s+|-){_ROW_NUMBER})*"  # "1, 3 and 5-7"
+_ITEM = rf"{_SECTION}(?:[-\u2013]{_SECTION})?(?:\s+rows?\s+{_ROWS})?"  # "5.1-5.3" or "5.1 row 2"
 # "docs/facts/tikv.md 5.1 row 2, 5.2-5.4 and 7.6"; a whole chapter, "docs/facts/diagnosis.md 2", stands alone.
 _FACTS = re.compile(
     rf"docs/facts/(?P<name>[\w-]+)\.md(?:`?\s+(?P<items>{_ITEM}(?:(?:,\s*|\s+and\s+){_ITEM})*|\d+(?![\w.]*\w)))?"
@@ -35,6 +39,7 @@ _ITEM_PARTS = re.compile(
 )
 _DOCUMENT = re.compile(r"(?<![\w/.-])docs/[\w/-]+\.md")
 _RECORD = re.compile(r"(?<![\w/.-])tests/records(?:/[\w.-]*\w)*/?")
+# Paths of material outside this repository, which readers cannot open.
 _EXTERNAL_PATH = re.compile(r"(?<![\w/-])guides[/:]|(?<![\w/-])recordings/|(?<![\w/(-])flight-record\.md")
 
 _HEADING = re.compile(r"^#{1,6} +(?P<number>\d+(?:\.\d+)*)\.?(?= |$)", re.MULTILINE)
@@ -79,7 +84,7 @@ def _parse_sections(text: str) -> dict[str, set[int]]:
 
 def list_unresolved(repository: Repository, path: str, text: str) -> list[str]:
     """One line for every citation in `text` that leads nowhere: file, line, citation, and what is missing."""
-    flat = _NEXT_LINE.sub(lambda m: " " * len(m[0]), text)  # same length, so that places stay
+    flat = _NEXT_LINE.sub(lambda m: " " * len(m[0]), text)  # same length, so that offsets still give line numbers
     problems: list[tuple[int, str]] = []
     for match in _FACTS.finditer(flat):
         problems += [(match.start(), why) for why in _check_facts(repository, match["name"], match["items"] or "")]
@@ -109,7 +114,7 @@ def _check_facts(repository: Repository, name: str, items: str) -> Iterator[str]
 
 
 def _expand_range(first: str, last: str | None) -> list[str]:
-    """`5.1`, `5.4` are the sections 5.1 to 5.4; ends that do not belong together are only themselves."""
+    """Expand 5.1-5.3 to 5.1, 5.2 and 5.3. For a range across chapters, return only its two ends."""
     if last is None:
         return [first]
     (chapter, _, low), (other, _, high) = first.rpartition("."), last.rpartition(".")
@@ -140,7 +145,7 @@ def test_citation_patterns_match_real_citations() -> None:
 
 @pytest.fixture
 def repository(tmp_path: Path) -> Repository:
-    """A repository with two sections, two rows and one record."""
+    """A repository with the sections 5.1 (rows 1 and 2) and 5.2 (row 31), one other page and one recording."""
     facts = tmp_path / "docs" / "facts"
     facts.mkdir(parents=True)
     (facts / "tikv.md").write_text(

@@ -88,7 +88,7 @@ def test_one_entry_is_bounded(tmp_path: Path) -> None:
 
     lines = read_log(tmp_path).splitlines()
     assert len(lines) == 2
-    assert all(len(json.loads(line)["message"]) > 1000 for line in lines)
+    assert all(len(json.loads(line)["message"]) > 1000 for line in lines), "truncated, but still useful and valid JSON"
     assert max(map(len, lines)) <= log.MAX_ENTRY
 
 
@@ -112,7 +112,7 @@ def test_each_entry_is_a_json_line_with_its_correlation_id(tmp_path: Path) -> No
 
 
 def test_unwritable_log_folder_is_reported_without_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    (tmp_path / "state").write_text("no folder")
+    (tmp_path / "state").write_text("no folder")  # a file where the directory should be
     with pytest.raises(OSError, match=str(tmp_path / "state" / log.LOG_FILE)):
         log.start_logging(tmp_path / "state")
     TEST_LOGGER.warning("nobody reads this")
@@ -139,10 +139,11 @@ def test_debug_entries_are_logged_only_on_request(
     logged = read_log(tmp_path)
     assert logged.count("console info") == 1
     assert logged.count("console debug") == debug_lines
-    assert logged.count("library info") == debug_lines
+    assert logged.count("library info") == debug_lines  # Libraries log INFO only in debug mode.
 
 
 async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None:
+    """`supervise` runs the polling loop of a monitoring source, and logs an exception instead of raising it."""
     log.start_logging(tmp_path)
     failed = asyncio.Event()
 
@@ -153,11 +154,11 @@ async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None
     health = HealthReporter("pd0", lambda _: None, Clock(), period_s=1.0)
     task = asyncio.create_task(supervise("pd0", health, work))
     await failed.wait()
-    await asyncio.sleep(0)
+    await asyncio.sleep(0)  # Let it handle the exception.
     task.cancel()
     await asyncio.wait([task])
 
     logged = read_log(tmp_path)
     assert "source pd0: 'no such field'" in logged
     assert "Traceback" in logged
-    assert "in work" in logged
+    assert "in work" in logged  # the frame of `work`

@@ -21,6 +21,7 @@ def build_editable(directory, *_):
 
 @pytest.fixture
 def project(tmp_path):
+    """The real Makefile in a stub project. Its build backend installs a `console` module that prints "started"."""
     shutil.copy(ROOT / "Makefile", tmp_path)
     (tmp_path / "requirements.lock").touch()
     (tmp_path / "requirements-build.lock").touch()
@@ -41,8 +42,9 @@ def run_make(project):
 
 
 def test_broken_environment_is_repaired_and_a_working_one_is_kept(project):
+    """`make run` installs into .venv if needed, records that in run.stamp, and starts the console."""
     venv = project / ".venv"
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", venv], check=True)
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", venv], check=True)  # broken from the start
     assert run_make(project).endswith("started\n")
     assert run_make(project) == "started\n"  # A working environment is not reinstalled.
 

@@ -18,7 +18,7 @@ from tests.tools.pages import DOCS_FOLDER
 ROOT = DOCS_FOLDER.parent
 PAGES = sorted([*DOCS_FOLDER.rglob("*.md"), *ROOT.glob("*.md")])
 FIRST_PAGES = ("getting-started.md",)
-LINK = re.compile(r"\]\((?!\w+://)([^)#\s]*)(?:#([^)]*))?\)")
+LINK = re.compile(r"\]\((?!\w+://)([^)#\s]*)(?:#([^)]*))?\)")  # the path and anchor of a relative link
 BLOCK = re.compile(r"```\w*\n(.*?)```", re.DOTALL)
 
 
@@ -28,7 +28,7 @@ def list_anchors(page: Path) -> set[str]:
 
 
 def list_commands(page: Path) -> Iterator[list[str]]:
-    """Yield the words behind `chaos-console` in each line of the page's blocks. A wide gap begins a remark."""
+    """Yield the arguments of each `chaos-console` line in the page's code blocks. Two spaces start an annotation."""
     for block in BLOCK.findall(page.read_text()):
         for line in block.splitlines():
             words = shlex.split(line.split("  ")[0], comments=True) if line.startswith("chaos-console ") else []
@@ -73,7 +73,7 @@ def test_documented_options_exist() -> None:
     ids=" ".join,
 )
 def test_introductory_commands_succeed(words: list[str]) -> None:
-    """The command that opens the UI needs a terminal, so the UI tests cover it."""
+    """A bare `--sim` opens the UI, which needs a terminal, so the UI tests cover it instead."""
     process = subprocess.run([sys.executable, "-m", "console", *words], capture_output=True, text=True, cwd=ROOT)
     assert process.returncode == 0, process.stderr
     assert process.stdout, process.stderr

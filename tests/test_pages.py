@@ -11,11 +11,14 @@ from tests.tools.pages import DOCS_FOLDER, PAGES
 
 @pytest.mark.parametrize("name", PAGES)
 def test_generated_page_is_current(name: str) -> None:
-    assert (DOCS_FOLDER / name).read_text() == PAGES[name](), "regenerate it with `python -m tests.tools.pages`"
+    generate = PAGES[name]
+    assert (DOCS_FOLDER / name).read_text() == generate(), "regenerate it with `python -m tests.tools.pages`"
 
 
 @pytest.mark.parametrize("name", [name for name in COMMANDS if name not in UNLISTED_COMMANDS])
 def test_command_summary_matches_its_help(name: str) -> None:
+    """Commands load lazily, so COMMANDS has a copy of each summary for the top-level help."""
     command = cli.get_command(click.Context(cli), name)
     assert command is not None
-    assert COMMANDS[name][1] == command.get_short_help_str(120)
+    _location, summary = COMMANDS[name]
+    assert summary == command.get_short_help_str(limit=120)

@@ -1,5 +1,9 @@
 """Test that every fault type, detector, symptom, clue and signature is fully registered.
 
+A *kind* implements a fault type on one platform, and a *word* is a fault type's name in a diagnosis. Detectors raise
+*symptoms*. A *signature* weighs symptoms and other *clues* to diagnose one fault type. SAME_AS lists the fault types
+that look like another one, and are therefore correctly diagnosed as that one.
+
 A failure names the file to edit. See docs/internals/extending.md.
 """
 
@@ -66,6 +70,7 @@ def import_modules(package: ModuleType) -> list[ModuleType]:
 
 
 def list_concrete(kind: type[FaultKind]) -> set[type[FaultKind]]:
+    """Return the classes in this hierarchy that define their own `spec`. The others are abstract bases."""
     descendants = {c for child in kind.__subclasses__() for c in list_concrete(child)}
     return descendants | ({kind} if "spec" in vars(kind) else set())
 
@@ -90,6 +95,7 @@ def test_every_kind_has_its_word() -> None:
 
 @pytest.mark.parametrize("name", PLATFORMS)
 def test_a_platform_says_why_it_lacks_a_fault(name: str) -> None:
+    """NOT_OFFERED is the generic fallback reason."""
     unexplained = [word for word, reason in PLATFORMS[name].missing.items() if reason in ("", NOT_OFFERED)]
     assert not unexplained, (
         f"{unexplained}: offer it in KINDS of the platform {name}, or give a reason in MISSING_KINDS"
@@ -140,7 +146,10 @@ def test_kind_that_shares_a_diagnosis_says_what_would_distinguish_it(kind: str) 
 
 
 def score_answers(fault: str, *diagnoses: str) -> FlightScore:
-    """Score a simulated run in which a store had this fault, with one incident for each diagnosis."""
+    """Score a simulated run in which tikv1 had this fault, with one incident for each diagnosis.
+
+    Only the fault and the diagnoses matter. Every incident names the correct store.
+    """
     case = EvalCase(fault, fault, "store", "full", "target", seed=1, lasts_s=30.0, component="target", faults=(fault,))
     incidents = tuple(
         FlightIncident(
@@ -163,7 +172,7 @@ def test_every_kind_can_be_scored(kind: str) -> None:
     score = score_answers(kind, find_answer_word(kind))
     assert score.fault_top1 is True
     assert score.fault_top3 is True
-    assert score.live_right is True
+    assert score.live_right is True  # correct while the fault was active
     assert score.right is True
 
     wrong = "pause" if is_correct_diagnosis("kill", kind) else "kill"
@@ -172,8 +181,10 @@ def test_every_kind_can_be_scored(kind: str) -> None:
 
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_no_diagnosis_is_correct_only_for_invisible_faults(kind: str) -> None:
+    """A fault that usually has no symptoms is not counted as missed, by the evaluation or by a replay report."""
     is_invisible = kind in SAME_AS and SAME_AS[kind].unseen
-    assert score_answers(kind).has_fault is not is_invisible
+    undiagnosed = score_answers(kind)
+    assert undiagnosed.has_fault is not is_invisible
 
     injection = Observation(5.0, LAB, "inject", {"kind": kind, "target": "tikv1"})
     report = build_report(FlightRecord(Path("made-up"), observations=[injection]), reveal=True)
@@ -212,6 +223,7 @@ def test_every_symptom_has_detector_and_table_row(symptom: Symptom) -> None:
 
 @pytest.mark.parametrize("complaint", ClientErrorKind)
 def test_every_client_error_kind_has_pattern_and_template(complaint: ClientErrorKind) -> None:
+    # PD errors have their own regular expression instead of a table entry.
     read = {kind for _, kind in client_log._ERROR_KIND_BY_TEXT} | {ClientErrorKind.PD_ERROR}
     assert complaint in read, f"{complaint}: add its text to _ERROR_KIND_BY_TEXT in console/cluster/workload.py"
     assert SYMPTOMS[SYMPTOM_BY_COMPLAINT[complaint]].template, f"{complaint}: add its words to {SYMPTOM_TABLE}"
@@ -222,6 +234,7 @@ def test_every_client_error_kind_has_pattern_and_template(complaint: ClientError
 
 @pytest.mark.parametrize("clue", [*Clue, *Symptom])
 def test_every_clue_is_weighted_or_exempt(clue: Clue | Symptom) -> None:
+    """A FACT symptom needs no weight, because the platform or PD reports its cause directly."""
     is_weighed = any(clue in (*s.weights, *s.missing, *s.when) for s in load_signatures().values())
     is_fact = isinstance(clue, Symptom) and SYMPTOMS[clue].strength is EvidenceStrength.FACT
     assert is_fact or is_weighed != (clue in UNWEIGHED_CLUES), (
@@ -234,7 +247,7 @@ def test_every_signature_is_unique_and_loaded() -> None:
     files = (ROOT / "console/diagnose/signatures").glob("*.toml")
     written = [name for file in files for name in tomllib.loads(file.read_text(encoding="utf-8"))]
     assert len(set(written)) == len(written), "each fault type must have only one signature"
-    assert set(written) - {"groups", "outranks"} == set(load_signatures())
+    assert set(written) - {"groups", "outranks"} == set(load_signatures())  # Those two tables are not signatures.
 
 
 # -- the guide -------------------------------------------------------------------------------------------------------
@@ -251,6 +264,7 @@ def test_paths_in_guide_exist() -> None:
 
 @pytest.mark.thorough
 def test_names_in_guide_and_assertion_messages_exist() -> None:
+    """The guide and this file's failure messages name constants and files to edit, so a rename must update them."""
     files = [path for top in ("console", "tests") for path in (ROOT / top).rglob("*.py")]
     code = "\n".join(path.read_text(encoding="utf-8") for path in files)
     defined = set(re.findall(r"^\s*(\w+)(?::.*)? = ", code, re.MULTILINE))

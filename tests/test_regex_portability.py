@@ -11,12 +11,14 @@ from pathlib import Path
 import pytest
 
 SOURCE = Path(__file__).parent.parent / "console"
-POSSESSIVE_END = re.compile(r"\)(?:[*+?]|\{[\d,]+\})\+")
+POSSESSIVE_END = re.compile(r"\)(?:[*+?]|\{[\d,]+\})\+")  # ")" followed by *+, ++, ?+ or {m,n}+
+# Escapes and character classes are single tokens, so that their parentheses do not count as groups.
 TOKEN = re.compile(rf"\\.|\[(?:\\.|[^]])+\]|\(\?>|\(|{POSSESSIVE_END.pattern}|\)")
 NOT_PATTERNS = {"%/?:@!$&'()*+,;="}  # the characters that a URL may contain
 
 
 def is_portable(pattern: str) -> bool:
+    """Return whether every group with a possessive repeat is atomic."""
     openings = []
     for token in TOKEN.findall(pattern):
         if token.startswith("("):
@@ -31,6 +33,7 @@ def is_portable(pattern: str) -> bool:
 @pytest.mark.parametrize(
     ("pattern", "expected"),
     [("(?:ab)*+", False), ("((?>a)b){1,2}+", False), ("(?>a(b)|[(])++", True), (r"(?:ab)*\)++[)]*+", True)],
+    ids=["plain group", "only the inner group is atomic", "atomic group", "literal parentheses"],
 )
 def test_only_a_possessive_repeat_of_a_plain_group_is_rejected(pattern: str, expected: bool) -> None:
     assert is_portable(pattern) is expected

@@ -16,6 +16,7 @@ from console.model.health.state_value import StateValue
 from console.model.labeled_enum import LabeledEnum
 from console.model.ticket import format_end, parse_lost_operations
 
+# Maps the import path of a module or class to {constant name: released value}.
 RELEASED = tomllib.loads(Path(__file__).with_name("released_values.toml").read_text())
 
 
@@ -31,6 +32,7 @@ def test_released_values_are_unchanged(owner: str) -> None:
         (StateValue.SERVERS_LOST.fill_servers(Role.STORE, 2), "2 stores lost"),
         (StateValue.SERVERS_IMPAIRED.fill_servers(Role.PD, 1), "a PD member impaired"),
         (StateValue.SERVERS_SUSPECT.fill_servers(Role.TIDB, 2), "2 SQL servers suspect"),
+        # The argument is in seconds.
         (StateValue.STALLED.fill_impact(9.2), "clients stalled for 9 s"),
         (StateValue.STALLED.fill_impact(180, is_by_reads=True), "reads stalled for 3 min"),
         (StateValue.TRANSACTIONS_BLOCKED.fill_impact(7200), "no transaction can begin for 2 h"),
@@ -42,8 +44,9 @@ def test_status_state_is_unchanged(value: str, released: str) -> None:
 
 def test_lost_operations_are_read_from_old_and_new_ticket_entries() -> None:
     assert parse_lost_operations("recovered after 12.0 s, 3400 operations lost") == 3400
-    assert parse_lost_operations(format_end(12.0, 3400)) == 3400
-    assert parse_lost_operations(format_end(12.0, None, "read probes stalled 5s")) is None
+    assert parse_lost_operations(format_end(lasted_s=12.0, missed_operations=3400)) == 3400
+    without_count = format_end(lasted_s=12.0, missed_operations=None, impact="read probes stalled 5s")
+    assert parse_lost_operations(without_count) is None
 
 
 @pytest.mark.parametrize("is_correct", [True, False])
@@ -55,8 +58,9 @@ def test_stored_score_marks_a_wrong_diagnosis(is_correct: bool) -> None:
 
 def test_label_is_never_serialized() -> None:
     class Health(LabeledEnum):
-        WELL = "well", "healthy"
+        WELL = "well", "healthy"  # the stored value and the on-screen label
 
     assert json.dumps(Health.WELL) == msgspec.json.encode(Health.WELL).decode() == '"well"'
     assert msgspec.json.decode('"well"', type=Health).label == "healthy"
-    assert [Health.find_label(value) for value in ("well", "newer")] == ["healthy", "newer"]
+    assert Health.find_label("well") == "healthy"
+    assert Health.find_label("newer") == "newer", "an unknown value is shown as it is"

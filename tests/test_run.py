@@ -1,4 +1,8 @@
-"""Test that `make test` reports skipped tests and enforces its deadline."""
+"""Test that `make test` reports skipped tests and enforces its deadline.
+
+`run_together` runs one pytest process per argument list and returns their exit codes. CI passes it a skip log, which
+enforces an allowlist of skip reasons. That list has the entries "agg" ("no agg here") and "netem" ("no netem: ...").
+"""
 
 from __future__ import annotations
 
@@ -45,12 +49,14 @@ def test_only_listed_skips_are_allowed(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("reason", "in_ci", "exit_code"), [("no agg here", True, 0), ("new", True, 1), ("new", False, 0)]
+    ("reason", "skip_log", "exit_code"),
+    [("no agg here", "log", 0), ("new", "log", 1), ("new", "", 0)],
+    ids=["allowed in CI", "unlisted in CI", "unlisted outside CI"],
 )
 def test_an_unexpected_skip_fails_only_in_ci(
-    tmp_path: Path, monkeypatch, reason: str, in_ci: bool, exit_code: int
+    tmp_path: Path, monkeypatch, reason: str, skip_log: str, exit_code: int
 ) -> None:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.chdir(tmp_path)
     Path("test_skip.py").write_text(f"import pytest\ndef test_skip(): pytest.skip({reason!r})")
-    assert run_together([["test_skip.py"]], "log" if in_ci else "") == [exit_code]
+    assert run_together([["test_skip.py"]], skip_log) == [exit_code]

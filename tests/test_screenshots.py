@@ -22,5 +22,6 @@ def test_screenshots_are_current() -> None:
 
 @pytest.mark.thorough
 def test_the_animation_is_not_stale() -> None:
+    """The GIF embeds a digest of the frames that it was made from, so it need not be rendered again."""
     digest = build_digest(record_frames(play_store_kill()))
     assert digest in (OUTPUT_FOLDER / "demo.gif").read_bytes(), "regenerate it with `make screenshots`"

@@ -1,4 +1,7 @@
-"""Test the settings file: an error is one line that names file and field, and a missing file means the defaults."""
+"""Test the settings file: an error is one line that names file and field, and a missing file means the defaults.
+
+An autouse fixture points `get_config_path()` at a temporary file that does not exist yet.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,7 @@ def test_a_number_may_have_a_unit() -> None:
     [
         ("[observe]\npoll = 'fast'\n", "observe.poll"),
         ("[record]\ndays = '2 GB'\n", "record.days: 2 GB is not a finite number of days; accepted units: ms, s"),
-        ("[observe]\npoll = 0.01\n", "observe.poll must be"),
+        pytest.param("[observe]\npoll = 0.01\n", "observe.poll must be", id="below the minimum"),
         ("[obsrve]\npoll = 1\n", "did you mean 'observe'"),
         ("[screen]\nthem = 'chaos'\n", "screen: unknown field 'them'; did you mean 'theme'"),
         ("[screen]\nnotify = 'bel'\n", "did you mean 'bell'? (available: off, bell, desktop)"),
@@ -55,17 +58,17 @@ def test_a_number_may_have_a_unit() -> None:
         ("[diagnose]\ntimeout = '2h'\n", "diagnose.timeout and diagnose.silence must be 1 to 3600"),
         ("[diagnose]\napi = 'ollama'\n", "available: auto, anthropic, openai"),
         ("poll = = 1\n", "not TOML"),
-        ("\xff\xfea", "invalid UTF-16"),
-        ("# caf\xe9\n", "legacy encoding"),
-        ("x = " + "[" * 5000, "nested deeper"),
-        ("x = " + "[" * 60 + "]" * 60, "nested deeper"),
-        ("x = " + "9" * 5000, "not TOML"),
+        pytest.param("\xff\xfea", "invalid UTF-16", id="UTF-16 BOM and half a character"),
+        pytest.param("# caf\xe9\n", "legacy encoding", id="Latin-1"),
+        pytest.param("x = " + "[" * 5000, "nested deeper", id="too deep to parse"),
+        pytest.param("x = " + "[" * 60 + "]" * 60, "nested deeper", id="valid but too deep"),
+        pytest.param("x = " + "9" * 5000, "not TOML", id="too many digits for Python"),
         ("[observe]\npoll = inf\n", "a number that exceeds 64 bits"),
-        ("#" * 2_000_000, "too large for a config file"),
+        pytest.param("#" * 2_000_000, "too large for a config file", id="2 MB"),
     ],
 )
 def test_bad_file_is_a_one_line_error_with_its_path(text: str, message: str) -> None:
-    get_config_path().write_bytes(text.encode("latin-1"))
+    get_config_path().write_bytes(text.encode("latin-1"))  # one byte per character
     with pytest.raises(SettingsError) as error:
         load_settings()
     assert message in str(error.value)

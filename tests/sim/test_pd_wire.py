@@ -1,6 +1,7 @@
 """Test the simulated PD HTTP API against responses recorded from PD v8.5.5, and its failure modes.
 
 The simulated cluster has 12 regions and runs at 10x speed. tikv0, tikv1 and tikv2 have the store IDs 1, 4 and 5.
+`sim.call` runs a function on the cluster model, and `call_engine` runs a Docker operation such as `kill`.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ _UNCOMPARED = {"GET /pd/api/v1/operators"}  # the simulated cluster has none in 
 
 
 def _find_url(sim: SimServer, member: str | None = None) -> str:
-    name = member or sim.call(lambda w: w.pd.elections.leader or "")
-    return sim.addresses.pd[name]
+    """Return a member's URL, by default the leader's."""
+    return sim.addresses.pd[member or _find_leader(sim)]
 
 
 def _find_leader(sim: SimServer) -> str:
@@ -45,7 +46,7 @@ def _read_health(http: httpx.Client, api_url: str) -> dict[str, bool]:
 
 
 def reduce_to_shape(value: Any) -> Any:
-    """Reduce a JSON value to its form: keys in order, and types of values."""
+    """Reduce a JSON value to its keys and value types. The first item represents a list or a map of IDs."""
     if isinstance(value, dict):
         if value and all(k.isdigit() for k in value):
             return {"<id>": reduce_to_shape(next(iter(value.values())))}
@@ -83,7 +84,7 @@ def shared_sim() -> Any:
 
 @parametrize_first_quick("endpoint", [a for a in RECORDED_ANSWERS if a != "GET /pd/api/v1/foo"])
 def test_response_shapes_match_real_pd(shared_sim: SimServer, endpoint: str) -> None:
-    """Status, content type, keys with their order, and types of values are equal."""
+    """The status, content type, keys and value types are equal. The unknown path /foo has its own test."""
     status, content_type, body = RECORDED_ANSWERS[endpoint]
     path = endpoint.split(" ", 1)[1]
 
@@ -97,12 +98,12 @@ def test_response_shapes_match_real_pd(shared_sim: SimServer, endpoint: str) -> 
     if real is None or endpoint in _UNCOMPARED:
         return
     simulated = response.json()
-    if isinstance(real, str):
+    if isinstance(real, str):  # a message, which must match exactly
         assert simulated == real
-    elif "/config" in endpoint and not endpoint.endswith("rules"):
+    elif "/config" in endpoint and not endpoint.endswith("rules"):  # Only some settings are simulated.
         for key in (simulated.keys() & real.keys()) - {"log"}:
             assert reduce_to_shape(simulated[key]) == reduce_to_shape(real[key]), key
-    elif "/regions" in endpoint and isinstance(simulated, dict):
+    elif "/regions" in endpoint and isinstance(simulated, dict):  # The listed regions depend on the cluster's state.
         assert set(simulated) == set(real)
     else:
         assert reduce_to_shape(simulated) == reduce_to_shape(real)
@@ -168,7 +169,7 @@ def test_store_and_region_statistics_are_consistent(shared_sim: SimServer) -> No
         uptime_s = row["store"]["last_heartbeat"] / 1e9 - row["store"]["start_timestamp"]
         assert parse_go_duration(row["status"]["uptime"]) == pytest.approx(uptime_s, abs=0.001)
         assert 0 <= uptime_s < 1e7
-        assert row["status"]["capacity"] == "100GiB"
+        assert row["status"]["capacity"] == "100GiB"  # the simulator's default disk size
 
 
 def test_regions_are_found_by_key_and_paged(shared_sim: SimServer) -> None:
@@ -257,7 +258,7 @@ def test_configuration_commands_apply_or_are_refused(sim: SimServer) -> None:
 
         ttl = http.post("/config", params={"ttlSecond": 60}, json={"schedule.leader-schedule-limit": 0})
         assert ttl.json() == "The ttl config is updated."
-        assert http.get("/config/schedule").json()["leader-schedule-limit"] == 4
+        assert http.get("/config/schedule").json()["leader-schedule-limit"] == 4  # still PD's default
 
         for bad in ({"nothing.such": 1}, {"schedule.leader-schedule-limit": "x"}):
             assert http.post("/config", json=bad).status_code == 400
@@ -324,7 +325,8 @@ def test_malformed_request_gets_400(shared_sim: SimServer, path: str) -> None:
 def test_wrong_method_gets_405_and_huge_body_413(shared_sim: SimServer) -> None:
     url = _find_url(shared_sim) + API_PREFIX
     assert create_client().put(f"{url}/stores").status_code == 405
-    assert create_client().post(f"{url}/config", content=b"x" * (2 << 20)).status_code == 413
+    two_mib = b"x" * (2 << 20)  # The limit is 1 MiB.
+    assert create_client().post(f"{url}/config", content=two_mib).status_code == 413
 
 
 # -- request failures ------------------------------------------------------------------------------------------------
@@ -415,7 +417,7 @@ def test_quorum_loss_returns_503_after_three_seconds(sim: SimServer) -> None:
         assert (failed.status_code, failed.text) == (503, "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader\n")
         assert time.monotonic() - began >= 0.25  # 3s at 10x speed
 
-        assert sum(_read_health(http, url).values()) == 1
+        assert sum(_read_health(http, url).values()) == 1  # Only the survivor is healthy.
         assert http.get(url.replace("/v1", "/v2") + "/ready").status_code == 503
 
 
@@ -494,9 +496,10 @@ def test_a_limit_for_an_unknown_store_is_refused_and_changes_nothing(sim: SimSer
         before = http.get("/stores/limit").json()
         refused = http.post("/store/99/limit", json={"rate": 2})
         assert (refused.status_code, refused.json()) == (500, "[PD:core:ErrStoreNotFound]store 99 not found")
-        assert http.post("/store/stores/limit", json={"rate": 2}).status_code == 400
+        assert http.post("/store/stores/limit", json={"rate": 2}).status_code == 400  # not a numeric ID
         assert http.get("/stores/limit").json() == before
 
+        # A valid request sets both limits, for one store or for all.
         limit = {"add-peer": 2, "remove-peer": 2}
         http.post("/store/4/limit", json={"rate": 2})
         assert http.get("/stores/limit").json() == {**before, "4": limit}

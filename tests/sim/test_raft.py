@@ -1,4 +1,8 @@
-"""Test simulated region leadership: loss, election and transfer."""
+"""Test simulated region leadership: loss, election and transfer.
+
+`simulate_world` runs a healthy cluster for `seconds`, by default with 3 stores, 12 regions and 3000 ops/s of load.
+All times are simulated seconds. `world.raft.leaders` counts the leaders per store ID.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ def test_leaders_start_evenly_spread() -> None:
 
 
 def test_regions_of_a_dead_store_move_one_by_one() -> None:
-    """Each region takes its own 8-20 s (docs/facts/tikv.md 2.2, 7.4)."""
+    """Each region elects a new leader after its own random 8-20s (docs/facts/tikv.md 2.2, 7.4)."""
     world = simulate_world(seconds=30, regions=30)
     move_times: list[float] = []
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
@@ -43,7 +47,7 @@ def test_regions_of_a_dead_store_move_one_by_one() -> None:
 
 
 def test_short_pause_keeps_leaders() -> None:
-    """Followers wait for ten seconds."""
+    """A 5s pause is shorter than the minimum election timeout of 10s."""
     world = simulate_world()
     store = world.find_container("tikv1")
     finish_call(world, world.calls.pause(store))
@@ -68,8 +72,8 @@ def test_hibernated_region_elects_later_after_pause_than_kill() -> None:
         advance(world, 40)
         return min(move_times) - fault_at
 
-    assert measure_first_move("pause") > 22.5
-    assert 9.5 < measure_first_move("kill") < 21
+    assert measure_first_move("pause") > 22.5  # 13s + at least 10s, with 0.5s of tolerance
+    assert 9.5 < measure_first_move("kill") < 21  # only the election timeout of 10-20s
 
 
 def test_quorum_loss_leaves_all_regions_leaderless() -> None:
@@ -79,7 +83,7 @@ def test_quorum_loss_leaves_all_regions_leaderless() -> None:
         world.calls.kill(world.find_container(name))
     advance(world, 35)
     assert all(r.leader == NO_LEADER for r in world.raft.regions.values())
-    assert list_op_counts(world)[-5:] == [0] * 5
+    assert list_op_counts(world)[-5:] == [0] * 5  # one count per second
 
     for name in ("tikv0", "tikv2"):
         world.calls.start(world.find_container(name))
@@ -98,7 +102,8 @@ def test_a_partitioned_minority_leader_is_replaced() -> None:
     assert world.raft.leaders[TIKV1_STORE_ID] == 0
     assert get_store_state(world, TIKV1_STORE_ID) == "Up"
     assert world.pd.stores.leader_counts[TIKV1_STORE_ID] == 0
-    assert len(world.pd.stores.find_regions("pending-peer") or []) == 4
+    # The new leader of each of its former regions reports it as a pending peer.
+    assert len(world.pd.stores.find_regions("pending-peer") or []) == LEADERS_PER_STORE
 
 
 def test_grpc_paused_store_is_up_and_leads_nothing() -> None:
@@ -123,20 +128,20 @@ def test_store_isolated_from_pd_keeps_its_leaders() -> None:
     for name in world.pd.members:
         store.netns.add(Rule("out", "drop", peer=world.find_container(name).address))
     partitioned_at = world.now
-    advance(world, 21)
+    advance(world, 21)  # PD reports Disconnected after 20s without a heartbeat.
     assert get_store_state(world, TIKV1_STORE_ID) == "Disconnected"
     assert world.pd.stores.leader_counts[TIKV1_STORE_ID] == LEADERS_PER_STORE
     assert min(list_op_counts(world, since=partitioned_at)) > 2000
 
     store.netns.clear()
-    advance(world, 11)
+    advance(world, 11)  # A store sends a heartbeat every 10s.
     assert get_store_state(world, TIKV1_STORE_ID) == "Up"
 
 
 def test_transfer_requires_live_follower() -> None:
     """No leader is transferred to a store that is down."""
     world = simulate_world(seconds=5)
-    world.pd.schedule.pause_scheduler("all", seconds=600)
+    world.pd.schedule.pause_scheduler("all", seconds=600)  # Otherwise, PD could move the leader back.
     region = next(r for r in world.raft.regions.values() if r.leader == TIKV1_STORE_ID)
     succeeded: list[bool] = []
 

@@ -16,13 +16,16 @@ from .worlds import advance, simulate_world
 
 FULL_SEVERITY = 1.0
 KEY = b"key"
-FIRST_REGION = 1000
+FIRST_REGION = 1000  # It contains KEY and ends at a "usertable:..." key.
 LEADER = 1  # tikv0's store ID
 FOLLOWER = 4  # tikv1's store ID
 
 
 def send(world: World, store: int, value: bytes | None = None, /, **fields: Any) -> list[RawResponse]:
-    """Write `value`, or read the key if there is none. The returned list is empty until the store responds."""
+    """Write `value`, or read the key if there is none. The returned list is empty until the store responds.
+
+    `fields` override those of an otherwise valid request.
+    """
     region = world.raft.regions[FIRST_REGION]
     responses = list[RawResponse]()
     request = RawRequest(region.id, region.version, store, KEY, KEY + b"\0", {KEY: value} if value else None)
@@ -42,11 +45,11 @@ def partition_from_peers(world: World, service: str) -> Callable[[], object]:
 @pytest.mark.parametrize(
     ("store", "fields", "error"),
     [
-        (FOLLOWER, {}, RegionError.NOT_LEADER),
-        (LEADER, {"store": FOLLOWER}, RegionError.STORE_NOT_MATCH),
-        (LEADER, {"region": 7}, RegionError.REGION_NOT_FOUND),
-        (LEADER, {"version": 1}, RegionError.EPOCH_NOT_MATCH),
-        (LEADER, {"changes": {b"zzz": b"1"}}, RegionError.KEY_NOT_IN_REGION),
+        pytest.param(FOLLOWER, {}, RegionError.NOT_LEADER, id="sent to a follower"),
+        pytest.param(LEADER, {"store": FOLLOWER}, RegionError.STORE_NOT_MATCH, id="meant for another store"),
+        pytest.param(LEADER, {"region": 7}, RegionError.REGION_NOT_FOUND, id="unknown region"),
+        pytest.param(LEADER, {"version": 1}, RegionError.EPOCH_NOT_MATCH, id="epoch before the initial splits"),
+        pytest.param(LEADER, {"changes": {b"zzz": b"1"}}, RegionError.KEY_NOT_IN_REGION, id="key past the end"),
     ],
 )
 def test_a_refused_write_is_not_applied(store: int, fields: dict[str, Any], error: RegionError) -> None:
@@ -57,12 +60,14 @@ def test_a_refused_write_is_not_applied(store: int, fields: dict[str, Any], erro
 
     assert response.error == error
     assert world.raw.committed == {}
+    # Only NotLeader tells the client where to retry.
     has_leader_hint = response.leader is not None and response.leader[0] == LEADER
     assert has_leader_hint == (error is RegionError.NOT_LEADER)
 
 
 @pytest.mark.parametrize("is_sent_before_partition", [True, False])
 def test_a_write_of_a_leader_that_is_replaced_may_or_may_not_be_applied(is_sent_before_partition: bool) -> None:
+    """A write sent before the partition has reached the followers, so the new leader commits it."""
     world = simulate_world(seconds=1)
     if is_sent_before_partition:
         responses = send(world, LEADER, b"1")
@@ -109,5 +114,5 @@ def test_split_keeps_keys_and_invalidates_routes() -> None:
     (left_region,) = world.pd.split_regions([b"l", b"l"])  # The duplicate split key is ignored.
 
     assert read(world, LEADER, version=old_version).error is RegionError.EPOCH_NOT_MATCH
-    assert read(world, LEADER, region=left_region).found == {KEY: b"1"}
+    assert read(world, LEADER, region=left_region).found == {KEY: b"1"}  # KEY sorts before "l".
     assert sum(world.pd.stores.leader_counts.values()) == len(world.raft.regions) == world.spec.regions + 1

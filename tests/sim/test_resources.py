@@ -1,4 +1,9 @@
-"""Test simulated CPU, memory and disk: their counters, and the effect of their limits."""
+"""Test simulated CPU, memory and disk: their counters, and the effect of their limits.
+
+`simulate_world` runs a healthy cluster for `seconds`, by default with 3 stores, 12 regions and 3000 ops/s of load.
+A store's memory grows from 140 MiB toward 500 MiB, and its limit is 1 GiB. Its disk has 100 GiB. Every 60s, it checks
+whether the 5 GiB reserve is still free, and is AlmostFull if not.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +37,7 @@ def test_cpu_counter_tracks_load() -> None:
     advance(world, 10)
     world.update_counters()
     cores_used = (cpu.get_value(world.now) - before) / 10
-    assert 0.05 < cores_used < 0.12
+    assert 0.05 < cores_used < 0.12  # An idle store uses 0.02 cores.
 
     finish_call(world, world.calls.restart(store))
     assert cpu.get_value(world.now) < 0.1
@@ -69,7 +74,7 @@ def test_memory_growth_past_limit_causes_later_oom_kill() -> None:
         world, world.calls.update(store, {"memory": 330 * MIB, "memory_swap": 330 * MIB, "restart_policy": "always"})
     )
     advance(world, 5)
-    assert store.status == "running"
+    assert store.status == "running"  # It passes 330 MiB only after about 70s of uptime.
     advance(world, 200)
     assert store.restart_count >= 1
 
@@ -86,14 +91,14 @@ def test_full_disk_stalls_workload_until_space_is_freed() -> None:
     world = simulate_world(seconds=30)
     node = world.stores[TIKV1_STORE_ID]
 
-    node.set_disk(filler=node.disk.available - GIB)
+    node.set_disk(filler=node.disk.available - GIB)  # leaves 1 GiB free
     advance(world, 61)
     assert node.disk.full
 
     fault_at = world.now
     advance(world, 5)
     assert measure_ops(world, start=fault_at + 2, end=world.now) < 100
-    assert world.raft.leaders[TIKV1_STORE_ID] == 4  # It keeps all its leaders.
+    assert world.raft.leaders[TIKV1_STORE_ID] == 4  # It still leads a third of the regions.
 
     node.set_disk(filler=0)
     advance(world, 75)
@@ -102,7 +107,7 @@ def test_full_disk_stalls_workload_until_space_is_freed() -> None:
 
 
 def test_slow_disk_reduces_throughput_while_stores_stay_up() -> None:
-    """Appends take longer (row 23), and heartbeats continue."""
+    """Raft log appends take longer, and heartbeats continue. `target=None` runs the workload at full speed."""
     world = simulate_world(seconds=30, target=None, noise=0.0)
     before = measure_ops(world, start=10, end=30)
 
@@ -113,7 +118,7 @@ def test_slow_disk_reduces_throughput_while_stores_stay_up() -> None:
     assert during < 0.3 * before
     appends = world.stores[TIKV1_STORE_ID].counters.append
     mean_append_s = appends.sum / appends.total
-    assert mean_append_s > 0.002
+    assert mean_append_s > 0.002  # far below the 50ms delay, because the mean includes the healthy 30s
     assert get_store_states(world) == {"Up"}
 
 
@@ -123,7 +128,7 @@ def test_full_disk_does_not_affect_read_only_workload() -> None:
     node = world.stores[TIKV1_STORE_ID]
     node.set_disk(filler=node.disk.available)
     advance(world, 70)
-    assert min(list_op_counts(world, since=95)) > 2000
+    assert min(list_op_counts(world, since=95)) > 2000  # The disk check has run by 90s.
 
 
 def test_fallocate_in_the_container_fills_its_disk() -> None:

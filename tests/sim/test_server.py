@@ -1,4 +1,7 @@
-"""Test simulator startup and shutdown."""
+"""Test simulator startup and shutdown.
+
+The `sim` fixture is a running simulator, and `simulator` starts one with custom options.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ def test_close_releases_ports_directory_and_thread() -> None:
     for url in (*addresses.pd.values(), *addresses.status.values(), addresses.anthropic):
         assert probe_port(*split_url(url)) == "refused"
     open_connection.settimeout(5)
-    assert open_connection.recv(1) == b""
+    assert open_connection.recv(1) == b""  # The server closed it.
     open_connection.close()
     assert not [thread for thread in threading.enumerate() if thread.name == "simulator" and thread.is_alive()]
 
@@ -46,11 +49,11 @@ def test_close_releases_ports_directory_and_thread() -> None:
 
 
 def test_several_servers_share_no_address(simulator: Callable[..., SimServer]) -> None:
-    """They share no port, path or address."""
     servers = [simulator(seed=seed) for seed in range(4)]
     urls = [url for server in servers for url in (*server.addresses.pd.values(), *server.addresses.status.values())]
     assert len(set(urls)) == len(urls) == 24  # 4 simulators with 3 PD members and 3 stores each
     assert len({server.addresses.docker_host for server in servers}) == 4
+    # `direct` has each container's own loopback IP. It is empty on macOS, which does not route all of 127/8.
     assert len({tuple(server.addresses.direct.values()) for server in servers}) == 4 or not servers[0].addresses.direct
 
 
@@ -62,7 +65,7 @@ def test_time_runs_at_the_configured_speed(monkeypatch: pytest.MonkeyPatch) -> N
     start = world.now
 
     real_time.monotonic = lambda: 50.03
-    assert clock.sync() - start == pytest.approx(3.0)
+    assert clock.sync() - start == pytest.approx(3.0)  # 0.03s at 100x speed
 
 
 def test_wall_clock_is_real_unless_an_epoch_is_set(simulator: Callable[..., SimServer]) -> None:
@@ -71,7 +74,7 @@ def test_wall_clock_is_real_unless_an_epoch_is_set(simulator: Callable[..., SimS
     wall_time = simulator(speed=1.0, warmup=0.0).call(lambda w: w.kernel.get_wall_time())
     assert before <= wall_time <= time.time()
 
-    dated = simulator(speed=1.0, epoch=1_000_000_000.0)
+    dated = simulator(speed=1.0, warmup=30.0, epoch=1_000_000_000.0)  # September 9, 2001
     assert 0 <= dated.call(lambda w: w.kernel.get_wall_time()) - 1_000_000_000 < 60
     answer = create_client().get(next(iter(dated.addresses.pd.values())) + "/pd/api/v1/ping")
     assert "Sep 2001" in answer.headers["date"]
@@ -84,16 +87,14 @@ def test_call_propagates_exception_to_caller(sim: SimServer) -> None:
     assert sim.call(lambda w: w.now) > 0
 
 
-@pytest.mark.parametrize("bad", [{"speed": 0.0}, {"warmup": -1.0}, {"stores": 0}, {"target": -5}])
-def test_impossible_options_are_refused_before_anything_starts(bad: dict[str, float]) -> None:
-    """The ValueError names the option."""
-    with pytest.raises(ValueError, match=next(iter(bad))):
-        SimServer(**bad)  # type: ignore[arg-type]
+@pytest.mark.parametrize(("option", "value"), [("speed", 0.0), ("warmup", -1.0), ("stores", 0), ("target", -5)])
+def test_impossible_options_are_refused_before_anything_starts(option: str, value: float) -> None:
+    with pytest.raises(ValueError, match=option):
+        SimServer(**{option: value})  # type: ignore[arg-type]
 
 
 @pytest.mark.thorough
 def test_a_big_cluster_is_served(simulator: Callable[..., SimServer]) -> None:
-    """The cluster has 40 stores and 400 regions."""
     server = simulator(stores=40, regions=400, speed=1.0)
     with create_client(base_url=next(iter(server.addresses.pd.values()))) as http:
         assert http.get("/pd/api/v1/stores").json()["count"] == 40
@@ -128,7 +129,7 @@ def test_command_serves_until_it_is_signalled(signal_number: int) -> None:
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
-        env={**os.environ, "PYTHONUNBUFFERED": ""},
+        env={**os.environ, "PYTHONUNBUFFERED": ""},  # The command must flush its output itself.
     )
     try:
         assert process.stdout
@@ -140,7 +141,7 @@ def test_command_serves_until_it_is_signalled(signal_number: int) -> None:
 
         assert values["PROJECT"] == "mylab"
         assert values["SEED"] == "5"
-        assert len(values["PD_URL"].split(",")) == 3
+        assert len(values["PD_URL"].split(",")) == 3  # one URL per PD member
         assert {"TIKV0_STATUS_URL", "TIKV3_STATUS_URL", "PD2_URL", "ANTHROPIC_BASE_URL"} <= set(values)
         assert probe_port(*split_url(values["TIKV3_STATUS_URL"])) == "ok"
         socket_dir = Path(values["DOCKER_HOST"].removeprefix("unix://")).parent

@@ -14,7 +14,7 @@ def report_scores(hold: SlowStoreHold, *, now: float, scores: list[int]) -> int 
 
 
 def test_store_stays_evicted_for_half_an_hour_after_its_score_has_fallen() -> None:
-    """Store 2 is last slow at 300s, so it is released at 2100s."""
+    """Eviction requires a score of 100. Store 2 is last above 1 at 300s, so it is released 1800s later."""
     hold = SlowStoreHold()
     assert report_scores(hold, now=0, scores=[1, 99]) is None
     assert report_scores(hold, now=3, scores=[1, 100]) == 2
@@ -25,4 +25,5 @@ def test_store_stays_evicted_for_half_an_hour_after_its_score_has_fallen() -> No
 
 
 def test_neither_of_two_slow_stores_is_evicted() -> None:
+    """PD evicts a store only if it is the only one with a score of 80 or more."""
     assert report_scores(SlowStoreHold(), now=0, scores=[80, 100]) is None

@@ -21,13 +21,13 @@ ER_LOCK_WAIT_TIMEOUT = "1205"
 ER_NOT_SUPPORTED = "1235"
 ER_PD_TIMEOUT = "9001"
 ER_WRITE_CONFLICT = "9007"
-INSERT = "INSERT INTO shop.orders VALUES (%s, %s)"
+INSERT = "INSERT INTO shop.orders VALUES (%s, %s)"  # (k, v); the simulator overwrites an existing key
 SELECT = "SELECT v FROM shop.orders WHERE k = %s"
 MAX_WAIT_S = 120
 
 
 def finish(world: World, work):
-    """Run a coroutine of the model. Raises TimeoutError if it hangs."""
+    """Run a coroutine, advancing simulated time by each delay that it yields. Raises TimeoutError if it hangs."""
     deadline = world.now + MAX_WAIT_S
     try:
         while world.now < deadline:
@@ -56,6 +56,7 @@ def world() -> World:
 
 
 def test_servers_share_data_and_connections(world: World) -> None:
+    """The load balancer assigns connections round-robin."""
     first = Client(world)
     second = Client(world)
     first.execute(INSERT, 1, "book")
@@ -64,8 +65,11 @@ def test_servers_share_data_and_connections(world: World) -> None:
     assert second.execute(SELECT, 1) == [(b"book",)]
 
 
-@pytest.mark.parametrize(("has_http_check", "error"), [(False, TimeoutError), (True, SqlError)])
+@pytest.mark.parametrize(
+    ("has_http_check", "error"), [(False, TimeoutError), (True, SqlError)], ids=["TCP: hangs", "HTTP: disconnected"]
+)
 def test_only_http_checks_release_a_client_of_a_frozen_server(has_http_check: bool, error: type) -> None:
+    """A frozen server still accepts TCP connections. It fails an HTTP check, and HAProxy then closes its sessions."""
     world = World(ClusterSpec(tidb=2, has_http_health_check=has_http_check))
     client = Client(world)
     world.calls.pause(client.container)
@@ -103,7 +107,7 @@ def test_locks_of_a_frozen_server_expire_and_its_commit_fails(world: World) -> N
     holder.execute(INSERT, 1, "first")
 
     world.calls.pause(holder.container)
-    waiter.execute(INSERT, 1, "second")
+    waiter.execute(INSERT, 1, "second")  # blocks from time 0 until the lock expires
     assert world.now == pytest.approx(20, abs=1)  # The lock TTL is 20s.
 
     world.calls.unpause(holder.container)
@@ -130,12 +134,13 @@ def test_status_port_counts_statements() -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("stale_reads", "verdict"), [(False, Verdict.VALID), (True, Verdict.VIOLATED)])
 async def test_consistency_check_runs_over_sql_in_real_time(tmp_path, stale_reads: bool, verdict: Verdict) -> None:
+    """Stale reads can miss acknowledged writes, so the check must report them as a violation."""
     session = await open_session(Options(sim=True, tidb=2, zones=3, home=tmp_path))
     check = session.consistency
     try:
         await session.start()
         await check.start(CheckRequest(stale_reads=stale_reads))
-        assert await session.wait_until(lambda: check.state.analysis.checked > 300, 60)
+        assert await session.wait_until(lambda: check.state.analysis.checked > 300, 60)  # 60s timeout
         async with asyncio.timeout(60):
             await check.stop()
         assert check.state.analysis.verdict == verdict

@@ -1,4 +1,8 @@
-"""Run the simulator command of each task page, and compare `cluster test` with the oracle and with a real cluster."""
+"""Run the simulator commands in the manual, and compare `cluster test` with an oracle and with a real cluster.
+
+The oracle times every SQL request independently of the console. A verdict contradicts it unless the verdict is PASS
+for a disruption shorter than the recovery time objective (RTO), or FAIL for a longer one.
+"""
 
 from __future__ import annotations
 
@@ -27,14 +31,16 @@ ELECTION_SPREAD_S = 5.0  # Half the range of TiKV's random election timeout. Eac
 
 
 def list_simulator_commands(page: str) -> list[list[str]]:
+    """Return the arguments of each `chaos-console` command on a manual page that uses the simulator."""
     lines = re.findall(r"^ *chaos-console (.*(?:--sim|sim:).*)$", (DOCS / page).read_text(), re.MULTILINE)
     return [shlex.split(line) for line in lines]
 
 
 def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
     """Compare the verdict, recovery time and client impact with the runs in real_failovers.csv."""
+    # The file has no host failures, so those are compared with zone failures.
     runs = [row for row in REAL_FAILOVERS if row["scenario"] == scenario["name"].replace("host-", "zone-")]
-    if scenario["name"] in HUNG_TIDB_SCENARIOS:
+    if scenario["name"] in HUNG_TIDB_SCENARIOS:  # Only these depend on the health check.
         runs = [row for row in runs if row["health_check"] == health_check]
     impact = scenario["impact"]
     recoveries_s = [float(row["recovery_s"]) for row in runs]
@@ -42,6 +48,7 @@ def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
 
     assert {scenario["result"]} == {row["result"] for row in runs}, scenario
     assert min(recoveries_s) - ELECTION_SPREAD_S <= recovery_s <= max(recoveries_s) + ELECTION_SPREAD_S, scenario
+    # Outages and errors are comparable only with the same client and health check.
     for row in runs:
         if (row["client"], row["health_check"]) == ("built-in", health_check):
             assert bool(impact["outage_s"]) == bool(float(row["outage_s"])), scenario
@@ -52,14 +59,15 @@ def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("health_check", ["tcp", "http"])
 def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) -> None:
+    """A TCP health check, the default, leaves clients connected to a hung TiDB server. An HTTP check does not."""
     default_command, fixed_command = list_simulator_commands("cluster-test.md")
-    fix = shlex.join(fixed_command[len(default_command) :])
+    fix = shlex.join(fixed_command[len(default_command) :])  # --set proxy.health-check=http
     is_fixed = health_check == "http"
 
     observed = run_with_oracle(*(fixed_command if is_fixed else default_command))
 
     scenarios = observed.result["scenarios"]
-    assert len(scenarios) == 15
+    assert len(scenarios) == 15  # the full default plan for `--sim --tidb 2`
     assert observed.result["mode"] == "SIMULATED"
     assert observed.list_contradictions() == []
     assert not observed.result["warnings"]
@@ -114,23 +122,29 @@ def test_same_seed_gives_the_same_result_in_another_process() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("app", "results"),
-    [("sql-healthy", ["PASS", "PASS"]), ("sql-no-timeout", ["PASS", "FAIL"]), ("sql-no-reconnect", ["FAIL", "FAIL"])],
+    ("app", "results", "exit_code"),
+    [
+        pytest.param("sql-healthy", ["PASS", "PASS"], 0, id="times out and reconnects"),
+        pytest.param("sql-no-timeout", ["PASS", "FAIL"], 1, id="hangs on a paused server"),
+        pytest.param("sql-no-reconnect", ["FAIL", "FAIL"], 1, id="keeps broken connections"),
+    ],
 )
-def test_app_test_tells_the_sql_apps_apart(app: str, results: list[str], capsys) -> None:
+def test_app_test_tells_the_sql_apps_apart(app: str, results: list[str], exit_code: int, capsys) -> None:
+    """The documented command is `app test --url sim:sql-no-timeout --only tidb-kill,tidb-pause`."""
     (command,) = list_simulator_commands("app-test.md")
 
     code = run([word.replace("sql-no-timeout", app) for word in command])
 
     output = capsys.readouterr().out
     assert re.findall(r"^tidb-\w+ .* (\w+)$", output, re.MULTILINE) == results
-    assert code == (1 if "FAIL" in results else 0)
+    assert code == exit_code
     assert "on the simulator" in output
 
 
 @pytest.mark.thorough
 @pytest.mark.timeout(600)
 def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
+    """`experiment tune domain-n-1 --sim` compares a store failure under default and faster election settings."""
     (command,) = list_simulator_commands("tuning.md")
 
     code = run([*command, "--json", "--html", str(tmp_path / "tune.html")])
@@ -144,9 +158,10 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
 
     assert result["candidate"]["settings"] == [
         "raftstore.raft-base-tick-interval=200ms",
-        "raftstore.raft-store-max-leader-lease=1800ms",
+        "raftstore.raft-store-max-leader-lease=1800ms",  # 9 ticks, to expire before the 10-tick election timeout
     ]
     assert [trial["consistency"] for trial in result["candidate"]["runs"]] == ["valid"] * 3
+    # With the default settings, brief pauses cause no leader loss.
     assert all(pause["lost"] == 0 for trial in result["baseline"]["runs"] for pause in trial["cost"]["pauses"])
 
     page = (tmp_path / "tune.html").read_text()
@@ -159,7 +174,7 @@ def test_demo_runs_over_sql(capsys) -> None:
     assert run([*list_simulator_commands("demo.md")[0], "--auto", "--plain"]) == ExitCode.OK
     output = capsys.readouterr().out
     assert "over SQL via haproxy" in output
-    assert "rules: kill on tikv" in output
+    assert "rules: kill on tikv" in output  # the rule-based diagnosis of the demo's store kill
     assert "not injected" not in output
 
 
@@ -170,6 +185,7 @@ def test_demo_runs_over_sql(capsys) -> None:
         ("cluster test --yes --set proxy.health-check=http", "--set requires --sim"),
         ("cluster test --yes --sim --set proxy.health-check=http", "use --tidb 2 or more"),
         ("cluster test --yes --sim --set raftstore.apply-pool-size=3", "does not model"),
+        # The default lease would outlast the shorter election timeout, so the error suggests a lease of 9 ticks.
         ("cluster test --yes --sim --set raftstore.raft-base-tick-interval=200ms", "leader-lease=1800ms"),
         ("cluster test --yes --sim --set raftstore.raft-base-tick-interval=0s", "must be a duration"),
         ("cluster test --yes --sim --set pd:lease=true", "must be a whole number"),

@@ -1,4 +1,7 @@
-"""Test a simulated store's status port: status, metrics at their intervals, configuration, and its view of a region."""
+"""Test a simulated store's status port: metrics, configuration and region state.
+
+`sim` is a running simulator with three stores under load. `sim.call` runs a function on its cluster model.
+"""
 
 from __future__ import annotations
 

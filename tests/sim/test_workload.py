@@ -1,4 +1,9 @@
-"""Test the simulated load generator: its output, how its throughput collapses, and how it recovers."""
+"""Test the simulated load generator: its output, how its throughput collapses, and how it recovers.
+
+`simulate_world` runs a healthy cluster for `seconds`. By default, it has 3 stores, 12 regions, and a go-ycsb with
+8 threads, 20,000 records and a target of 3000 ops/s (`target=None` is unthrottled). With `regions=1`, tikv0 is the
+leader. `list_op_counts` returns the operations in each simulated second, and `measure_ops` their mean.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +57,7 @@ def test_output_matches_go_ycsb_format() -> None:
     assert len(results) == 60  # 3 lines per second
     assert all(SUMMARY_LINE.match(line) for line in results), results
     assert [line.split()[0] for line in results[:3]] == ["READ", "TOTAL", "UPDATE"]
-    assert results[0].startswith("READ   - Takes(s): 1.0, Count: 1")
+    assert results[0].startswith("READ   - Takes(s): 1.0, Count: 1")  # about 1500: half of the operations are reads
 
 
 def test_columns_are_cumulative() -> None:
@@ -68,7 +73,7 @@ def test_columns_are_cumulative() -> None:
 
     rates = [float(_read_column(line, "OPS")) for line in totals[-9:]]
     assert rates == sorted(rates, reverse=True)
-    assert rates[-1] > 2000
+    assert rates[-1] > 2000  # the mean of 60s at 3000 ops/s and 12s at 0
 
 
 def test_keys_cluster_in_one_region() -> None:
@@ -96,7 +101,7 @@ def test_single_region_needs_no_split_key() -> None:
     ("us", "rounded_us"), [(1726, 1726), (2205, 2205), (3718, 3719), (86600, 86655), (30031000, 30031871)]
 )
 def test_percentiles_round_up_to_hdr_buckets(us: int, rounded_us: int) -> None:
-    """The recordings' values can occur: 86655, 3719, 30031871."""
+    """A bucket keeps the top 11 bits and reports its largest value. 3719, 86655 and 30031871 occur in recordings."""
     assert round_up_to_hdr(us) == rounded_us
 
 
@@ -158,7 +163,7 @@ def test_one_dead_store_stalls_all_threads() -> None:
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     fault_at = world.now
     advance(world, 30)
-    assert measure_ops(world, start=fault_at + 2, end=fault_at + 8) == 0
+    assert measure_ops(world, start=fault_at + 2, end=fault_at + 8) == 0  # before the elections
 
 
 def test_client_catches_up_after_stall() -> None:
@@ -185,8 +190,7 @@ def test_killing_follower_only_store_has_no_impact() -> None:
 
 
 def test_reads_fail_after_forty_seconds_and_updates_count_as_done() -> None:
-    """The first READ_ERROR comes after 40.3..41 s; updates that waited as long count as done (docs/facts/tikv.md 0.4,
-    4.4)."""
+    """Without a quorum, requests exhaust the client's 40s backoff (docs/facts/tikv.md 0.4, 4.4)."""
     world = simulate_world(seconds=30)
     fault_at = world.now
 
@@ -198,7 +202,7 @@ def test_reads_fail_after_forty_seconds_and_updates_count_as_done() -> None:
     assert errors
     first_error_s = errors[0].at_ns / 1e9 - world.spec.epoch - fault_at
     assert 40.3 <= first_error_s <= 42.3
-    assert "Takes(s): 0." in errors[0].text
+    assert "Takes(s): 0." in errors[0].text  # Each row's timer starts at its first operation.
 
     log = read_log(world, "ycsb", fault_at)
     assert any("maxSleep 40000ms is exceeded" in line and "region ID" in line for line in log)
@@ -213,7 +217,7 @@ def test_restarted_client_stops_logging_old_errors() -> None:
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 5)
 
-    finish_call(world, world.calls.restart(world.find_container("ycsb"), 1))
+    finish_call(world, world.calls.restart(world.find_container("ycsb"), grace=1))
     advance(world, 5)
     finish_call(world, world.calls.start(world.find_container("tikv1")))
     advance(world, 20)
@@ -255,7 +259,7 @@ def test_client_logs_killed_store_first_and_paused_store_after_14s() -> None:
 
 
 def test_paused_client_logs_nothing_and_then_resumes() -> None:
-    """A missing line differs from one without new operations (docs/facts/tikv.md 5.4 row 50)."""
+    """A stalled client keeps logging unchanged counts, but a paused one is silent (docs/facts/tikv.md 5.4 row 50)."""
     world = simulate_world(seconds=30, target=1000)
     client = world.find_container("ycsb")
 
@@ -309,7 +313,7 @@ def test_cpu_quota_reduces_throughput_as_recorded() -> None:
     assert 0.63 * 0.75 <= 1 - during / before <= 0.8  # The recorded drop is 63%.
     assert during == pytest.approx(2850, rel=0.25)
     meters = world.usages[store.id].meters
-    assert meters["throttled"].rate == pytest.approx(10, abs=0.1)
+    assert meters["throttled"].rate == pytest.approx(10, abs=0.1)  # all ten 100ms CFS periods of each second
 
     # Remove the quota.
     finish_call(world, world.calls.update(store, {"cpu_quota": -1}))
@@ -328,7 +332,7 @@ def test_cpu_quota_reduces_throughput_as_recorded() -> None:
     ],
 )
 def test_network_faults_reduce_throughput_as_measured(rule: Rule, min_ratio: float, max_ratio: float) -> None:
-    """Packet loss, a bandwidth cap or latency is applied to the store with all leaders. It stays Up."""
+    """The fault affects the store with all leaders. The ratio is throughput during the fault to that before it."""
     world = simulate_world(seconds=30, target=None, noise=0.0, regions=1)
     before = measure_ops(world, start=10, end=30)
 
@@ -341,7 +345,7 @@ def test_network_faults_reduce_throughput_as_measured(rule: Rule, min_ratio: flo
 
 
 def test_hot_region_concentrates_load_on_one_store() -> None:
-    """Weights give the distribution of requests."""
+    """A region's weight is its share of the requests: 90% for the hot one, and 10% for the other 11 together."""
     world = simulate_world(seconds=30, target=None, noise=0.0)
     hot = next(r for r in world.raft.regions.values() if r.leader == TIKV1_STORE_ID)
     for region in world.raft.regions.values():
@@ -361,7 +365,8 @@ def test_second_client_competes_for_capacity_until_stopped() -> None:
     image = world.engine.find_image("pingcap/go-ycsb")
 
     def start_second_client(*arguments: str) -> object:
-        container = world.create_container("guest", image, {}, type(world.find_container("tikv0").limits)())
+        default_limits = type(world.find_container("tikv0").limits)()
+        container = world.create_container("guest", image, {}, default_limits)
         container.command = ("run", "tikv", *arguments)
         finish_call(world, world.calls.start(container))
         return container

@@ -1,6 +1,7 @@
 """Compare screens, dialogs and themes at several terminal sizes with reviewed snapshots.
 
-After a wanted change run `make test ARGS='tests/snapshots --snapshot-update'`, and look at what changed.
+The expected images are the SVG files in `__snapshots__`. After an intended change, run
+`make test ARGS='tests/snapshots --snapshot-update'` and review the differences.
 """
 
 from __future__ import annotations
@@ -20,6 +21,10 @@ from tests.ui.happenings import COMPLETE_REVERT, PARTIAL_REVERT
 
 Compare = Callable[..., bool]
 
+# (state, columns, rows). A state names a fixed view of a cluster, most of them stages of a store kill. Others are:
+#   blind: Docker and PD do not respond     silent: the workload logs nothing     zero: it logs 0 ops/s
+#   stuck: a revert failed                  hostile: escape sequences in names    crowded: 30 stores
+#   explained: rule-based diagnosis         diagnosed: model diagnosis            checking: consistency check
 STATES = [
     *((s, 120, 40) for s in ("starting", "healthy", "injected", "diagnosing", "diagnosed", "disarmed", "stuck", "blind",
                              "silent", "demo", "replay", "hostile", "read_only", "explained", "ended")),
@@ -28,6 +33,7 @@ STATES = [
     *((s, 200, 60) for s in ("contradicting", "crowded")),
 ]  # fmt: skip
 QUORUM_REFUSAL = Refusal("quorum", "tikv2 is already down: losing tikv0 too would break quorum in every region")
+# (snapshot name, columns, rows, initial state, keys to press)
 KEY_CASES = [
     ("faults", 80, 24, "detected", ("3", "enter")),
     ("timer", 80, 24, "explained", ("4", "enter")),
@@ -122,7 +128,7 @@ def test_a_refused_injection(snap_compare: Compare) -> None:
 
     async def press(pilot: Pilot[int]) -> None:
         await ready(pilot)
-        await pilot.press("f", "enter")
+        await pilot.press("f", "enter")  # Open the fault picker and preview the first fault.
         await pilot.pause()
 
     assert snap_compare(app, terminal_size=(120, 40), run_before=press)
@@ -130,6 +136,7 @@ def test_a_refused_injection(snap_compare: Compare) -> None:
 
 @pytest.mark.parametrize("done", [False, True])
 def test_the_kill_switch_at_work(done: bool, snap_compare: Compare) -> None:
+    """Ctrl+R reverts two faults. The fake session stays in progress until `hold` is set, then returns `results`."""
     session = FakeSession(fakes.build_reverting(), results=(COMPLETE_REVERT, PARTIAL_REVERT), hold=asyncio.Event())
     app, ready = create_app(session)
 
@@ -152,7 +159,7 @@ def test_no_session(snap_compare: Compare) -> None:
         raise OSError("no Docker engine found at unix:///var/run/docker.sock")
 
     async def wait_until_ready(pilot: Pilot[int]) -> None:
-        for _ in range(5):
+        for _ in range(5):  # This app never connects, so wait for it to draw the error instead.
             await pilot.pause()
 
     assert snap_compare(ConsoleApp(connect, theme="chaos"), terminal_size=(120, 40), run_before=wait_until_ready)

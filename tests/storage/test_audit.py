@@ -1,4 +1,8 @@
-"""Test that tampering with the audit log is detected unless the attacker has the key."""
+"""Test that tampering with the audit log is detected unless the attacker has the key.
+
+Each row has a keyed hash that covers the previous row's hash. To expose truncation, HEAD_FILE has a signed *anchor*:
+the number and hash of the latest row. ANCHORS_FILE keeps periodic copies of it, in these tests for rows 1 and 10.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +82,7 @@ def delete_database(home: Path) -> None:
 
 
 def restore_old_head(home: Path) -> None:
-    """Reset the log and its head to an earlier state; the records still know the later one."""
+    """Roll the log and its head back to row 1. The anchors file still has the anchor of row 10."""
     old = (home / ANCHORS_FILE).read_text().splitlines(keepends=True)[0]
     build_sql_tampering("DELETE FROM audit WHERE seq > 1")(home)
     (home / HEAD_FILE).write_text(old)
@@ -121,16 +125,15 @@ TAMPERINGS: dict[str, tuple[Callable[[Path], object], str]] = {
     "deleted": (delete_database, "expected 12 rows, found 0: the database was deleted or replaced"),
     "head edited": (lambda home: (home / HEAD_FILE).write_text('{"count": 1} 00'), "audit.head was changed"),
     "head gone": (lambda home: (home / HEAD_FILE).unlink(), "audit.head is missing"),
-    "head taken back": (restore_old_head, "expected 10 rows, found 1"),
+    "head rolled back": (restore_old_head, "expected 10 rows, found 1"),
     "key gone": (lambda home: (home / KEY_FILE).unlink(), "audit.key is missing"),
     "key emptied": (lambda home: (home / KEY_FILE).write_text(""), "audit.key contains no key"),
-    "records edited": (lambda home: (home / ANCHORS_FILE).write_text("{} 00\n"), "line 1 of records/audit-anchors.txt"),
+    "anchors edited": (lambda home: (home / ANCHORS_FILE).write_text("{} 00\n"), "line 1 of records/audit-anchors.txt"),
 }
 
 
 @pytest.fixture(autouse=True)
 def _frequent_anchors(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Write anchors to the records after a few rows instead of hundreds."""
     monkeypatch.setattr(audit_anchor, "ANCHOR_EVERY_ROWS", 10)
 
 
@@ -168,6 +171,7 @@ async def test_any_tampering_is_found_despite_later_rows(tmp_path: Path, tamperi
 
 
 async def test_crash_between_row_and_head_is_not_tampering(tmp_path: Path) -> None:
+    """A row is written before the head, so a crash can leave the head one row behind."""
     await write_rows(tmp_path, 3)
     before = (tmp_path / HEAD_FILE).read_text()
     await write_rows(tmp_path, 1)
@@ -179,8 +183,9 @@ async def test_crash_between_row_and_head_is_not_tampering(tmp_path: Path) -> No
 
 
 async def test_log_written_before_key_existed_still_verifies(tmp_path: Path) -> None:
+    """Such rows are counted as `unsealed`."""
     async with open_database(tmp_path):
-        pass
+        pass  # creates the tables, but no key yet
     with open_with_sqlite(tmp_path) as connection:
         connection.execute("INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?)", build_plain_row(1, "{}", GENESIS_HASH))
     assert await find_tampering(tmp_path) is None
@@ -232,7 +237,7 @@ async def test_rows_of_one_intent_share_a_correlation_id(tmp_path: Path) -> None
     async with open_database(tmp_path) as db:
         with use_correlation_id() as correlation_id:
             await audit.append(db, "ann", "inject", {})
-            with use_correlation_id():
+            with use_correlation_id():  # A nested block inherits the ID.
                 await audit.append(db, "ann", "revert", {})
         await audit.append(db, "ann", "load", {})
         stored_ids = [json.loads(row.data).get("correlation") for row in await audit.read_rows(db)]

@@ -1,4 +1,7 @@
-"""Test backups and exports: a complete, private copy while others write, and data without secrets."""
+"""Test backups and exports: a complete, private copy while others write, and data without secrets.
+
+The commands run on an empty temporary data directory, which an autouse fixture sets up.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ async def test_backup_is_complete_private_and_never_overwrites(tmp_path: Path) -
 
     target = tmp_path / "new" / "copy.db"
     target.parent.mkdir()
-    assert await back_up(db, target) > 0
+    assert await back_up(db, target) > 0  # the size of the copy
     assert stat.S_IMODE(os.stat(target).st_mode) == 0o600
     assert [path.name for path in target.parent.iterdir()] == ["copy.db"]
 
@@ -41,7 +44,7 @@ async def test_backup_is_complete_private_and_never_overwrites(tmp_path: Path) -
     await audit.append(db, "ann", "later", {})
     with sqlite3.connect(target) as copy:
         assert copy.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
-        assert copy.execute("SELECT id, state FROM injections").fetchall() == [("a1", "intent")]
+        assert copy.execute("SELECT id, state FROM injections").fetchall() == [("a1", "intent")]  # its initial state
         assert copy.execute("SELECT COUNT(*) FROM audit").fetchall() == [(0,)]
 
     with pytest.raises(StorageError, match="refusing to overwrite"):

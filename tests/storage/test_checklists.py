@@ -1,4 +1,4 @@
-"""Stored test results."""
+"""Test storing checklists, which are the results of a test run. `FAILED` is a sample; its content does not matter."""
 
 import pytest
 

@@ -1,4 +1,8 @@
-"""Test a damaged journal: all readable rows are kept, and the damage is reported until somebody acknowledges it."""
+"""Test a damaged journal: all readable rows are kept, and the damage is reported until somebody acknowledges it.
+
+The journal is the SQLite table of injected faults. An injection is *live* until it is reverted. `db.unwritable` is the
+reason why only an in-memory copy is open, or "". `db.attach()` retries the file.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ Corruption = Callable[[bytearray], None]
 
 
 async def create_journal(folder: Path) -> bytearray:
-    """Create a journal with many injections, half of them reverted, a large one, and rows in other tables."""
+    """Return the bytes of a new database with many injections (odd ones reverted) and rows in other tables."""
     db = await Database.open_in(folder)
     journal = Journal(db, "lab/1")
     await remember_lab(db, "lab/1", "unix:///x.sock", "lab")
@@ -82,7 +86,7 @@ async def test_page_reader_gives_the_same_rows_as_sqlite(tmp_path: Path) -> None
     await db.close()
 
     rebuilt = tmp_path / "anew.db"
-    (await Database.open(rebuilt)).path.stat()
+    (await Database.open(rebuilt)).path.stat()  # creates the empty tables
     with sqlite3.connect(rebuilt) as connection:
         insert_rows(connection, salvage_rows(image))
 
@@ -92,12 +96,14 @@ async def test_page_reader_gives_the_same_rows_as_sqlite(tmp_path: Path) -> None
 
 
 def test_tables_have_distinct_column_signatures() -> None:
-    """A row is recognized by the number and types of its values; a column that may be missing allows both numbers."""
+    """Salvage assigns a row to a table by the number and types of its values, so no two tables may look alike."""
     table_by_signature: dict[tuple[str, ...], str] = {}
     for name, columns in read_schema().items():
         for length in range(1, len(columns) + 1):
+            # A row that predates a migration is shorter, but it can lack only columns that have a default.
             if any(column.default is None for column in columns[length:]):
                 continue
+            # SQLite stores a whole REAL as an integer, so the two types are indistinguishable.
             signature = tuple(
                 "REAL" if c.type == "INTEGER" and not c.is_row_number else c.type for c in columns[:length]
             )
@@ -113,25 +119,25 @@ async def test_readable_rows_survive_the_damage(tmp_path: Path, corrupt: Corrupt
 
     # Without repair, the readable rows are available and the file is untouched.
     unrepaired = await Database.open_in(tmp_path, repair=False)
-    salvaged_ids = {id_.id for id_ in await Journal(unrepaired, "lab/1").list_live()}
+    salvaged_ids = {injection.id for injection in await Journal(unrepaired, "lab/1").list_live()}
     (damage,) = await list_unacknowledged_damages(unrepaired)
     assert "it is damaged" in unrepaired.unwritable
     await unrepaired.close()
     assert (tmp_path / DATABASE_FILE).read_bytes() == bytes(image), "reading does not modify the file"
-    assert len(salvaged_ids) >= INJECTION_COUNT // 4
+    assert len(salvaged_ids) >= LIVE_COUNT // 2, "local damage leaves at least half of the rows"
 
     # A repair recovers the same rows and keeps a copy of the damaged file.
     db = await Database.open_in(tmp_path)
-    assert {id_.id for id_ in await Journal(db, "lab/1").list_live()} == salvaged_ids
+    assert {injection.id for injection in await Journal(db, "lab/1").list_live()} == salvaged_ids
     (damage,) = await list_unacknowledged_damages(db)
     assert (tmp_path / damage.file).read_bytes() == bytes(image)
 
     live_ids = {f"i{n:02}" for n in range(0, INJECTION_COUNT, 2)} | {"large"}
     reported_lost_ids = {id_ for id_ in live_ids - salvaged_ids if id_ in str(damage)}
     assert salvaged_ids <= live_ids
-    assert reported_lost_ids or len(salvaged_ids) == len(live_ids) or corrupt is cut_end, (
-        "a lost row is reported if its ID is readable"
-    )
+    is_complete = salvaged_ids == live_ids
+    may_have_lost_ids = corrupt is cut_end  # Truncation can remove every trace of a row.
+    assert is_complete or reported_lost_ids or may_have_lost_ids, "a lost row is reported if its ID is readable"
     await db.close()
 
 
@@ -140,7 +146,7 @@ async def test_unreadable_database_is_reported(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     (damage,) = await list_unacknowledged_damages(db)
     assert "file is not a database; 0 injections could be read" in damage.message
-    await Journal(db, "lab/1").begin(build_injection())
+    await Journal(db, "lab/1").begin(build_injection())  # The rebuilt database is writable.
     await db.close()
 
 
@@ -160,7 +166,7 @@ async def test_damage_is_reported_until_acknowledged(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("step", range(3))
 async def test_interrupted_rebuild_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int) -> None:
-    """A process dies while it replaces the file: the next one continues, and nothing is lost."""
+    """A process dies at one of the first three file renames of a rebuild. The next process completes it."""
     image = await create_journal(tmp_path)
     image[:HEADER_SIZE] = bytes(HEADER_SIZE)
     (tmp_path / DATABASE_FILE).write_bytes(image)
@@ -192,7 +198,7 @@ async def test_interrupted_rebuild_loses_nothing(tmp_path: Path, monkeypatch: py
 async def test_file_is_not_replaced_while_another_console_has_it_open(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The file is not replaced while another process has it open: until then a copy is read."""
+    """Until the other console closes the file, the salvaged rows are read from a copy."""
     from console.storage import database as opening
 
     monkeypatch.setattr(opening, "BUSY_TIMEOUT_S", 0.2)
@@ -214,6 +220,7 @@ async def test_file_is_not_replaced_while_another_console_has_it_open(
 
 
 def build_injection_row(state: str) -> tuple[Value, ...]:
+    """Build a raw row of the injection "a". Only its state matters: "verified" is live."""
     return ("a", "lab", "kill", "[]", "{}", state, 1.0, 2.0, "o", "b", 3.0, "{}", "", "[]", 0.0)
 
 

@@ -1,4 +1,4 @@
-"""Test the lab registry, which lets commands find labs without a running console."""
+"""Test the registry of labs (clusters under test), which lets commands find them without a running console."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from console.storage.labs import (
     set_disarmed,
 )
 
-FIRST_LAB = KnownLab("e1/one", "unix:///one.sock", "one")
-SECOND_LAB = KnownLab("e2/two", "ssh://two", "two")
+FIRST_LAB = KnownLab(id="e1/one", engine_url="unix:///one.sock", project="one")
+SECOND_LAB = KnownLab(id="e2/two", engine_url="ssh://two", project="two")
 
 
 @pytest.fixture
@@ -47,6 +47,7 @@ async def test_lab_keeps_its_latest_engine_url(db: Database) -> None:
 
 
 async def test_labs_with_live_injections_are_listed(db: Database) -> None:
+    """A partially reverted fault may still affect the cluster, so it counts as live."""
     await begin_injection(db, FIRST_LAB, InjectionState.REVERTED)
     await begin_injection(db, SECOND_LAB, InjectionState.PARTIAL)
     assert await list_labs_with_live(db) == [SECOND_LAB]
@@ -61,20 +62,25 @@ async def test_disarmed_labs_are_listed(db: Database) -> None:
 
 
 async def test_engine_url_is_found_by_lab_or_project(db: Database) -> None:
-    assert await find_engine_url(db, SECOND_LAB.id, "") == "ssh://two"
-    assert await find_engine_url(db, "another/one", "one") == "unix:///one.sock", "an unknown ID is matched by project"
-    assert await find_engine_url(db, "another/three", "three") is None
+    assert await find_engine_url(db, lab=SECOND_LAB.id, project="") == "ssh://two"
+    assert await find_engine_url(db, lab="another/one", project="one") == "unix:///one.sock"
+    assert await find_engine_url(db, lab="another/three", project="three") is None
 
 
 @pytest.mark.parametrize(
-    ("column", "text", "revertible"),
-    [("state", "sublimated", True), ("targets", "{", True), ("params", "[1]", True), ("undo", '{"cont', False)],
+    ("column", "text", "revertible", "is_stuck"),
+    [
+        pytest.param("state", "sublimated", True, True, id="unknown state"),
+        pytest.param("targets", "{", True, False, id="truncated targets"),
+        pytest.param("params", "[1]", True, False, id="params are not an object"),
+        pytest.param("undo", '{"cont', False, True, id="truncated undo"),
+    ],
 )
 async def test_damaged_row_needs_an_operator_and_hides_no_other(
-    db: Database, column: str, text: str, revertible: bool
+    db: Database, column: str, text: str, revertible: bool, is_stuck: bool
 ) -> None:
-    """The injection can be reverted as long as its `undo` is readable."""
-    await begin_injection(db, FIRST_LAB)
+    """A revert needs only `undo`. An injection is stuck (needs an operator) if that or its state is unreadable."""
+    await begin_injection(db, FIRST_LAB)  # gets the ID x-one
     target = Target("tikv2", container_id="d", container_name="n", started_at="s")
     await Journal(db, FIRST_LAB.id).begin(
         Injection("y", FIRST_LAB.id, "kill", (target,), undo={"container": "d"}, began_wall=1.0)
@@ -88,7 +94,7 @@ async def test_damaged_row_needs_an_operator_and_hides_no_other(
     assert intact.id == "y"
     assert intact.note == ""
     assert damaged.note.startswith(f"its row in the journal is damaged ({column}: ")
-    assert damaged.state.stuck or column in ("targets", "params")
+    assert damaged.state.stuck is is_stuck
 
 
 async def test_failed_audit_write_is_reported(db: Database) -> None:
@@ -98,7 +104,7 @@ async def test_failed_audit_write_is_reported(db: Database) -> None:
     trail.failed = errors.append
 
     assert await trail.append("inject", {"kind": "kill"})
-    await db.close()
+    await db.close()  # makes the next write fail
     assert not await trail.append("revert", {"kind": "kill"})
     assert len(errors) == 1
     assert str(db.path) in errors[0]
@@ -119,4 +125,4 @@ async def test_audit_rows_form_one_chain_without_secrets(db: Database) -> None:
     assert (await verify(db)).fault is None
     assert [row.actor for row in rows] == ["tester"] * 3
     assert not [row for row in rows if "verysecretindeed" in row.data]
-    assert [row.seq for row in await read_rows(db, limit=2)] == [2, 3]
+    assert [row.seq for row in await read_rows(db, limit=2)] == [2, 3]  # A limit keeps the newest rows.

@@ -1,4 +1,7 @@
-"""Test detecting a data directory on a network file system, and using its database safely."""
+"""Test detecting a data directory on a network file system, and using its database safely.
+
+SQLite's WAL mode needs shared memory, which does not work over a network, so the journal mode must be "delete".
+"""
 
 from __future__ import annotations
 
@@ -28,21 +31,21 @@ a line of another kind
 @pytest.mark.parametrize(
     ("folder", "kind"),
     [
-        ("/var/lib", ""),
-        ("/home/ann/state", "nfs4"),
-        ("/home", "nfs4"),
-        ("/homes", ""),
-        ("/home/ann/fast/state", ""),
-        ("/mnt/my share/x", "cifs"),
-        ("/mnt/ssh", "fuse.sshfs"),
-        ("/mnt/over/x", ""),
+        pytest.param("/var/lib", "", id="local"),
+        pytest.param("/home/ann/state", "nfs4", id="below an NFS mount"),
+        pytest.param("/home", "nfs4", id="the mount point"),
+        pytest.param("/homes", "", id="only a similar name"),
+        pytest.param("/home/ann/fast/state", "", id="local mount inside NFS"),
+        pytest.param("/mnt/my share/x", "cifs", id="escaped space"),
+        pytest.param("/mnt/ssh", "fuse.sshfs", id="FUSE"),
+        pytest.param("/mnt/over/x", "", id="tmpfs mounted over NFS"),
     ],
 )
 def test_nearest_mount_determines_file_system_type(folder: str, kind: str, tmp_path: Path) -> None:
     mounts = tmp_path / "mountinfo"
     mounts.write_text(MOUNTS)
     assert find_network_type(Path(folder), mounts) == kind
-    assert find_network_type(Path(folder), tmp_path / "nothing") == "", "another system than Linux"
+    assert find_network_type(Path(folder), tmp_path / "nothing") == "", "only Linux has a mountinfo file"
 
 
 @pytest.fixture
@@ -60,7 +63,7 @@ async def test_network_drive_uses_no_wal(tmp_path: Path, on_nfs: None) -> None:
 
     async def add_rows(db: Database, name: str) -> None:
         for n in range(20):
-            await db.execute("INSERT INTO damages VALUES (?, ?, 'x', '')", (n, name))
+            await db.execute("INSERT INTO damages VALUES (?, ?, 'x', '')", (n, name))  # Any table would do.
             await db.fetch_rows("SELECT * FROM damages")
 
     await asyncio.gather(add_rows(first, "a"), add_rows(second, "b"))
@@ -74,12 +77,14 @@ async def test_wal_database_is_converted_once_it_is_unused(tmp_path: Path, monke
     older = await Database.open_in(tmp_path)
     assert await read_mode(older) == "wal"
 
+    # The mode cannot change while `older` is open, so the second connection gets an in-memory copy.
     monkeypatch.setattr(connection, "find_network_type", lambda _: "nfs4")
     monkeypatch.setattr(connection, "BUSY_TIMEOUT_S", 0.05)
     db = await Database.open_in(tmp_path)
-    assert "on a network drive (nfs4)" in db.unwritable, "a copy, which is enough to revert"
+    assert "on a network drive (nfs4)" in db.unwritable
+
     await older.close()
-    assert await db.attach()
+    assert await db.attach()  # retries the file
     assert await read_mode(db) == "delete"
     await db.close()
 

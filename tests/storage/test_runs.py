@@ -1,4 +1,8 @@
-"""Test that runs stored under a former library title still match their experiment."""
+"""Test that runs stored under a former library title still match their experiment.
+
+Runs are matched by title. An experiment's `widens` is the title of the smaller one that must be confirmed first:
+domain-n-2 (two stores fail) widens domain-n-1 (one store fails).
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from console.model.experiment_titles import _TITLES_BY_FORMER_TITLE, resolve_tit
 from console.storage import Database, runs
 from console.trials.app.faults import APPLICATION_FAULTS
 
-FORMER_TITLE = "N-1: one store is removed"
+FORMER_TITLE = "N-1: one store is removed"  # domain-n-1, now "N-1: single store failure"
 
 
 def load_experiment(path: Path) -> Experiment:
@@ -31,7 +35,7 @@ async def test_run_with_a_former_title_is_matched(tmp_path: Path) -> None:
         await db.transact(lambda c: c.execute(f"INSERT INTO runs VALUES ({', '.join('?' * 17)})", (*row, "", "{}")))
         assert await runs.is_confirmed(db, double.widens, max_targets=1)
         assert await runs.is_confirmed(db, FORMER_TITLE, max_targets=1)
-        assert not await runs.is_confirmed(db, double.title, max_targets=1)
+        assert not await runs.is_confirmed(db, double.title, max_targets=1)  # It has never run.
         assert [run.experiment for run in await runs.list_runs(db)] == [single.title]
     finally:
         await db.close()
@@ -46,6 +50,7 @@ def test_file_with_a_former_title_widens_the_renamed_experiment() -> None:
 
 
 def test_campaign_variant_keeps_its_axes() -> None:
+    """A campaign appends each variant's parameters (axes) to the title in brackets."""
     assert resolve_title(f"{FORMER_TITLE} [target=tikv0]") == "N-1: single store failure [target=tikv0]"
     assert resolve_title("My experiment [a]") == "My experiment [a]"
 

@@ -29,9 +29,11 @@ from .builders import EXIT_SIGHTING
 async def db(tmp_path: Path) -> AsyncIterator[Database]:
     """A database with ticket T1 (tikv1 was killed and exited), a note on it, and audit rows 1 to 3."""
     db = await Database.open_in(tmp_path)
-    await tickets.record_incident(db, "ann", EXIT_SIGHTING)
+    await tickets.record_incident(
+        db, "ann", replace(EXIT_SIGHTING, evidence=["it exited"], diagnosis={"fault": "kill"})
+    )
     await tickets.apply_act(db, "ann", "T1", TicketAct.NOTE, "The Übertragung was full of duplicates")
-    for n in range(3):
+    for n in range(3):  # Row 1 names tikv0, row 2 tikv1, and row 3 tikv2.
         await audit.append(db, "ann", "arm", {"reason": f"the disk of tikv{n} was changed"})
     yield db
     await db.close()
@@ -45,7 +47,7 @@ async def find_names(db: Database, question: str) -> list[tuple[str, str]]:
 async def test_search_matches_all_prefixes_newest_first(db: Database) -> None:
     assert await find_names(db, "DISK chan") == [("audit", "3"), ("audit", "2"), ("audit", "1")]
     assert await find_names(db, "disk tikv1") == [("audit", "2")]
-    assert await find_names(db, "ubertrag") == [("history", "T1")]
+    assert await find_names(db, "ubertrag") == [("history", "T1")]  # the note; accents are ignored
     assert await find_names(db, "kill exited") == [("ticket", "T1")]
 
 
@@ -67,6 +69,7 @@ async def test_index_follows_changes(db: Database) -> None:
     "typed", ["", '"', "*", "AND", "NEAR(", 'a" OR "b', "-", "nil:*", "(", "col:x", "\x00", "é" * 999]
 )
 async def test_query_text_is_never_an_operator_or_an_error(db: Database, typed: str) -> None:
+    """Most of these are SQLite FTS5 syntax. As plain text, they match nothing in the fixture."""
     assert await search_texts(db, typed) == []
 
 
@@ -76,7 +79,7 @@ async def test_missing_index_is_rebuilt(db: Database, tmp_path: Path, statement:
         connection.execute(statement)
     reopened = await Database.open_in(tmp_path)
     await audit.append(reopened, "ann", "arm", {"reason": "another disk"})
-    assert len(await find_names(reopened, "disk")) == 4
+    assert len(await find_names(reopened, "disk")) == 4  # the fixture's 3 rows and the new one
     await reopened.close()
 
 
@@ -89,6 +92,7 @@ async def test_missing_table_is_a_one_line_error(db: Database) -> None:
 
 
 async def test_faults_and_scenarios_are_found_without_a_database() -> None:
+    """The built-in fault descriptions are searched too. That of `kill` mentions SIGKILL."""
     found = await TextSearch().find("sigkill")
     assert (FoundIn.FAULT, "kill") in {(result.where, result.name) for result in found}
     for one in found:
@@ -96,6 +100,7 @@ async def test_faults_and_scenarios_are_found_without_a_database() -> None:
 
 
 async def test_audit_log_is_hidden_during_secret_fault(db: Database) -> None:
+    """In a game, participants must diagnose a secret fault, which the audit log would reveal."""
     found = await TextSearch(db, secret=True).find("disk tikv1")
     (hidden,) = [result for result in found if result.where is FoundIn.AUDIT]
     assert await TextSearch(db, secret=True).read_result(hidden) == ("hidden while a game master fault is active",)
@@ -107,6 +112,7 @@ async def test_migration_indexes_existing_runs(tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / "old" / DATABASE_FILE)) as connection, connection:
         for step in MIGRATION_STEPS[:old_version]:
             connection.executescript(step)
+        # The query below matches this run's status (REJECTED) and reason (latency). The rest is filler.
         values = ["r1", "The leader goes", *["x"] * 3, 1, "HYPOTHESIS_REJECTED", "COMPLETE", "latency rose", *["x"] * 2]
         placeholders = ", ".join("?" * 17)
         connection.execute(f"INSERT INTO runs VALUES ({placeholders})", [*values, 1.0, 2.0, None, None, "x", "{}"])
@@ -122,7 +128,7 @@ async def test_read_result_returns_full_text(db: Database) -> None:
     audited = next(result for result in found if result.where is FoundIn.AUDIT)
     assert '  "reason": "the disk of tikv1 was changed"' in await TextSearch(db).read_result(audited)
     ticket = next(result for result in found if result.where is FoundIn.TICKET)
-    assert (await TextSearch(db).read_result(ticket))[0] == "it exited"
+    assert (await TextSearch(db).read_result(ticket))[0] == "it exited"  # its evidence
 
 
 async def test_repository_events_are_searchable(db: Database) -> None:
@@ -144,7 +150,7 @@ async def test_log_lines_are_found_newest_first_per_component(db: Database) -> N
         ("tikv1", "slow write 3"),
         ("tikv1", "SLOW write 2"),
     ]
-    assert await search.read_result(found[0]) == ("slow write 1", "all well")
+    assert await search.read_result(found[0]) == ("slow write 1", "all well")  # the match in its context
 
     default_results = await search.find("slow write")
     assert FoundIn.LOG not in {result.where for result in default_results}, "logs are searched only on request"

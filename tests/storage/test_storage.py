@@ -1,4 +1,9 @@
-"""Test the database: durable transitions, separate labs, leases, and concurrent processes."""
+"""Test the database: durable transitions, separate labs, leases, and concurrent processes.
+
+A lab is a cluster under test. Its journal stores each injected fault, which is *live* until it is reverted. An
+`InjectionEvent` moves an injection from the state `event.before` (None means any) to `event.after`.
+`build_injection()` defaults to the ID "a1", the lab "lab/1" and the initial state, "intent".
+"""
 
 from __future__ import annotations
 
@@ -86,11 +91,12 @@ async def test_stale_revert_does_not_reopen_reverted_injection(db: Database) -> 
 
 
 async def test_blocked_event_loop_does_not_hold_database_lock(db: Database) -> None:
+    """A write must commit without the event loop's help. Otherwise, the second writer fails with a lock timeout."""
     writing = asyncio.create_task(db.execute("INSERT INTO labs VALUES ('lab', 'unix:///x', 'p', 1.0)"))
     await asyncio.sleep(0)  # it has been sent to its thread
     with contextlib.closing(sqlite3.connect(db.path)) as other:  # blocks this loop, for up to five seconds
         other.execute("DELETE FROM damages")
-    assert await writing == 1
+    assert await writing == 1  # rows inserted
 
 
 @pytest.mark.parametrize("event", InjectionEvent)
@@ -122,7 +128,7 @@ async def test_live_states_match_between_sql_and_model(db: Database, state: Inje
 
 
 async def test_corrupt_state_is_cleared_by_revert(db: Database) -> None:
-    """Such an injection counts as stuck, and blocks others only until it is reverted."""
+    """An unreadable state counts as stuck, which blocks new injections only until the fault is reverted."""
     journal = Journal(db, "lab/1")
     await journal.begin(build_injection())
     await db.execute("UPDATE injections SET state = 'reve'")
@@ -177,7 +183,7 @@ async def test_migration_from_released_schema_keeps_data(tmp_path: Path, old_ver
 
     assert (await db.fetch_rows("PRAGMA user_version"))[0][0] == len(MIGRATION_STEPS)
     assert [tuple(row) for row in await db.fetch_rows("SELECT * FROM lever")] == [("lab/1", 1, "a demo", "ann", 7.0)]
-    assert await list_minutes(db, since=0.0, until=1e12, mode="LIVE") == []
+    assert await list_minutes(db, since=0.0, until=1e12, mode="LIVE") == []  # queries the current schema
     await db.close()
 
 
@@ -196,8 +202,8 @@ async def test_failed_transaction_is_rolled_back(db: Database) -> None:
     journal = Journal(db, "lab/1")
     await journal.begin(build_injection())
     with pytest.raises(StorageError):
-        await journal.begin(build_injection())
-    assert len(list_steps(db.path, "a1")) == 1
+        await journal.begin(build_injection())  # duplicate ID
+    assert list_steps(db.path, "a1") == ["intent"]
 
 
 async def test_arming_state_is_persisted(db: Database) -> None:
@@ -262,6 +268,7 @@ async def test_the_audit_log_has_no_secret(db: Database) -> None:
 
 
 async def test_injections_of_an_ended_simulation_are_closed(db: Database) -> None:
+    """An embedded simulator ends with its console, so its faults are gone. Those of a real cluster remain."""
     lab = f"{EMBEDDED_PREFIX}1234/sim"
     await remember_lab(db, lab, "unix:///gone.sock", "sim")
     await remember_lab(db, "real/lab", "unix:///var/run/docker.sock", "lab")
@@ -278,9 +285,9 @@ async def test_injections_of_an_ended_simulation_are_closed(db: Database) -> Non
 
 @pytest.mark.thorough
 async def test_reader_process_loses_no_write_of_another(tmp_path: Path) -> None:
-    """Two connections are in one process, and a second process opens and closes the file: every write is seen.
+    """A process that closes the database deletes the WAL unless another process holds a lock on the file.
 
-    Opening the file by hand beside SQLite would drop this process's locks when it is closed again.
+    Closing any descriptor of a file drops the process's POSIX locks, so the second `open` must not bypass SQLite.
     """
     path = tmp_path / "console.db"
     first = await Database.open(path)
@@ -302,6 +309,7 @@ async def test_reader_process_loses_no_write_of_another(tmp_path: Path) -> None:
 
 
 async def test_revert_erases_secret_from_database_files(tmp_path: Path) -> None:
+    """Undo data under UNTIL_REVERTED is erased when the injection ends, here by being withdrawn before it starts."""
     db = await Database.open(tmp_path / "own" / "console.db")
     journal = Journal(db, "lab/1")
     injection = replace(build_injection(), undo={UNTIL_REVERTED: ["--password=hunter2"]})

@@ -1,6 +1,7 @@
 """Test ticket deduplication across consoles and recurrences, and operator actions on tickets.
 
-`EXIT_SIGHTING` is an incident in which tikv1 exited at the time 1000.
+`EXIT_SIGHTING` is an incident in "lab/1" with the component "tikv1" and the symptom "exited", beginning at time 1000.
+Tickets are numbered T1, T2, ... in order of creation, and `count` is the number of occurrences.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ async def test_incident_seen_by_two_consoles_gets_one_ticket(tmp_path: Path) -> 
     (ticket,) = await tickets.list_tickets(second)
     assert ticket.count == 1
     assert ticket.state == TicketState.RESOLVED
-    assert ticket.over_wall == 1010.0
+    assert ticket.over_wall == 1010.0  # The first reported end wins.
     assert await list_events(second, "T1") == ["opened", "over"]
     await second.close()
 
@@ -72,11 +73,11 @@ async def test_recurring_error_reopens_its_ticket_and_another_gets_its_own(db: D
 
 async def test_a_held_ticket_stays_until_a_human_resolves_it(db: Database) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
-    await tickets.apply_act(db, "ann", "t1", TicketAct.HOLD, "look at the disk")
+    await tickets.apply_act(db, "ann", "t1", TicketAct.HOLD, "look at the disk")  # IDs are case-insensitive.
     await tickets.record_end(db, "ann", "T1", at_wall=1010.0, reason="well")
     (ticket,) = await tickets.list_tickets(db, unresolved=True)
     assert ticket.state == TicketState.HELD
-    assert ticket.is_open is False
+    assert ticket.is_open is False, "the incident has ended, although the ticket is unresolved"
 
     await tickets.apply_act(db, "ann", "T1", TicketAct.RESOLVE, text="")
     assert await tickets.list_tickets(db, unresolved=True) == []
@@ -122,9 +123,9 @@ async def test_invalid_ticket_action_is_refused_and_changes_nothing(
 
 async def test_most_similar_tickets_come_first(db: Database) -> None:
     for other in (
-        replace(EXIT_SIGHTING, symptom="paused"),
-        EXIT_SIGHTING,
-        replace(EXIT_SIGHTING, component="tikv3", symptom="silent"),
+        replace(EXIT_SIGHTING, symptom="paused"),  # T1: same component
+        EXIT_SIGHTING,  # T2: same component and symptom
+        replace(EXIT_SIGHTING, component="tikv3", symptom="silent"),  # T3: neither
     ):
         await tickets.record_incident(db, "ann", other)
     assert [ticket.id for ticket in await tickets.find_similar_tickets(db, "lab/1", "tikv1", "exited")] == ["T2", "T1"]

@@ -1,5 +1,7 @@
 """Test a journal that cannot be written: its rows can still be read, and it does not count as damaged.
 
+The journal is the SQLite table of injected faults. If the file is unwritable, an in-memory copy is opened so that
+faults can still be reverted. `db.unwritable` is then the reason, and `db.attach()` retries the file.
 `small_disk` is a file system that tests can fill or make read-only.
 """
 
@@ -29,7 +31,7 @@ async def create_journal(folder: Path, *ids: str) -> None:
 
 
 async def add_to_wal(folder: Path, id_: str) -> None:
-    """Add an injection that is only in SQLite's log, as after the death of a console."""
+    """Add an injection that is only in the WAL, as after a crash, by restoring the files from before `close`."""
     db = await Database.open_in(folder)
     await Journal(db, "lab/1").begin(build_injection(id_))
     kept = {path: path.read_bytes() for path in (folder / DATABASE_NAME, folder / f"{DATABASE_NAME}-wal")}
@@ -44,7 +46,7 @@ def map_files(folder: Path) -> dict[str, int]:
 
 
 async def open_unwritable(folder: Path, *ids: str, repair: bool = True) -> Database:
-    """Open a journal that cannot be written; check that all its rows are there and that nothing can be begun."""
+    """Open the journal. Assert that it has exactly these injections, reports no damage and rejects a new one."""
     before = map_files(folder)
     db = await Database.open_in(folder, repair=repair)
     assert sorted(injection.id for injection in await Journal(db, "lab/1").list_live()) == sorted(ids)
@@ -57,6 +59,7 @@ async def open_unwritable(folder: Path, *ids: str, repair: bool = True) -> Datab
 
 @pytest.mark.parametrize("repair", [True, False])
 async def test_full_disk_is_not_treated_as_corruption(small_disk: SmallDisk, repair: bool) -> None:
+    """`repair` allows rebuilding a corrupt file, which must not happen here."""
     await create_journal(small_disk.folder, "a")
     await add_to_wal(small_disk.folder, "b")
     small_disk.fill()
@@ -135,5 +138,5 @@ async def test_revert_result_is_kept_until_it_can_be_written(small_disk: SmallDi
 
     await journal.write_pending()
     assert not journal.has_pending_writes
-    assert await Journal(db, "lab/1").list_live() == []
+    assert await Journal(db, "lab/1").list_live() == []  # A new Journal knows only what is stored.
     await db.close()

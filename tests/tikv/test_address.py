@@ -58,6 +58,7 @@ def test_join_is_the_inverse_of_split() -> None:
     ],
 )
 def test_name_is_derived_from_the_address(address: str, name: str) -> None:
+    """A Compose or Kubernetes host name gives its service. An IP address has no name, so it is kept with its port."""
     assert name_by_address(address) == name
 
 
@@ -77,8 +78,8 @@ KNOWN_CONTAINERS = (
         ("[fd00::5]:20160", "tikv1"),
         ("127.0.0.1:22160", "tikv1"),
         ("node:20161", "storage-b"),
-        ("node:20199", None),  # two live there and neither at that port
-        ("127.0.0.1:9", None),
+        ("node:20199", None),  # Two containers share the host, and neither has this port.
+        ("127.0.0.1:9", None),  # No container publishes this port.
         ("elsewhere:20160", None),
     ],
 )

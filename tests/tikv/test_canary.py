@@ -1,4 +1,8 @@
-"""Test canary records, written and read through the load generator's own client."""
+"""Test canary records, which are written before a fault and read back to detect data loss.
+
+They go through `go-ycsb shell` in the load generator's container. `Canary.read` returns (intact, reason), where
+`intact` is None if the records could not be read.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +13,11 @@ import pytest
 
 from console.tikv.canary import Canary, CanaryError, LoadClient, build_client_flags
 
-RECORD_COUNT = 8
+RECORD_COUNT = 8  # per canary
 
 
 class FakeClientAccess:
-    """A fake client whose shell stores records. `lost`: how many it forgets; `code`: the shell's exit code."""
+    """A fake go-ycsb shell. It cannot find the first `lost` records, exits with `code`, or raises `error`."""
 
     def __init__(self, client: LoadClient | None, *, lost: int = 0, code: int = 0, error: str = "") -> None:
         self.client = client
@@ -33,7 +37,7 @@ class FakeClientAccess:
         self.commands.append(argv[2])
         if self.code:
             return self.code, "sh: go-ycsb: not found"
-        script = argv[2].split("'")[1]
+        script = argv[2].split("'")[1]  # The command line has the shell's input in single quotes.
         out = []
         for line in script.split("\\n"):
             verb, _, rest = line.partition(" ")
@@ -50,6 +54,7 @@ class FakeClientAccess:
 
 
 def build_client(*command: str, pd: tuple[str, ...] = ("pd0:2379",)) -> LoadClient:
+    """Describe a load generator with this command line. `pd` has the addresses that the console knows."""
     return LoadClient("c1", "ycsb", command, pd)
 
 
@@ -63,6 +68,7 @@ async def test_canary_is_written_read_and_removed() -> None:
 
     await canary.remove(access)
     assert access.stored == {}
+    # Only the first PD address is passed, because `go-ycsb shell` splits properties at commas.
     assert "-p tikv.pd=pd0:2379 -p tikv.type=txn" in access.commands[0]
 
 
@@ -78,9 +84,12 @@ async def test_lost_record_is_reported() -> None:
 
 
 def test_client_flags_default_to_the_known_pd() -> None:
-    assert build_client_flags(build_client("sh", "-c", "exec go-ycsb run tikv $COMMON")) == "-p tikv.pd=pd0:2379"
+    without_address = build_client("sh", "-c", "exec go-ycsb run tikv $COMMON", pd=("pd0:2379",))
+    unsafe_address = build_client("-p", "tikv.pd=$(reboot)", pd=("pd1:2379",))
+
+    assert build_client_flags(without_address) == "-p tikv.pd=pd0:2379"
+    assert build_client_flags(unsafe_address) == "-p tikv.pd=pd1:2379"
     assert build_client_flags(build_client(pd=())) == ""
-    assert build_client_flags(build_client("-p", "tikv.pd=$(reboot)", pd=("pd1:2379",))) == "-p tikv.pd=pd1:2379"
 
 
 @pytest.mark.parametrize(
@@ -105,7 +114,7 @@ async def test_corrupt_record_is_detected_and_can_be_rewritten() -> None:
     canary = Canary("r1")
     await canary.write(access)
 
-    await canary.overwrite_record(access)
+    await canary.overwrite_record(access)  # gives one record a wrong checksum
     intact, _ = await canary.read(access)
     assert intact is False
     assert await canary.count_records(access) == RECORD_COUNT

@@ -26,6 +26,7 @@ def test_container_variables_are_expanded() -> None:
 
 
 def test_unexpanded_address_is_ignored() -> None:
+    """Without the container's environment, the host remains `$NAME`."""
     assert list_advertised_addresses(split_command(["/bin/sh", "-c", SHELL_COMMAND])) == ()
 
 
@@ -73,6 +74,7 @@ def test_go_ycsb_properties_are_read() -> None:
 
 
 def test_malformed_command_lines_are_parsed_safely() -> None:
+    # An unbalanced quote falls back to splitting at whitespace.
     assert split_command(["sh", "-c", "echo 'open quote"]) == ["sh", "-c", "echo", "'open", "quote"]
-    assert list_advertised_addresses(split_command(["x", "--advertise-addr"])) == ()
-    assert len(split_command(["a b"] * 10_000)) == 400  # Longer commands are truncated.
+    assert list_advertised_addresses(split_command(["x", "--advertise-addr"])) == ()  # no value
+    assert len(split_command(["a b"] * 10_000)) == 400  # the word limit

@@ -1,4 +1,4 @@
-"""Test request headers, and the error names recorded for failed requests."""
+"""Test request headers, and the error names that recordings store for failed requests."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
 
 COMPLETE_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
-request_heads: list[bytes] = []
+request_heads: list[bytes] = []  # the request line and headers of each request in this test
 StartServer = Callable[[bytes | None], Awaitable[str]]
 
 
@@ -55,7 +55,7 @@ async def start_server() -> AsyncIterator[StartServer]:
 
 async def fetch(connections: HttpConnections, url: str) -> tuple[int, bytes]:
     async with connections.stream("GET", url, deadline_s=0.3) as response:
-        return response.status_code, await http_body.read_body(response, PD_RESPONSE)
+        return response.status_code, await http_body.read_body(response, PD_RESPONSE)  # the size limit
 
 
 async def test_request_sends_url_credentials_and_disables_compression(start_server: StartServer) -> None:
@@ -71,7 +71,7 @@ async def test_request_sends_url_credentials_and_disables_compression(start_serv
 
 
 async def test_cancelled_requests_leak_no_connection(start_server: StartServer) -> None:
-    """A busy host cancels many requests with a deadline, more often than there are connections."""
+    """The pool has one connection, so a single leak would block the last request."""
     connections = HttpConnections(NO_TLS, at_once=1)
     url = f"http://{await start_server(COMPLETE_RESPONSE)}/"
 
@@ -101,6 +101,7 @@ async def test_request_error_has_its_recorded_name(start_server: StartServer, re
         await fetch(connections, f"http://{await start_server(response)}/")
     assert error.value.name == name
 
+    # Nothing listens on port 1.
     with pytest.raises(HttpError, match="Connection refused") as error:
         await fetch(connections, "http://127.0.0.1:1/")
     assert error.value.name == "ConnectError"

@@ -16,7 +16,7 @@ LONG_ANSWER = HEAD + b"1\r\nx\r\n" * 20_000 + b"0\r\n\r\n"
 
 @contextlib.asynccontextmanager
 async def serve(answer):
-    """Yield a function that fetches the answer, always through the same pool."""
+    """Yield a function that fetches `answer` through one pool. It calls `after_head` once the headers arrive."""
 
     async def handle(reader, writer):
         with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, OSError):
@@ -36,6 +36,7 @@ async def serve(answer):
 
 
 def pass_deadline(monkeypatch):
+    """Move the event loop's clock past the deadline."""
     loop = asyncio.get_running_loop()
     read_time = loop.time
     monkeypatch.setattr(loop, "time", lambda: read_time() + DEADLINE_S + 1)
@@ -45,12 +46,13 @@ async def test_connection_is_reused_after_previous_deadline_passes(monkeypatch):
     async with serve(LONG_ANSWER) as fetch:
         first = await fetch()
         pass_deadline(monkeypatch)
-        await asyncio.sleep(0.001)
+        await asyncio.sleep(0.001)  # A leftover timer would fire now.
         assert await fetch() == first
 
 
 async def test_stalled_response_times_out(monkeypatch):
-    async with serve(HEAD + b"1\r\nx\r\n") as fetch:
+    without_final_chunk = HEAD + b"1\r\nx\r\n"
+    async with serve(without_final_chunk) as fetch:
         with pytest.raises(HttpError) as raised:
-            await fetch(lambda: pass_deadline(monkeypatch))
+            await fetch(after_head=lambda: pass_deadline(monkeypatch))
     assert raised.value.name == "ReadTimeout"

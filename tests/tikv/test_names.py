@@ -18,11 +18,12 @@ from console.tikv.names import extract_service_name, guess_role
         ("tikv-pd0-1", "pd0"),
         ("tikv-tikv12-1", "tikv12"),
         ("/x-ycsb-1", "ycsb"),
-        ("a-tikv_1", "tikv1"),
-        ("tikv-grafana-1", "tikv-grafana-1"),
+        ("a-tikv_1", "tikv1"),  # A server type and a separate number are joined.
+        ("tikv-grafana-1", "tikv-grafana-1"),  # No part is a known service, so the name is kept.
     ],
 )
 def test_service_is_extracted_from_the_container_name(container: str, service: str) -> None:
+    """Compose names a container PROJECT-SERVICE-N. Older versions use underscores."""
     assert extract_service_name(container) == service
 
 

@@ -39,6 +39,7 @@ def answer_always(response: bytes | None) -> Handler:
     ids=["JSON", "empty", "plain text", "HTML", "nested too deeply", "404", "500", "not HTTP"],
 )
 async def test_errors_are_returned_instead_of_raised(raw: bytes, status: int, body: object, error: str) -> None:
+    """An HTTP error keeps its status and raw text. `error` is set only for an unusable or missing response."""
     async with serve_handler(answer_always(raw)) as url:
         client = PdClient(use_fixed_members({"pd0": url}))
         response = await client.request_member("pd0", url, "GET", "/x")
@@ -63,6 +64,7 @@ async def test_timeout_and_refusal_are_distinguished() -> None:
 
 @pytest.mark.parametrize(("regions", "space"), [(0, ""), (5, "\n  "), (100_000, "\n  "), (100_000, "")])
 async def test_count_is_read_from_a_list_of_any_length(regions: int, space: str) -> None:
+    """100,000 regions are several MB. `count_only` reads the leading count, from indented or compact JSON."""
     listed = b",".join([b'{"id": 1, "start_key": "00", "epoch": {"version": 1}, "peers": []}'] * regions)
     body = f'{{{space}"count": {regions},{space}"regions": ['.encode() + listed + b"]}"
     async with serve_handler(answer_always(build_http_response(200, body))) as url:
@@ -76,7 +78,7 @@ async def test_count_is_read_from_a_list_of_any_length(regions: int, space: str)
 
 async def test_oversized_response_is_rejected() -> None:
     async def answer_oversized(method: str, path: str) -> bytes:
-        return build_http_response(200, b"[" + b"1," * (PD_RESPONSE.most_bytes // 2) + b"1]")
+        return build_http_response(200, b"[" + b"1," * (PD_RESPONSE.most_bytes // 2) + b"1]")  # just over 8 MB
 
     async with serve_handler(answer_oversized) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
@@ -134,6 +136,8 @@ async def test_proxy_environment_variables_are_ignored(monkeypatch: pytest.Monke
 
 
 async def test_members_are_discovered_by_reported_id() -> None:
+    """The server's etcd status identifies it as member 8. A dead URL is named after its index in the list: pd1."""
+
     async def answer_as_member(method: str, path: str) -> bytes:
         if path.endswith("/members"):
             rows = [{"member_id": 7, "name": "pd-a"}, {"member_id": 8, "name": "pd-b"}]
@@ -167,16 +171,18 @@ async def test_discovery_handles_proxy_and_unreachable_url(is_reachable: bool) -
             await client.close()
 
     reachable = {"pd1": member_url, "pd2": member_url} if is_reachable else {"pd2": proxy}
+    # The dead URL at index 1 is named by its address, because a real member is already called pd1.
     assert discovered == reachable | {"127.0.0.1:7": "http://127.0.0.1:7"}
 
 
 async def test_discovery_retries_and_matches_dead_member_by_localhost() -> None:
+    """localhost:9 never responds, but PD lists the equivalent 127.0.0.1:9 for pd-a. The live server is member 8."""
     requests = []
 
     async def answer_late_once(method: str, path: str) -> bytes:
         requests.append(path)
         if len(requests) == 1:
-            await asyncio.Event().wait()
+            await asyncio.Event().wait()  # never responds
         rows = [{"member_id": 7, "name": "pd-a", "client_urls": [CLOSED_PORT_URL]}, {"member_id": 8, "name": "b"}]
         return build_http_response(200, json.dumps({"members": rows, "header": {"member_id": "8"}}).encode())
 

@@ -1,4 +1,8 @@
-"""Test reducing real PD v8.5.5 responses to the bodies stored in a recording."""
+"""Test reducing real PD v8.5.5 responses to the bodies stored in a recording.
+
+The samples come from a healthy cluster with the members pd1, pd2 and pd3 (the leader), and stores 1 to 3. Each store
+has all 12 regions, leads 4 of them, and has the default store limit of 15.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +29,12 @@ def read_sample(request: str) -> Any:
 
 
 def test_stores_are_reduced() -> None:
-    (row,) = pd.reduce_stores({"count": 1, "stores": [read_sample("GET /pd/api/v1/store/1")]})
+    sample = read_sample("GET /pd/api/v1/store/1")
+    (row,) = pd.reduce_stores({"count": 1, "stores": [sample]})
     assert row["id"] == 1
-    assert row["addr"] == "127.0.0.1:21161"
+    assert row["addr"] == sample["store"]["address"] == "127.0.0.1:21161"
     assert row["state"] == "Up"
-    assert row["last_heartbeat"] == 1795176846871033098
+    assert row["last_heartbeat"] == sample["store"]["last_heartbeat"] == 1795176846871033098
     assert row["leaders"] == 4
     assert row["regions"] == 12
 
@@ -75,6 +80,7 @@ def test_region_statistics_are_reduced() -> None:
 
 
 def test_reduced_schedule_keeps_store_limits() -> None:
+    """Other nested values are dropped."""
     limits = {str(n): {"add-peer": 15, "remove-peer": 15} for n in (1, 2, 3)}
     body = {
         "leader-schedule-limit": 4,
@@ -86,6 +92,7 @@ def test_reduced_schedule_keeps_store_limits() -> None:
 
 
 def test_etcd_numbers_are_strings() -> None:
+    """etcd sends both as strings. The term is converted, but the member ID is not."""
     assert pd.reduce_etcd({"leader": "123", "raftTerm": "7"}) == {"leader": "123", "term": 7}
 
 
@@ -114,7 +121,7 @@ def test_null_region_list_has_no_voters() -> None:
 
 
 def test_temporary_limits_are_read_from_etcd() -> None:
-    """PD v8.5 stores them under `/config/ttl/`, with Base64 keys and values."""
+    """PD v8.5 stores them under `/config/ttl/`, with Base64 keys and values. Non-numeric values are ignored."""
     rows = [("/config/ttl/schedule.leader-schedule-limit", "0"), ("/config/ttl/schedule.enable-tikv-split-region", "x")]
     kvs = [{"key": b64encode(k.encode()).decode(), "value": b64encode(v.encode()).decode()} for k, v in rows]
     assert pd.reduce_temporary_limits({"kvs": kvs}) == {"leader-schedule-limit": 0.0}
@@ -123,7 +130,7 @@ def test_temporary_limits_are_read_from_etcd() -> None:
 
 def test_temporary_limits_query_covers_the_ttl_prefix() -> None:
     query = {name: b64decode(text) for name, text in pd.build_temporary_limits_query().items()}
-    assert query == {"key": b"/config/ttl/", "range_end": b"/config/ttl0"}
+    assert query == {"key": b"/config/ttl/", "range_end": b"/config/ttl0"}  # "0" follows "/" in ASCII.
 
 
 def test_link_scores_leave_out_healthy_links() -> None:

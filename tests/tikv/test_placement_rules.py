@@ -8,7 +8,7 @@ from console.model.placement import PlacedStore, VoterRule
 from console.tikv.pd_responses import ResponseError
 from console.tikv.placement_rules import parse_layouts, parse_replication_config
 
-STORES = {name: PlacedStore({"zone": name[0]}) for name in ("a1", "a2", "b1", "b2", "c1")}
+STORES = {name: PlacedStore({"zone": name[0]}) for name in ("a1", "a2", "b1", "b2", "c1")}  # a1 is in zone a.
 
 
 def build_rule(name: str, count: int, role: str = "voter", zone: str = "", **more: object) -> dict:
@@ -64,6 +64,7 @@ TABLE_RANGE = {"group_id": "table", "start_key": "7480", "end_key": "7481"}
 def test_voters_are_counted_for_each_range(
     rules: list[dict], groups: list[dict] | None, voters_per_range: list[int]
 ) -> None:
+    """Rules apply in index order and add up, but `override` drops earlier ones. Two counts are [other keys, table]."""
     layouts = parse_layouts(rules, groups, STORES)
     assert [sum(rule.count for rule in layout) for layout in layouts] == voters_per_range
 
@@ -80,6 +81,7 @@ def test_stores_hold_only_the_voters_that_their_labels_admit() -> None:
 
 @pytest.mark.parametrize("key", ["engine", "exclusive", "$group"])
 def test_exclusive_label_must_be_named_by_the_rule(key: str) -> None:
+    """PD reserves a store with such a label, as it does TiFlash stores, for rules that ask for it."""
     own_rule = build_rule("own", count=1, label_constraints=[{"key": key, "op": "exists"}])
     (layout,) = parse_layouts(
         [DEFAULT_RULE, own_rule], groups_body=None, stores={**STORES, "x": PlacedStore({key: "y"})}
@@ -91,6 +93,7 @@ def test_exclusive_label_must_be_named_by_the_rule(key: str) -> None:
 
 @pytest.mark.parametrize("is_empty", [False, True])
 def test_store_that_matches_no_rule_may_vote_until_it_is_empty(is_empty: bool) -> None:
+    """The store keeps its old replicas until PD has moved them."""
     stores = {"a1": STORES["a1"], "b1": PlacedStore({"zone": "b"}, is_empty=is_empty)}
     ((rule,),) = parse_layouts([build_rule("a", count=3, zone="a")], groups_body=None, stores=stores)
     assert ("b1" in rule.excluded) == is_empty
@@ -99,6 +102,7 @@ def test_store_that_matches_no_rule_may_vote_until_it_is_empty(is_empty: bool) -
 def test_label_keys_are_case_insensitive() -> None:
     constraints = [{"key": "ZONE", "op": "notIn", "values": ["c"]}]
     rule = build_rule("a", count=3, label_constraints=constraints, location_labels=["Zone"], isolation_level="Zone")
+    # The witness rule admits c1. A store that matched no rule would not be excluded; see the previous test.
     (layout,) = parse_layouts([rule, build_rule("w", count=1, is_witness=True)], groups_body=None, stores=STORES)
     assert layout == (
         VoterRule(count=3, excluded=frozenset({"c1"}), location_labels=("zone",), isolation_level="zone"),
@@ -123,7 +127,7 @@ def test_replication_config_is_one_rule() -> None:
         [build_rule("a", count=3, role="observer")],
         [build_rule(str(n), count=1) for n in range(101)],
     ],
-    ids=["null", "empty", "text", "missing fields", "unknown role", "too many rules"],
+    ids=["null", "empty", "text", "missing fields", "unknown role", "over 100 rules for one range"],
 )
 def test_rules_that_are_not_understood_are_refused(rules: object) -> None:
     with pytest.raises(ResponseError):

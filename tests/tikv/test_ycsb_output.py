@@ -68,8 +68,10 @@ def test_non_summary_line_is_not_parsed(line: str) -> None:
 @pytest.mark.parametrize(
     "line",
     ["READ   - Takes(s): 1e999, Count: 5, OPS: 1, Avg(us): 1", "READ   - Takes(s): 10.0, Cou", '[{"Takes(s)": "1"'],
+    ids=["infinite time", "truncated plain row", "truncated JSON"],
 )
 def test_truncated_summary_has_no_rows(line: str) -> None:
+    """An empty tuple means a malformed summary, whereas None means that the line is not a summary."""
     assert parse_rows(line) == ()
 
 
@@ -89,7 +91,7 @@ def test_table_rows_are_parsed() -> None:
 
 
 def fold_summaries(summaries: list[list[list[str]]], style: str) -> Cluster:
-    """Fold summaries that are ten seconds apart, printed in one style."""
+    """Return the cluster state after go-ycsb has printed these summaries, 10s apart. A summary is a list of rows."""
     lines: list[tuple[float, str]] = []
     for n, block in enumerate(summaries):
         t = 10.0 * (n + 1)
@@ -117,7 +119,7 @@ def build_summaries(has_total: bool) -> list[list[list[str]]]:
 @pytest.mark.parametrize("has_total", [True, False])
 def test_every_output_style_gives_the_same_intervals(style: str, has_total: bool) -> None:
     load = fold_summaries(build_summaries(has_total), style).workload
-    assert [interval.count for interval in load.intervals] == [200, 0, 300]
+    assert [interval.count for interval in load.intervals] == [200, 0, 300]  # the differences of 200, 400, 400, 700
     assert {interval.seconds for interval in load.intervals} == {10.0}
     assert load.counters.count == 700
     assert load.malformed == 0

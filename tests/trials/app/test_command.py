@@ -1,4 +1,8 @@
-"""Test the application options, and `app test` with a real program on the simulated cluster."""
+"""Test the application options, and `app test` with a real program on the simulated cluster.
+
+`app test` injects faults while probing an app with --url or --check. It starts the program that follows `--`.
+`add_application` merges the command line (`ApplicationArgs`) into the config file's [app] table.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +52,7 @@ def write_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str) -
 
 
 def run_console(*words: str) -> subprocess.CompletedProcess[str]:
+    """Run the console in a subprocess, with timeouts relaxed for busy machines."""
     command = [sys.executable, "-m", "tests.support.unhurried", *words]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
@@ -92,8 +97,9 @@ def test_options_override_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     other_probe = add_application(build_options(), ApplicationArgs(check="true"))
     other_program = add_application(build_options(), ApplicationArgs(program=["a"], within=5))
 
-    assert configured.is_application_default is True
+    assert configured.is_application_default is True  # It comes from the config file alone.
     assert configured.application == ApplicationSettings(url=URL, check="", command=["shop"], within=60)
+    # A different probe may be for a different app, so the configured program is dropped.
     assert other_probe.application == ApplicationSettings(url="", check="true", command=[], within=60)
     assert other_program.application == ApplicationSettings(url=URL, check="", command=["a"], within=5)
 
@@ -109,11 +115,13 @@ def test_url_option_drops_configured_headers_and_verify_command(
     assert configured.data == "x"
     assert configured.verify == "audit"
 
+    # Only the timeouts carry over. Repeated --data values are joined, as in curl.
     other = add_application(build_options(), ApplicationArgs(url=URL, data=["a=1", "b=2"])).application
     assert other == ApplicationSettings(URL, data="a=1&b=2", startup_timeout=300, verify_timeout=120)
 
 
 def test_default_app_does_not_require_its_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An app that only the config file asks for is optional, so an unset variable is not an error."""
     write_settings(tmp_path, monkeypatch, f'[app]\nurl = "{URL}"\nheaders = ["Authorization: env:NO_SUCH_KEY"]\n')
     assert add_application(build_options(), ApplicationArgs()).is_application_default
 
@@ -125,7 +133,7 @@ def test_the_rerun_command_has_every_option_and_no_secret() -> None:
     words = " ".join(list_application_options(add_application(build_options(), args).application))
     assert words == (
         f"--url {URL} --header 'X-Api-Key: [redacted]' --data 'password=[redacted]' --verify 'audit {{probes}}' "
-        "--within 10s"
+        "--within 10s"  # the default
     )
 
 
@@ -138,12 +146,14 @@ def test_invalid_setting_is_reported_by_key(
 
 
 def test_app_arguments_are_not_parsed_as_console_options() -> None:
+    """`run --web` relaunches the console without --web and --port. This --port belongs to the app."""
     words = ["run", "--web", "--url", URL, "--", "shop", "--port", "1"]
     assert remove_web_options(words) == ["--url", URL, "--", "shop", "--port", "1"]
 
 
 @pytest.mark.thorough
 def test_app_startup_failure_shows_output_and_injects_nothing() -> None:
+    """The terminal shows only the end of the app's output. The log has all of it."""
     result = run_console(
         "app", "test", "--sim", "--url", URL, "--", "sh", "-c", "echo why; seq 30; echo no database; exit 4"
     )
@@ -167,11 +177,11 @@ def test_app_crash_is_reported_with_output_and_restart_result(tmp_path: Path) ->
     (row,) = json.loads(result.stdout)["faults"]
     assert (row["verdict"], row["reason"]) == ("crashed", "the app exited with exit code 7")
     assert row["panics"] == row["output"][-1:] == ["panic: the leader has changed, token=[redacted]"]
-    assert row["control"].startswith("after a restart, the app was stable")
+    assert row["control"].startswith("after a restart, the app was stable")  # It accepts the new leader.
     assert ET.parse(tmp_path / "junit.xml").find("testsuite[@name='pd-leader-transfer']//failure") is not None
 
 
-# It acknowledges every probe, but stops saving them once PD has another leader.
+# SHOP with its panic replaced: it acknowledges every POST, but stops saving them once PD has another leader.
 FORGETFUL_SHOP = SHOP.replace("do_GET", "do_POST").replace(
     SHOP[SHOP.index("        if find_leader()") : SHOP.index("        self.send_response_only")],
     """        probe = self.rfile.read(int(self.headers["Content-Length"])).decode()
@@ -185,6 +195,7 @@ FORGETFUL_SHOP = SHOP.replace("do_GET", "do_POST").replace(
 def test_a_lost_write_fails_the_test_although_every_probe_passed(tmp_path: Path) -> None:
     ledger = tmp_path / "ledger"
     # The command prints acknowledged probes that are missing from the ledger, and fails if there are any.
+    # The console replaces {probes} with a file of "ID outcome" lines, and {id} below with each probe's ID.
     verify = f"sh -c '! grep acknowledged {{probes}} | grep -vxFf {ledger}'"
     options = ["--sim", "--only", "pd-leader-transfer", "--json", "--junit", str(tmp_path / "junit.xml")]
     with reserve_port() as port:

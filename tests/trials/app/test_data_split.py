@@ -1,4 +1,8 @@
-"""Test the choice of region boundaries for an app's keys, and that only a scratch lab is split."""
+"""Test the choice of region boundaries for an app's keys, and that only a scratch lab (disposable cluster) is split.
+
+Boundaries are the quantiles of a key sample, for TARGET_REGIONS (9) regions. They use TiKV's memcomparable encoding:
+groups of 8 zero-padded bytes, each followed by 255 minus the padding length.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ def test_the_encoding_matches_the_examples_in_the_tikv_source() -> None:
 
 def test_raw_or_badly_padded_key_has_no_encoded_prefix() -> None:
     assert find_encoded_prefix(b"bank/account/12") is None
-    assert find_encoded_prefix(bytes([1, 2, 3, 0, 0, 0, 0, 9, 250])) is None
+    assert find_encoded_prefix(bytes([1, 2, 3, 0, 0, 0, 0, 9, 250])) is None  # The 9 is in the padding.
 
 
 @given(st.binary(max_size=30))
@@ -54,7 +58,7 @@ def test_split_separates_hot_keys() -> None:
     boundaries = choose_split_keys(KeySample(transactional=accounts * 10 + ledger, raw=[]))
 
     assert len(boundaries) == TARGET_REGIONS - 1
-    assert len(set(boundaries) & set(accounts)) == 5  # The accounts are two thirds of the sample.
+    assert len(set(boundaries) & set(accounts)) == 5  # Two thirds of the sample fill 6 regions, with 5 splits between.
 
 
 def test_short_raw_keys_are_split() -> None:
@@ -63,11 +67,13 @@ def test_short_raw_keys_are_split() -> None:
 
 
 def test_raw_keys_with_a_long_common_prefix_are_not_split() -> None:
+    """An encoded boundary has 255 as its ninth byte, so it cannot separate raw keys that share their first eight."""
     sample = KeySample(transactional=[], raw=[b"usertable:user%d" % number for number in range(100)])
     assert not choose_split_keys(sample)
 
 
 async def test_sample_distinguishes_raw_from_transactional_keys() -> None:
+    """Each version in the write CF counts. In the default CF, MVCC values and the console's own keys are ignored."""
     stored = encode_key(b"a") + TIMESTAMP
 
     class Client:
@@ -82,10 +88,10 @@ async def test_sample_distinguishes_raw_from_transactional_keys() -> None:
 def test_non_scratch_cluster_is_not_scanned_or_split(tmp_path: Path) -> None:
     async def split() -> tuple[int | None, bool]:
         async with open_virtual_session(seed=1) as session:
-            session.reading.create_client = None
+            session.reading.create_client = None  # A scan would now raise TypeError.
             spreader = RegionSpreader(RunHarness(session, tmp_path))
             return (await spreader.split_regions()).regions, spreader.has_split
 
     regions, has_split = run_in_virtual_time(split())
-    assert regions is None
+    assert regions is None  # not measured
     assert has_split is False

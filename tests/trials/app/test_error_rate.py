@@ -1,10 +1,12 @@
-"""Test `app test` on the simulator with apps that fail some probes, before or only after a fault."""
+"""Test `app test` on the simulator with apps that fail some probes, before or only after a fault.
+
+If an app never recovers, it is restarted as a control experiment, and `trial.control` describes the result.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -21,17 +23,22 @@ from .simulated_runs import play_faults
 
 
 def run_flaky_app(
-    home: Path, monkeypatch: pytest.MonkeyPatch, seed: int, find_rate: Callable[[bool, bool], float]
+    home: Path, monkeypatch: pytest.MonkeyPatch, seed: int, *, before: float, after: float, restarted: float
 ) -> FaultTrial:
-    """Run a trial on an app whose probes fail at the rate `find_rate(this_process_saw_outage, any_process_did)`."""
+    """Kill the PD leader under an app with these error rates: before the outage, after it, and after a restart."""
     probe = SimulatedApplication.probe
     chance = random.Random(seed)
-    damaged = set()
+    damaged = set()  # the app processes that saw the outage
+
+    def find_rate(app: SimulatedApplication) -> float:
+        if not damaged:
+            return before
+        return after if app in damaged else restarted
 
     async def probe_flakily(self: SimulatedApplication, probe_id: str) -> ProbeResult:
         if (result := await probe(self, probe_id)).error:
             damaged.add(self)
-        elif chance.random() < find_rate(self in damaged, bool(damaged)):
+        elif chance.random() < find_rate(self):
             return ProbeResult(ProbeOutcome.UNKNOWN, "HTTP 500")
         return result
 
@@ -44,7 +51,7 @@ def run_flaky_app(
 @pytest.mark.parametrize(("before", "after"), [(0, 0.1), (0, 0.15), (0, 0.3), (0.05, 0.4)])
 @pytest.mark.parametrize("seed", range(2))
 def test_errors_above_baseline_mean_app_never_recovered(tmp_path, monkeypatch, seed, before, after) -> None:
-    trial = run_flaky_app(tmp_path, monkeypatch, seed, lambda is_damaged, _: after if is_damaged else before)
+    trial = run_flaky_app(tmp_path, monkeypatch, seed, before=before, after=after, restarted=before)
     assert trial.verdict is Survival.NEVER, trial
     assert "was stable" in trial.control
 
@@ -53,15 +60,14 @@ def test_errors_above_baseline_mean_app_never_recovered(tmp_path, monkeypatch, s
 @pytest.mark.parametrize("rate", [0.01, 0.05, 0.1])
 @pytest.mark.parametrize("seed", range(3))
 def test_errors_at_the_baseline_rate_are_not_blamed(tmp_path, monkeypatch, seed, rate) -> None:
-    trial = run_flaky_app(tmp_path, monkeypatch, seed, lambda *_: rate)
+    trial = run_flaky_app(tmp_path, monkeypatch, seed, before=rate, after=rate, restarted=rate)
     assert trial.verdict is Survival.SURVIVED, trial
 
 
 @pytest.mark.thorough
 def test_a_restarted_process_that_passes_only_some_probes_does_not_count_as_working(tmp_path, monkeypatch) -> None:
-    trial = run_flaky_app(
-        tmp_path, monkeypatch, seed=0, find_rate=lambda _, is_data_damaged: 0.4 if is_data_damaged else 0
-    )
+    """A new process fails too, so the errors cannot be blamed on the old one's recovery."""
+    trial = run_flaky_app(tmp_path, monkeypatch, seed=0, before=0, after=0.4, restarted=0.4)
     assert trial.verdict is Survival.NOT_JUDGED
     assert trial.control == "the app still fails after a restart: its probes keep failing (HTTP 500)"
 
@@ -69,8 +75,10 @@ def test_a_restarted_process_that_passes_only_some_probes_does_not_count_as_work
 @parametrize_first_quick(
     ("workers", "work_s", "quota", "message"),
     [(1, 0.01, 60, "rate-limits"), (2, 2.9, 10**6, "too slow"), (1, 1.3, 10**6, "too slow")],
+    ids=["quota runs out", "two slow workers", "one slow worker"],
 )
 def test_probes_that_overload_the_app_inject_nothing(tmp_path, monkeypatch, workers, work_s, quota, message) -> None:
+    """The baseline takes 20s at up to 4 probes/s. That exceeds a quota of 60, and queues up at under 1 request/s."""
     slots = asyncio.Semaphore(workers)
     requests = []
 
@@ -98,4 +106,5 @@ def test_probes_that_overload_the_app_inject_nothing(tmp_path, monkeypatch, work
     ],
 )
 def test_a_rate_is_above_the_baseline_only_if_large_and_significant(counts, baseline, is_above) -> None:
+    """It must be at least 3x the baseline, with p < 0.05 in Fisher's exact test."""
     assert counts.is_clearly_above(baseline) is is_above

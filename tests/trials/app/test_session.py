@@ -1,4 +1,8 @@
-"""Test a simulated application in `app test`, the UI and the demo."""
+"""Test a simulated application in `app test`, the UI and the demo.
+
+sim:healthy times out and retries. sim:stuck waits for the PD leader without a timeout. `play_faults` returns one trial
+per fault, with times in seconds since its injection.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +32,13 @@ pytestmark = pytest.mark.thorough
 
 
 def test_healthy_app_stalls_but_survives_faults(tmp_path: Path) -> None:
-    names = ("store-partition", "pd-leader-pause", "cluster-restart")
+    names = ("cluster-restart", "store-partition", "pd-leader-pause")
     restart, store, leader = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", *names))
 
     assert [trial.verdict for trial in (store, leader, restart)] == ["survived", "survived", "not played"]
-    assert store.longest_stall_s > 5
+    assert store.longest_stall_s > 5  # It has to wait for an election.
     assert leader.longest_stall_s > 5
-    assert restart.reason == "requires a scratch lab"
+    assert restart.reason == "requires a scratch lab"  # Only a disposable cluster may be stopped entirely.
     assert restart.exit_code == ExitCode.OK
 
 
@@ -42,8 +46,9 @@ def test_stuck_app_recovers_only_after_revert(tmp_path: Path) -> None:
     (trial,) = run_in_virtual_time(play_faults(tmp_path, "sim:stuck", "pd-leader-pause"))
 
     assert trial.verdict == Survival.AFTER_REVERT
-    assert trial.error == "timed out after 10s"
+    assert trial.error == "timed out after 10s"  # the probe's timeout
     assert trial.error_kind == "timeout"
+    # The trial waits more than 20s after the failover before it gives up and reverts.
     assert trial.cluster_back_s + 20 < trial.reverted_s < trial.application_back_s
 
 
@@ -51,6 +56,7 @@ def test_broken_app_is_restarted_before_next_fault(tmp_path: Path, monkeypatch: 
     probe = SimulatedApplication.probe
 
     async def fail_for_good(self: SimulatedApplication, probe_id: str) -> ProbeResult:
+        """Repeat this process's first error forever."""
         error = (await probe(self, probe_id)).error
         self.lasting_error = getattr(self, "lasting_error", "") or error
         return ProbeResult(error=self.lasting_error)
@@ -59,6 +65,7 @@ def test_broken_app_is_restarted_before_next_fault(tmp_path: Path, monkeypatch: 
     first, second = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", "store-kill", "pd-leader-kill"))
     assert (first.verdict, first.error) == (Survival.NEVER, "the region has no leader")
     assert first.control.startswith("after a restart, the app was stable")
+    # The second trial measures a new stall, which starts at its injection and before the cluster recovers.
     assert second.stalls[0].began < 2 < second.cluster_back_s
 
 
@@ -77,6 +84,7 @@ def test_injection_is_refused_until_app_is_ready(monkeypatch: pytest.MonkeyPatch
 
 
 def test_demo_shows_app_in_map_status_and_summary() -> None:
+    """The demo pauses the PD leader under sim:stuck. Its frames are successive views of the UI."""
     demo = play_demo(find_script("app"), 1)
     assert demo.code == 0
 
@@ -88,13 +96,13 @@ def test_demo_shows_app_in_map_status_and_summary() -> None:
         assert " application " in text
         assert "stuck for " in text
 
-    # The summary and the chart show its stall.
+    # The summary shows its stall, and the chart shows the same impact periods as the fault's record.
     final_view = demo.frames[-1]
     assert "app stalled" in ClosingCard(final_view).format_text()
     charted = align_periods(build_cluster_status(final_view).client_impact.periods, final_view.fault_records)
     assert charted == list(final_view.fault_records[0].impact.periods)
 
-    # The timeline lists the events in order.
+    # The timeline lists the events in order. Durations and details in parentheses are stripped.
     lines = [re.split(r" after | \(", event.text)[0] for event in final_view.timeline if "app" in event.text.split()]
     expected = ["app ready", "app stalled", "cluster recovered; app still down", "app resumed"]
     assert [line for line in lines if line in expected] == expected

@@ -1,6 +1,11 @@
 """Test `app test` verdicts and advice for SQL apps, using synthetic samples.
 
-A trial has one sample per second for 120s, and tidb0 is paused from 20s to 80s. The app may lag by 10s.
+A trial has one sample per second for 120s, and tidb0 is paused from 20s to 80s. The app has SURVIVED if it was down for
+at most 10s while SQL was available. Otherwise it is LATE, or AFTER_REVERT if it stayed down until 80s. NOT_JUDGED is
+inconclusive.
+
+Locks left by a failure also make SQL unavailable, for up to 24s after a TiDB failure or 34s after a store failure.
+That requires sustained lock waits, clearly above their rate before the fault.
 """
 
 from __future__ import annotations
@@ -24,6 +29,7 @@ from console.trials.app.recovery import evaluate_trial
 from console.trials.app.result import FaultTrial, Survival
 
 PAUSE = next(fault for fault in APPLICATION_FAULTS if fault.name == "tidb-pause")
+LOCK_WAIT_SURGE = [*range(121), *[*range(25, 41)] * 3]  # 1 per second throughout, but 4 from 25s to 40s
 INJECTED = Period(20.0, 80.0)
 PASS_AGES = [0.75, 0.5, 0.25, 0.0]  # four probes per second
 LOCK_WAITS = 'tidb_tikvclient_lock_resolver_actions_total{{type="not_expired"}} {}\n'
@@ -54,9 +60,13 @@ def evaluate(
     waits = 0
     for t in range(1, 121):
         waits += lock_waits.count(t)
-        hung_s = next((t - hang.start for hang in hangs if t in hang[10:]), 0)
+        hung_s = next((t - hang.start for hang in hangs if t in hang[10:]), 0)  # reported once it is 10s old
         report = {"phase": "running", "seconds": 1, "within_s": 10, "passed": [] if t in silent else PASS_AGES}
-        sql = {"seconds": 0.1, "error": "refused" * (t in sql_down), "failed_servers": ["tidb0"] * (t in failed)}
+        sql = {
+            "seconds": 0.1,
+            "error": "refused" if t in sql_down else "",
+            "failed_servers": ["tidb0"] if t in failed else [],
+        }
         stall = {"stalled": [1], "waited_s": t - store_down.start + 1} if t in store_down else {}
         observations += [
             Observation(t, READER, ROUND_KIND, {"seconds": 1, "regions": 1, **stall}),
@@ -95,9 +105,7 @@ def evaluate(
             id="store down with constant contention",
         ),
         pytest.param(
-            {"silent": range(21, 42), "lock_waits": [*range(121), *[*range(25, 41)] * 3]},
-            Survival.SURVIVED,
-            id="lock waits above baseline",
+            {"silent": range(21, 42), "lock_waits": LOCK_WAIT_SURGE}, Survival.SURVIVED, id="lock waits above baseline"
         ),
         pytest.param(
             {"silent": range(21, 82), "sql_down": range(21, 23)}, Survival.AFTER_REVERT, id="app waits for the revert"
@@ -105,7 +113,7 @@ def evaluate(
         pytest.param({"silent": range(21, 42)}, Survival.LATE, id="no lock waits"),
         pytest.param({"silent": range(21, 42), "lock_waits": range(25, 41)}, Survival.SURVIVED, id="orphaned lock"),
         pytest.param(
-            {"silent": range(21, 42), "lock_waits": [*range(121), *[*range(25, 41)] * 3], "scrape_s": 10},
+            {"silent": range(21, 42), "lock_waits": LOCK_WAIT_SURGE, "scrape_s": 10},
             Survival.SURVIVED,
             id="lock waits above baseline, slow scrapes",
         ),
@@ -156,9 +164,9 @@ def test_hung_request_fails_although_later_probes_pass() -> None:
     trial = evaluate(hangs=(range(21, 81),))
 
     assert trial.stalls == ()
-    assert trial.hung_s == 59
-    assert trial.lag_s == 59
-    assert trial.application_back_s == 60
+    assert trial.hung_s == 59  # from 21s to 80s
+    assert trial.lag_s == 59  # SQL was available throughout.
+    assert trial.application_back_s == 60  # since the injection at 20s
 
 
 def test_hung_server_that_no_probe_reached_is_not_a_pass() -> None:
@@ -174,7 +182,7 @@ def test_one_second_stall_shows_that_the_fault_reached_the_app() -> None:
 
 
 def test_overlapping_hangs_are_not_added_up() -> None:
-    assert evaluate(hangs=(range(21, 33), range(24, 37))).hung_s == 12
+    assert evaluate(hangs=(range(21, 33), range(24, 37))).hung_s == 12  # the longer one, from 24s to 36s
 
 
 def build_trial(fault: str, verdict: Survival, driver: SqlDriver | None, **fields: object) -> FaultTrial:
@@ -195,6 +203,15 @@ def build_trial(fault: str, verdict: Survival, driver: SqlDriver | None, **field
         (build_trial("store-pause", Survival.LATE, SqlDriver.GO, error_kind=ProbeErrorKind.TIMEOUT), set()),
         (build_trial("cluster-restart", Survival.NEVER, None, error="HTTP 500"), set()),
     ],
+    ids=[
+        "hang: Go timeout",
+        "hang: JDBC timeout",
+        "unknown driver: all timeouts",
+        "errors after a disconnect: validation",
+        "neither a hang nor a disconnect",
+        "not a TiDB fault",
+        "not a SQL app",
+    ],
 )
 def test_advice_names_a_pool_setting_only_with_evidence(trial: FaultTrial, named: set[str]) -> None:
     advice = " ".join(list_advice([trial]))
@@ -214,13 +231,14 @@ def test_internal_requests_do_not_count_for_a_store() -> None:
 
 
 def test_table_range_matches_the_region_boundaries_of_tidb() -> None:
-    start, end = encode_table_range(110)
+    start, end = encode_table_range(110)  # The range is "t" + 0x6E to "t" + 0x6F, encoded.
     assert start.hex().upper() == "7480000000000000FF6E00000000000000F8"
     assert end.hex().upper() == "7480000000000000FF6F00000000000000F8"
 
 
 @pytest.mark.thorough
 def test_periodic_lock_waits_and_missing_rounds_never_excuse_late_app() -> None:
+    """SQL is back by 23s and the app no earlier than 36s, so it is always more than 10s late."""
     random = Random(1)
     for _ in range(60):
         seconds = {

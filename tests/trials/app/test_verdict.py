@@ -1,7 +1,11 @@
 """Test `app test` verdicts and the state they are based on, using synthetic samples.
 
 A trial has one sample per second for 110s, and its fault is active from 20s to 70s. Recovery times (`*_back_s`) count
-from the injection. The app must recover within 10s of the cluster.
+from the injection. The cluster is back at its last bad sample, and the app at its next passed probe: an outage of
+`range(21, 35)` gives 34 - 20 = 14 for the cluster, but 15 for the app.
+
+The app has SURVIVED if it recovers within 10s of the cluster. Otherwise it is LATE, recovers only AFTER_REVERT, or
+NEVER does. NOT_JUDGED is inconclusive, and has the exit code NOT_RUN.
 """
 
 from __future__ import annotations
@@ -44,6 +48,7 @@ INJECTED = Period(began=20.0, ended=70.0)
 
 
 def judge(trial: FaultTrial, *, uses_cluster=True, are_stores_idle=False, **changes: object) -> FaultTrial:
+    """Combine the recovery verdict with the other checks, which pass by default."""
     evidence = Evidence(**{"is_complete": True, "crashes": (), **changes})
     return judge_trial(trial, evidence, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle)
 
@@ -79,6 +84,7 @@ def fold_seconds(
         if t not in unread:
             reads = {"seconds": 1, "regions": 1, "timestamp_waited_s": waited_s}
             observations.append(Observation(t, READER, ROUND_KIND, reads))
+        # The values are ages in seconds, so a probe fails at t - 0.5.
         probes = {"passed": [] if t in silent else [0.0], "failed": [0.5] if t in failing else []}
         probes = {"paused": True} if t in paused else probes
         observations.append(build_report(t, **probes, **(last_fields if t == until else {})))
@@ -185,7 +191,7 @@ def test_verdict(seconds: dict, verdict: Survival, cluster_back_s: float, applic
 
 def test_unrecovered_cluster_is_inconclusive() -> None:
     cluster = fold_seconds(no_timestamps=range(21, 111), silent=range(21, 111))
-    trial = evaluate_trial(PAUSE, cluster, INJECTED, "the cluster itself did not fail over")
+    trial = evaluate_trial(PAUSE, cluster, INJECTED, doubt="the cluster itself did not fail over")
 
     assert trial.verdict == Survival.NOT_JUDGED
     assert trial.cluster_back_s is None
@@ -194,6 +200,7 @@ def test_unrecovered_cluster_is_inconclusive() -> None:
 
 
 def test_cluster_restart_may_recover_after_revert() -> None:
+    """With every server stopped, no failover is possible. The app is back 4s after the cluster."""
     trial = evaluate_trial(RESTART, fold_seconds(no_timestamps=range(21, 81), silent=range(21, 84)), INJECTED)
     assert trial.verdict == Survival.SURVIVED
     assert trial.cluster_back_s == 60
@@ -236,6 +243,7 @@ def test_app_lag_is_reported_after_the_cluster_has_recovered() -> None:
 
 
 def test_app_lag_is_not_reported_if_the_cluster_has_only_just_recovered() -> None:
+    """The cluster has been back for 6s, which is within the app's 10s."""
     cluster = fold_seconds(until=50, no_timestamps=range(21, 45), silent=range(21, 51))
     assert not describe_lag(cluster)
 
@@ -256,12 +264,14 @@ def test_app_takes_precedence_over_load_generator_for_impact() -> None:
     assert fold(cluster, Observation(50, YCSB, "line", line)).workload == cluster.workload
 
     stats = summarize(cluster, began=20)
-    assert stats.stalled_s == 13
+    assert stats.stalled_s == 13  # between the passed probes at 20s and 33s
     assert summarize_impact(stats) == "app stalled 13s"
 
 
 @pytest.mark.parametrize(
-    "fields", [{"seconds": 0}, {"passed": [math.nan]}, {"failed": [-1]}, {"passed": [0] * 5000}, {"phase": "other"}]
+    "fields",
+    [{"seconds": 0}, {"passed": [math.nan]}, {"failed": [-1]}, {"passed": [0] * 5000}, {"phase": "other"}],
+    ids=["no duration", "NaN age", "negative age", "over 1000 probes", "unknown phase"],
 )
 def test_invalid_report_is_dropped(fields: dict) -> None:
     assert fold(Cluster(), build_report(1, **fields)).application is None
@@ -275,18 +285,19 @@ def test_verification_pause_is_not_a_stall() -> None:
 
 def test_verification_pause_does_not_end_a_stall() -> None:
     stuck = fold_seconds(until=60, silent=range(21, 61), paused=range(30, 45))
-    assert evaluate_trial(PAUSE, stuck, INJECTED).stalls == (Period(0, 40),)
+    assert evaluate_trial(PAUSE, stuck, INJECTED).stalls == (Period(0, 40),)  # one stall, from 20s to 60s
 
 
 @pytest.mark.parametrize(
     ("silent", "uses_cluster", "verdict"),
     [
-        (range(21, 84), True, Survival.SURVIVED),
-        ((), False, Survival.NOT_JUDGED),
-        (range(21, 69), False, Survival.NOT_JUDGED),
+        pytest.param(range(21, 84), True, Survival.SURVIVED, id="stalls throughout the outage"),
+        pytest.param((), False, Survival.NOT_JUDGED, id="always passes"),
+        pytest.param(range(21, 69), False, Survival.NOT_JUDGED, id="passes before the outage ends"),
     ],
 )
 def test_probe_that_passes_during_full_outage_is_inconclusive(silent, uses_cluster, verdict) -> None:
+    """Every server is stopped from 65s to 70s, so a probe that passes then does not use the cluster."""
     cluster = fold_seconds(no_timestamps=range(21, 81), silent=silent)
     trial = evaluate_trial(RESTART, cluster, INJECTED, cluster_down=Period(65, 70))
     assert trial.probe_uses_cluster is uses_cluster
@@ -296,6 +307,7 @@ def test_probe_that_passes_during_full_outage_is_inconclusive(silent, uses_clust
 @pytest.mark.parametrize(
     ("uses_cluster", "are_stores_idle", "code"),
     [(None, True, ExitCode.NOT_RUN), (True, True, ExitCode.OK), (None, False, ExitCode.OK)],
+    ids=["use unknown, stores idle", "use proven, stores idle", "use unknown, stores busy"],
 )
 def test_idle_stores_prevent_pass_unless_probe_uses_cluster(uses_cluster, are_stores_idle, code) -> None:
     trial = FaultTrial("a", Survival.SURVIVED)
@@ -313,6 +325,7 @@ def test_idle_stores_prevent_pass_unless_probe_uses_cluster(uses_cluster, are_st
     ],
 )
 def test_possible_probe_overload_is_not_blamed_on_app(kind, latency_s, verdict, reason) -> None:
+    """Rejected probes prove nothing. Probes slower than 1s overlap, so their timeouts may be their own backlog."""
     cluster = fold_seconds(silent=range(21, 111), failing=range(21, 111), error="x", error_kind=kind)
     trial = evaluate_trial(PAUSE, cluster, INJECTED, baseline=ProbeBaseline(latency_s=latency_s))
     assert trial.verdict is verdict
@@ -333,6 +346,7 @@ def test_possible_probe_overload_is_not_blamed_on_app(kind, latency_s, verdict, 
     ],
 )
 def test_only_new_damage_fails_a_fault(before: Survival, status: DataStatus, after: Survival) -> None:
+    """STILL_FAILING means that an earlier fault damaged the data, which may also explain a late recovery."""
     assert judge(FaultTrial("a", before, data=Verification(status, "exit code 1"))).verdict is after
 
 
@@ -349,8 +363,10 @@ def test_advice_names_only_causes_with_evidence() -> None:
 
     assert "hung" in advise(Survival.AFTER_REVERT, error_kind=ProbeErrorKind.TIMEOUT)
     assert "hung" not in advise(Survival.AFTER_REVERT)
+    # `control` is the result of restarting the app.
     assert "a restart fixed it" in advise(Survival.NEVER, control="after a restart, the app was stable")
     assert "a restart fixed it" not in advise(Survival.NEVER)
+    # An unreachable app does not implicate its TiKV client, and damaged data takes priority over timeout advice.
     assert "client" not in advise(Survival.NEVER, control="served", error_kind=ProbeErrorKind.UNREACHABLE)
     assert "timeouts" not in advise(Survival.LATE, data=Verification(DataStatus.FAILED))
 
@@ -361,6 +377,7 @@ def test_an_invalid_verification_is_ignored(data: object) -> None:
 
 
 def draw_seconds(random: Random, max_length: int) -> set[int]:
+    """Return a random span of consecutive seconds after the injection."""
     began = random.randint(21, 100)
     return set(range(began, began + random.randint(1, max_length)))
 
@@ -377,12 +394,16 @@ def test_more_errors_longer_outage_or_less_evidence_never_gives_pass(worsened: s
             "unread": set(),
         }
         if judge(evaluate_trial(PAUSE, fold_seconds(**seconds), INJECTED)).verdict is Survival.SURVIVED:
-            continue
+            continue  # Only trials that did not pass are made worse.
         seconds[worsened] |= draw_seconds(random, 40)
         assert judge(evaluate_trial(PAUSE, fold_seconds(**seconds), INJECTED)).verdict is not Survival.SURVIVED, seconds
 
 
-@pytest.mark.parametrize("gap", [{"is_interrupted": True}, {"is_complete": False}, {"crashes": None}])
+@pytest.mark.parametrize(
+    "gap",
+    [{"is_interrupted": True}, {"is_complete": False}, {"crashes": None}],
+    ids=["interrupted", "incomplete", "crashes not checked"],
+)
 @pytest.mark.parametrize("verdict", Survival)
 def test_unfinished_trial_keeps_failure_and_never_passes(verdict: Survival, gap: dict) -> None:
     for status in DataStatus:
@@ -394,5 +415,5 @@ def test_unfinished_trial_keeps_failure_and_never_passes(verdict: Survival, gap:
 
 def test_experiment_lag_is_unknown_if_cluster_was_not_measured() -> None:
     outage = range(21, 45)
-    assert measure_lag(fold_seconds(silent=outage), INJECTED) == 25
+    assert measure_lag(fold_seconds(silent=outage), INJECTED) == 25  # from 20s to 45s
     assert measure_lag(fold_seconds(silent=outage, unread=outage), INJECTED) is None

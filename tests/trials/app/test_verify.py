@@ -1,8 +1,12 @@
-"""Test the verify command: as a real process, and its timing in sessions on the simulator."""
+"""Test the verify command: as a real process, and its timing in sessions on the simulator.
+
+This user-supplied command checks the app's data, once before the first fault and again after each recovery.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import AsyncMock
@@ -37,7 +41,7 @@ TIMEOUT = VerifyAttempt("timed out after 60s", has_timed_out=True)
 async def run_command(command: str, logs: ApplicationLogs, timeout_s: float = 60) -> VerifyAttempt:
     verify = VerifyCommand(ApplicationSettings(verify=command, verify_timeout=timeout_s), logs)
     try:
-        return await verify.run(["pd:1"])
+        return await verify.run(["pd:1"])  # the PD endpoints
     finally:
         await verify.stop()
 
@@ -50,7 +54,7 @@ async def test_the_command_gets_the_outcome_of_every_probe_in_a_temporary_file()
     attempt = await run_command("""sh -c 'cat {probes}; printenv PROBE_LOG PD_ENDPOINTS'""", logs)
 
     *lines, path, endpoints = attempt.output
-    outcomes = ("acknowledged", "failed", "unknown")
+    outcomes = ("acknowledged", "failed", "unknown")  # The third probe has no result.
     assert lines == [f"{logs.probes.format_id(number)} {outcomes[number]}" for number in numbers]
     assert (attempt.error, endpoints) == ("", "pd:1")
     assert not await asyncio.to_thread(Path(path).exists)
@@ -66,14 +70,16 @@ async def test_failure_timeout_and_missing_command_are_distinguished() -> None:
 
 
 class FakeVerify:
-    """A mock verify command that takes `seconds`, and fails whenever `is_damaged(session)` is true."""
+    """A mock verify command that takes `seconds`, and returns `failure` whenever `is_damaged(session)` is true."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, is_damaged: Callable[[Session], bool], seconds=1.0) -> None:
+    def __init__(
+        self, monkeypatch: pytest.MonkeyPatch, is_damaged: Callable[[Session], bool], seconds=1.0, failure=DAMAGE
+    ) -> None:
         self.session: Session | None = None
 
         async def run(*_: object) -> VerifyAttempt:
             await asyncio.sleep(seconds)
-            return DAMAGE if is_damaged(self.session) else VerifyAttempt()
+            return failure if is_damaged(self.session) else VerifyAttempt()
 
         monkeypatch.setattr(VerifyCommand, "run", run)
 
@@ -81,11 +87,17 @@ class FakeVerify:
         self.session = session
 
     def play(self, home: Path, *names: str):
+        """Run `app test` with these faults, and return one trial for each."""
         return run_in_virtual_time(play_faults(home, "sim:healthy", *names, verify="audit", on_start=self.attach))
 
 
 def count_faults(session: Session) -> int:
+    """Return the number of faults injected so far, including reverted ones."""
     return len(session.resources.actor.injections)
+
+
+def is_after_first_fault(session: Session) -> bool:
+    return count_faults(session) > 0
 
 
 def test_nothing_is_injected_if_the_data_is_invalid_at_the_start(tmp_path: Path, monkeypatch) -> None:
@@ -123,6 +135,7 @@ def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, mo
 @pytest.mark.thorough
 @pytest.mark.parametrize(("locked_s", "status"), [(15, "passed"), (30, "failed")])
 def test_locks_may_expire_during_the_grace_period(tmp_path: Path, monkeypatch, locked_s: float, status: str) -> None:
+    """A failing command is retried for 20s, client-go's lock TTL. Even a pass quotes the earlier failure."""
     attempts = []
 
     def is_locked(session: Session) -> bool:
@@ -141,8 +154,9 @@ def test_locks_may_expire_during_the_grace_period(tmp_path: Path, monkeypatch, l
     ("usual_s", "status", "code"), [(1, "failed", ExitCode.CHECK_FAILED), (40, "inconclusive", ExitCode.NOT_RUN)]
 )
 def test_a_timeout_is_not_blamed_if_the_command_was_already_slow(tmp_path, monkeypatch, usual_s, status, code) -> None:
-    monkeypatch.setitem(globals(), "DAMAGE", TIMEOUT)
-    (trial,) = FakeVerify(monkeypatch, count_faults, seconds=usual_s).play(tmp_path, "pd-leader-transfer")
+    """A command is slow if its last pass took more than half of the 60s timeout."""
+    verify = FakeVerify(monkeypatch, is_after_first_fault, seconds=usual_s, failure=TIMEOUT)
+    (trial,) = verify.play(tmp_path, "pd-leader-transfer")
     assert trial.data.status == status
     assert trial.exit_code == code
     assert trial.data.shows_damage is False
@@ -155,7 +169,8 @@ def test_a_timeout_is_not_blamed_if_the_command_was_already_slow(tmp_path, monke
     ids=["data loss", "another timeout"],
 )
 def test_a_fault_after_a_timeout_does_not_pass_unverified(tmp_path, monkeypatch, second, verdict, status) -> None:
-    verify = FakeVerify(monkeypatch, count_faults)
+    """A timeout proves no damage, so the next failure cannot be dismissed as "still failing"."""
+    verify = FakeVerify(monkeypatch, is_after_first_fault)  # Its results are replaced below.
 
     async def run(*_: object) -> VerifyAttempt:
         await asyncio.sleep(1)
@@ -174,19 +189,19 @@ def test_a_fault_after_a_timeout_does_not_pass_unverified(tmp_path, monkeypatch,
 
 @pytest.mark.thorough
 def test_a_failure_while_the_cluster_is_unavailable_is_inconclusive(monkeypatch) -> None:
-    verify = FakeVerify(monkeypatch, lambda session: count_faults(session) > 0)
+    verify = FakeVerify(monkeypatch, is_after_first_fault)
 
     async def verify_during_outage() -> str:
         async with open_virtual_session(seed=1, limit=3, application=VERIFIED_APP) as session:
             verify.attach(session)
-            session.reading.set_wanted(is_wanted=True)
+            session.reading.set_wanted(is_wanted=True)  # The read probes detect the outage.
             await session.application.wait_until_ready()
             await session.operations.inject(
                 InjectionRequest("kill", "tikv0,tikv1", duration_s=300, allow_quorum_loss=True)
             )
             status = (await session.application.verifier.verify()).status
 
-            assert session.application.verifier.is_due
+            assert session.application.verifier.is_due  # It will run again.
             return status
 
     assert run_in_virtual_time(verify_during_outage()) == "inconclusive"
@@ -214,9 +229,9 @@ def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fa
     view = run_in_virtual_time(inject_manually(verify, pauses_s=[40, 60, 40]))
 
     assert [event.text.partition(":")[0] for event in view.timeline if event.text.startswith("verify")] == [
+        "verify passed",  # before any fault
         "verify passed",
-        "verify passed",
-        "verify failed",
+        "verify failed",  # after fault 2
         "verify still failing",
     ]
     assert sum(event.text == "probes paused for verification" for event in view.timeline) == 4
@@ -228,6 +243,7 @@ def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fa
 
 @pytest.mark.thorough
 def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
+    """Verification starts 10s after a recovery and takes 20s, so it is still running after a 20s pause."""
     verify = FakeVerify(monkeypatch, is_damaged=lambda _: False, seconds=20)
     view = run_in_virtual_time(inject_manually(verify, pauses_s=[20, 0]))
     assert "verify passed before any fault; not checked after faults 1 and 2" in ClosingCard(view).format_text()
@@ -238,7 +254,10 @@ def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
     ("command", "damaged_after", "results"),
     [
         pytest.param(
-            "audit", 9, ["CONFIRMED: all criteria passed and the system returned to steady state"], id="intact data"
+            "audit",
+            math.inf,
+            ["CONFIRMED: all criteria passed and the system returned to steady state"],
+            id="intact data",
         ),
         pytest.param(
             "",
@@ -262,7 +281,9 @@ def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
 def test_an_experiment_verifies_after_its_recovery(
     tmp_path: Path, monkeypatch, command, damaged_after, results
 ) -> None:
+    """The experiment runs once per expected result. Each run injects one fault on the PD leader, pd2."""
     verify = FakeVerify(monkeypatch, lambda session: count_faults(session) >= damaged_after)
+    # Disable the experiment's other checks, so that only the verify command decides.
     monkeypatch.setattr(SessionContext, "prepare_toolkit", AsyncMock(return_value=("", ())))  # it starts a process
     monkeypatch.setattr(SessionContext, "evaluate_hypothesis", AsyncMock(return_value=None))
     experiment = replace(load_experiment("infra-pd-leader-transfer"), criteria=(), canary=False, rollbacks=())

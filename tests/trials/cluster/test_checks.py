@@ -3,6 +3,7 @@
 `measure` takes the throughput in each second since the injection, as a percentage of the baseline. For example,
 `[0] * 10 + [100] * 20` is a 10s outage followed by 20s at full throughput. None is a missing report, and `fault_s` is
 the time of the revert. `judge` applies a 30s RTO; all other checks pass unless a keyword overrides their evidence.
+The default scenario kills tidb0. The *rejoin* is the time after the revert, and the *tool* is the load generator.
 """
 
 from __future__ import annotations
@@ -31,11 +32,13 @@ SEGFAULT = ToolFailure("sysbench failed with signal SIGSEGV")
 
 @pytest.mark.parametrize(("capacity", "verdict"), [(0.5, "PASS"), (0.9, "FAIL")])
 def test_throughput_must_return_only_to_the_remaining_capacity(capacity, verdict) -> None:
+    """Latency doubles from 1ms, so the remaining servers are saturated. They must deliver 80% of their capacity."""
     measurement = measure([0] * 10 + [50] * 50, capacity=capacity, latency_ms=2.0)
     assert judge(measurement).verdict == verdict
 
 
 def test_lost_capacity_does_not_excuse_clients_that_are_stuck() -> None:
+    """Half the throughput at the baseline latency means stuck clients, not saturated servers."""
     measurement = measure([50] * 60, capacity=0.5, latency_ms=1.0)
     assert measurement.recovery_s is None
     assert judge(measurement).verdict == "FAIL"
@@ -52,6 +55,7 @@ def test_rare_errors_fail_if_they_keep_recurring(period_s) -> None:
 
 
 def test_zone_with_unlocated_servers_is_not_a_plain_pass() -> None:
+    """Servers without a zone label stay up, so the test may not have taken down the whole zone."""
     judgment = judge(measure([0] * 5 + [100] * 25), unlocated=("pd0", "pd1"))
     assert judgment.verdict == "INCONCLUSIVE"
     assert judgment.is_untestable is True
@@ -66,13 +70,15 @@ def test_zone_with_unlocated_servers_is_not_a_plain_pass() -> None:
         (INTACT, CRASHES, "", "FAIL"),
         (INTACT, (), "tikv1 is down", "FAIL"),
     ],
+    ids=["no damage", "lost write", "server crash", "server still down"],
 )
 def test_unfinished_run_fails_if_it_did_damage(data, crashes, unrecovered, verdict) -> None:
     assert judge(None, is_complete=False, data=data, crashes=crashes, unrecovered=unrecovered).verdict == verdict
 
 
 def test_rolling_restart_keeps_an_outage_that_left_the_sample_history() -> None:
-    merged = add_restart(measure([0] * 40 + [100] * 20), measure([100] * 30))
+    first_restart, second_restart = measure([0] * 40 + [100] * 20), measure([100] * 30)
+    merged = add_restart(first_restart, second_restart)
     assert round(merged.outage_s) == 40
     assert judge(merged).verdict == "FAIL"
 
@@ -80,7 +86,7 @@ def test_rolling_restart_keeps_an_outage_that_left_the_sample_history() -> None:
 def test_recovery_ends_with_the_last_interruption() -> None:
     measurement = measure([0] * 10 + [100] * 20 + [0] * 5 + [100] * 20)
 
-    assert round(measurement.outage_s) == 10
+    assert round(measurement.outage_s) == 10  # the longest one, not the sum
     assert round(measurement.recovery_s) == 35
     assert measurement.lowest_percent == 0
     assert judge(measurement).explanation.startswith("Service took 35s to return (RTO 30s)")
@@ -100,7 +106,7 @@ def test_proxy_is_not_blamed_unless_storage_is_known_to_be_available() -> None:
 
 
 def test_one_late_error_does_not_delay_recovery() -> None:
-    measurement = measure([100] * 60, errors=[8, *[0] * 44, 1, *[0] * 14])
+    measurement = measure([100] * 60, errors=[8, *[0] * 44, 1, *[0] * 14])  # 8 in second 1, and 1 in second 46
     assert measurement.errors == 9
     assert measurement.recovery_s == 1
     assert judge(measurement).verdict == "PASS"
@@ -137,6 +143,7 @@ def test_timely_recovery_alone_is_not_a_pass(percents, facts, verdict, words) ->
 @pytest.mark.parametrize("stall_s", [0, 10])
 @pytest.mark.parametrize(("requests_per_s", "verdict"), [(20, "PASS"), (0, "INCONCLUSIVE"), (None, "INCONCLUSIVE")])
 def test_requests_decide_whether_the_workload_depended_on_the_target(stall_s, requests_per_s, verdict) -> None:
+    """Surviving the loss of an unused server proves nothing. None means that its requests were not counted."""
     measurement = measure([0] * stall_s + [100] * 30)
     assert judge(measurement, "store-disk-hang", target_requests_per_s=requests_per_s).verdict == verdict
 
@@ -152,7 +159,7 @@ def test_error_before_the_fault_does_not_hide_later_ones() -> None:
     [
         pytest.param([0] * 20, "PASS", id="20s outage"),
         pytest.param([0] * 40, "FAIL", id="40s outage"),
-        pytest.param([0] * 20 + [100] * 5 + [0] * 20, "FAIL", id="two 20s outages"),
+        pytest.param([0] * 20 + [100] * 5 + [0] * 20, "FAIL", id="two close outages count as one of 45s"),
         pytest.param([20] * 40, "FAIL", id="40s slowdown"),
         pytest.param([None] * 40, "INCONCLUSIVE", id="no reports"),
     ],
@@ -162,7 +169,7 @@ def test_rto_applies_to_the_rejoin(rejoin, verdict) -> None:
     assert judge(measurement).verdict == verdict
 
 
-@pytest.mark.parametrize("restart_s", [8, 24, 30])
+@pytest.mark.parametrize("restart_s", [8, 24, 30], ids=["during the outage", "after the recovery", "at the RTO"])
 def test_tool_restart_does_not_change_the_recovery_time(restart_s) -> None:
     percents = [0] * 19 + [100] * 21
     percents[restart_s : restart_s + 2] = [None, None]
@@ -180,6 +187,7 @@ def test_rto_applies_to_a_request_that_hangs_on_rejoin(wait_s, verdict) -> None:
 
 
 def test_silent_tool_is_inconclusive() -> None:
+    """Service is back for only 6s before the reports stop, which does not prove a recovery."""
     result = judge(measure([0] * 21 + [100] * 6 + [None] * 33))
     assert result.verdict == "INCONCLUSIVE"
     assert "did not report for 33s" in result.explanation
@@ -194,12 +202,13 @@ def test_tool_crash_is_shown_as_a_possible_outage(down_s, verdict) -> None:
     assert result.verdict == verdict
     assert outage == f"≤{down_s}s"
     assert recovery == f"{down_s}s"
-    assert lowest == "-"
-    assert errors == "7+"
+    assert lowest == "-"  # unknown without reports
+    assert errors == "7+"  # The tool counted 7 lost connections (2013) before it crashed.
 
 
 @pytest.mark.parametrize(("write_gap_s", "verdict"), [(8, "PASS"), (60, "FAIL")])
 def test_committed_sql_overrides_a_blocked_tso_probe(write_gap_s, verdict) -> None:
+    """The console gets no timestamp for 60s. If SQL writes resumed within the RTO, only the console had lost PD."""
     measurement = replace(measure([0] * 8 + [100] * 52), blocked_s=60)
     assert judge(measurement, "zone-partition", data=replace(INTACT, write_gap_s=write_gap_s)).verdict == verdict
 
@@ -229,6 +238,7 @@ def test_committed_sql_overrides_a_blocked_tso_probe(write_gap_s, verdict) -> No
     ],
 )
 def test_hung_connections_count_at_full_throughput(waits, client_timeout_s, verdict, recovery_s) -> None:
+    """Recovery lasts until the last wait ends. A connection that stays hung needs a client timeout within the RTO."""
     facts = {"sql_targets": ("tidb0",), "waits": waits, "client_timeout_s": client_timeout_s}
     result = judge(measure([100] * 60), "tidb-pause", **facts)
     assert (result.verdict, result.measurement.recovery_s) == (verdict, recovery_s)
@@ -249,7 +259,7 @@ def test_reports_keep_outside_text_as_text() -> None:
 
     assert "<script>" not in page
     assert "<code>&lt;b&gt;</code>" in page
-    assert "<polyline" in page
+    assert "<polyline" in page  # The chart's own markup is not escaped.
 
     failure = fromstring(build_junit(results)).find(".//testcase[@name='zone-kill']/failure")
     assert failure.get("message").startswith(result.explanation)

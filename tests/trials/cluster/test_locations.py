@@ -1,4 +1,8 @@
-"""Test which hosts and sites the plan takes down, and that `spof` agrees."""
+"""Test which hosts and sites the plan takes down, and that the single point of failure search (`spof`) agrees.
+
+A step "run X" takes X down. "FAIL X" is decided without running, because X holds a quorum or the only proxy.
+"INCONCLUSIVE X" would disconnect the test itself. In both cases, the plan adds a location that can be lost.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,11 @@ TWO_SITES = ["dc=east zone=a", "dc=east zone=b", "dc=west zone=c"]
 
 @pytest.fixture
 def plan_layout(monkeypatch):
-    """Return the plan and the single points of failure. Server N of each role runs on host hN."""
+    """Return the plan and the single points of failure. Server N of each role runs on host hN.
+
+    The cluster has three PD members, one store per entry of `labels`, and the servers in `others`. `name` selects the
+    scenario, `location` is the one that the user asked for, and `sql` is the address that the test connects to.
+    """
 
     async def run(labels: list[str], *, name="zone-kill", others="", location="", sql="") -> tuple[list, set]:
         stores = {}
@@ -31,6 +39,8 @@ def plan_layout(monkeypatch):
         placement = Placement(((VoterRule(3, location_labels=hierarchy),),), stores, hierarchy)
         names = ["pd0", "pd1", "pd2", *stores, *others.split()]
         cluster = Cluster(instances={n: Instance(n, n, guess_role(n), "running", host=f"h{n[-1]}") for n in names})
+
+        # The planner sees this cluster, and no safety rule refuses a fault.
         monkeypatch.setattr(plan, "build_quorums", lambda *_: build_quorums(cluster, placement, RegionPeers()))
         harness = Mock(actor=AsyncMock())
         harness.session.cluster = cluster
@@ -38,7 +48,8 @@ def plan_layout(monkeypatch):
         harness.session.operations.preview = AsyncMock(return_value=Mock(refusal=None))
         harness.actor.lab.pd_queries.read_placement.return_value = placement
 
-        rows = await plan.plan_test(harness, [each for each in SCENARIOS if each.name == name], 60, location)
+        scenarios = [each for each in SCENARIOS if each.name == name]
+        rows = await plan.plan_test(harness, scenarios, duration_s=60, location=location)
         points = SinglePointSearch(cluster, placement, RegionPeers()).find_points()
         steps = [f"{row.result.verdict if row.result else 'run'} {row.target.title}" for row in rows]
         return steps, {point.what for point in points}
@@ -55,7 +66,7 @@ def plan_layout(monkeypatch):
             {},
             ["run room x"],
             {"zone=city"},
-            id="single zone",
+            id="single zone falls back to rooms",
         ),
         pytest.param(TWO_SITES, {}, ["FAIL dc east", "run dc west"], {"dc=east"}, id="one site holds the majority"),
         pytest.param(TWO_SITES, {"location": "West"}, ["run dc west"], {"dc=east"}, id="location by value"),

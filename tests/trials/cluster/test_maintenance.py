@@ -1,4 +1,4 @@
-"""Test `cluster test --during`, with commands that act on the simulator."""
+"""Test `cluster test --during COMMAND`, which measures a user's maintenance command instead of injecting a fault."""
 
 from __future__ import annotations
 
@@ -20,7 +20,11 @@ from tests.trials.virtual_commands import SIGSEGV_EXIT_CODE, crash_server, use_v
 
 @pytest.fixture
 def run_during(monkeypatch, capsys):
-    """Run a command that stops servers after `delay_s`, for a minute. With no exit code, press Ctrl+C instead."""
+    """Run the test on a simulator with three stores and a mock command, and return the scenario's JSON result.
+
+    After `delay_s`, the command stops `servers` for 60s, by default with SIGKILL (137), which is not a crash. It then
+    exits with `exit_code`. If that is None, it keeps running and the user presses Ctrl+C.
+    """
 
     def run_command(*servers: str, exit_code: int | None = 0, server_exit_code: int = 137, delay_s: int = 5) -> dict:
         process = Mock(spec=["pid", "poll"], pid=4242, poll=Mock(return_value=None))
@@ -42,7 +46,7 @@ def run_during(monkeypatch, capsys):
 
         monkeypatch.setattr(maintenance, "start_detached", start)
         monkeypatch.setattr(maintenance, "MAX_COMMAND_S", 300)
-        use_virtual_time(monkeypatch, cluster, script)
+        use_virtual_time(monkeypatch, cluster, script)  # runs `script` alongside the test
         run(["cluster", "test", "--sim", "--yes", "--json", "--during", "true --password=hunter22"])
         output = capsys.readouterr()
         assert start.call_count == 1
@@ -55,7 +59,7 @@ def run_during(monkeypatch, capsys):
 
 @pytest.mark.thorough
 def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
-    result = run_during("tikv1", delay_s=110)  # The first part of the measurement ends during the outage.
+    result = run_during("tikv1", delay_s=110)  # Measurements come in 120s parts, so this outage spans two.
     assert result["result"] == "PASS", result["explanation"]
 
     (stall,) = (each for each in result["during"]["outages"] if each["type"] == "stalled")
@@ -72,6 +76,7 @@ def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
         ([], {"exit_code": 3}, "command-succeeded"),
         (["tikv1"], {"server_exit_code": SIGSEGV_EXIT_CODE}, "no-crashes"),
     ],
+    ids=["quorum lost for twice the 30s RTO", "command fails", "store segfaults"],
 )
 def test_harmful_command_fails(run_during, servers: list[str], options: dict, check: str) -> None:
     result = run_during(*servers, **options)
@@ -87,6 +92,7 @@ def test_interrupt_reports_the_running_command(run_during) -> None:
 
 
 def test_command_is_out_of_reach_of_the_terminal(tmp_path: Path) -> None:
+    """Its own session shields it from Ctrl+C. Its stdin is empty, so `cat` returns immediately."""
     process, log = maintenance.start_detached(LoadCommand("sh -c 'cat; echo done'"), tmp_path)
     assert os.getsid(process.pid) != os.getsid(0)
     assert process.wait(30) == 0
@@ -98,7 +104,11 @@ def test_power_control_passwords_are_redacted(command: str) -> None:
     assert "hunter22" not in LoadCommand(command).redacted
 
 
-@pytest.mark.parametrize("arguments", [[""], ["a | b"], ["no-such-program"], ["true", "--repeat", "2"]])
+@pytest.mark.parametrize(
+    "arguments",
+    [[""], ["a | b"], ["no-such-program"], ["true", "--repeat", "2"]],
+    ids=["empty", "shell syntax", "not found", "cannot be repeated"],
+)
 def test_invalid_command_is_a_usage_error(arguments: list[str], capsys) -> None:
     assert run(["cluster", "test", "--sim", "--yes", "--during", *arguments]) == ExitCode.USAGE
     assert "--during" in capsys.readouterr().err

@@ -24,7 +24,8 @@ def build_report(verdict: str, **fields) -> ClusterReport:
 
 
 def test_json_keeps_its_keys() -> None:
-    impact = measure_impact(build_cluster([0] * 10 + [100] * 20), DURING_FAULT)
+    ops_per_second = [0] * 10 + [100] * 20  # from the injection at FAULT_AT: a 10s outage in a 30s fault
+    impact = measure_impact(build_cluster(ops_per_second), DURING_FAULT)
     measurement = measure_fault(impact, Period(FAULT_AT, FAULT_AT + 30), baseline_ops=100, capacity=0.5)
     data = to_data(build_report("PASS", measurement=measurement), page=None, exit_code=0)
     (scenario,) = data["scenarios"]
@@ -34,6 +35,7 @@ def test_json_keeps_its_keys() -> None:
     assert scenario["name"] == "store-kill"
     for run in (scenario, *scenario["runs"]):
         assert run.keys() >= {"explanation", "next_step", "target", "servers"}
+        # The rollback and data results are the defaults.
         assert (run["result"], run["rollback"]) == ("PASS", "COMPLETE")
         assert run["data"] == {"status": "not-checked", "detail": "", "operations": 0}
 
@@ -64,6 +66,7 @@ def test_json_keeps_its_keys() -> None:
         ("SKIP", {}, "skipped", ExitCode.NOT_RUN),
         ("FAIL", {"rollback": Outcome.PARTIAL}, "error", ExitCode.ROLLBACK),
     ],
+    ids=["passed", "failed", "inconclusive", "setup cannot test it", "nothing ran", "failed revert outranks failure"],
 )
 def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields, element, exit_code) -> None:
     report = build_report(verdict, **fields)
@@ -77,4 +80,5 @@ def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields
     assert scenario[0].tag == element
     assert overall.get("name") == "verdict"
     assert report.exit_code == exit_code
+    # The verdict case has a child element only if the exit code is nonzero.
     assert [problem.get("type") for problem in overall] == ([f"exit {exit_code}"] if exit_code else [])

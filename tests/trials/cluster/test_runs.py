@@ -30,19 +30,23 @@ from console.trials.cluster.series import run_scenarios
 from console.trials.cluster.summary import list_figures
 
 pytestmark = pytest.mark.thorough
-SLOW_ELECTIONS = RaftSettings(election_ticks=60, min_election_ticks=60, max_election_ticks=120)
+SLOW_ELECTIONS = RaftSettings(election_ticks=60, min_election_ticks=60, max_election_ticks=120)  # 1s per tick
 
 
 def run_test(
     *names: str, rto_s: float = 30.0, repeats: int = 1, on_step=None, is_clean=True, **cluster
 ) -> ClusterReport:
-    """Run scenarios. `on_step(step, lab, task)` can interfere, and canceling the task is Ctrl+C."""
+    """Run scenarios, by default on one host with 3 PD members, 3 stores and a RawKV workload.
+
+    `on_step(step, lab, task)` can interfere, and canceling the task is Ctrl+C. `is_clean` asserts that nothing is left
+    behind. The report's `runs` has every repetition, and `scenarios` the worst of each, in catalog order.
+    """
 
     async def run() -> ClusterReport:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(seed=1, **cluster)) as session:
-            await asyncio.sleep(15)
+            await asyncio.sleep(15)  # warm-up
             harness = RunHarness(session, Path())
-            plan = await plan_test(harness, [each for each in SCENARIOS if each.name in names], 120)
+            plan = await plan_test(harness, [each for each in SCENARIOS if each.name in names], duration_s=120)
             report = ClusterReport(project="lab", mode="SIMULATED", began_wall=0.0, rto_s=rto_s)
 
             def listen(event) -> None:
@@ -67,10 +71,11 @@ def test_healthy_cluster_survives_a_store_and_a_zone() -> None:
     store, host, zone = report.scenarios
     assert report.verdict == OverallVerdict.PASS
     assert report.exit_code == ExitCode.OK
-    assert host.verdict == ScenarioVerdict.SKIP
-    assert len(zone.servers) == 3
+    assert host.verdict == ScenarioVerdict.SKIP  # There is only one host.
+    assert len(zone.servers) == 3  # 2 stores and 1 PD member
     for result in (store, zone):
         assert (result.verdict, result.data.verdict) == (ScenarioVerdict.PASS, DataVerdict.INTACT)
+        # Elections take about 10-20s. The fault is reverted only after 10s of stable service.
         assert 8 < result.measurement.outage_s <= result.measurement.recovery_s + 1 < 25
         assert result.measurement.recovery_s + 10 <= result.measurement.reverted_s
 
@@ -81,7 +86,7 @@ def test_checked_keys_get_a_leader_on_every_store_of_every_zone() -> None:
             await asyncio.sleep(15)
             await session.consistency.start(CheckRequest(rate=8))
             await asyncio.sleep(15)
-            return session.consistency.state.unled
+            return session.consistency.state.unled  # the stores that lead none of the consistency check's keys
 
     assert run_in_virtual_time(list_stores_without_keys()) == ()
 
@@ -97,6 +102,7 @@ def test_slow_elections_fail_and_are_named() -> None:
 
 
 def test_rto_decides_and_the_worst_run_counts() -> None:
+    """No election finishes within 5s, so both runs fail."""
     report = run_test("store-pause", rto_s=5, repeats=2)
     (worst,) = report.scenarios
     assert len(report.runs) == 2
@@ -119,6 +125,7 @@ def test_lost_write_fails_although_service_returns() -> None:
 
 @pytest.mark.parametrize(("rto_s", "verdict"), [(30, "PASS"), (2, "FAIL")])
 def test_tso_probe_judges_a_pd_fault_under_a_rawkv_workload(rto_s, verdict) -> None:
+    """RawKV needs no timestamps, so only the console's TSO probe notices the PD election, which takes over 2s."""
     (result,) = run_test("pd-leader-kill", rto_s=rto_s).scenarios
     assert result.verdict == verdict
     assert result.measurement.outage_s == 0
@@ -158,7 +165,8 @@ def test_interrupt_during_a_normal_failover_is_inconclusive() -> None:
     report = run_test("store-kill", "store-pause", on_step=interrupt_after("injected", delay_s=5))
     interrupted, unreached = report.scenarios
     assert (interrupted.verdict, unreached.verdict) == ("INCONCLUSIVE", "SKIP")
-    assert "none" not in list_figures(interrupted)[:-1]
+    *impact_figures, _lost_writes = list_figures(interrupted)
+    assert "none" not in impact_figures, "an unfinished measurement must not claim that there was no impact"
 
 
 def test_outage_on_rejoin_fails() -> None:
@@ -171,11 +179,12 @@ def test_outage_on_rejoin_fails() -> None:
     (result,) = run_test("store-pause", on_step=pause_all_stores).scenarios
     assert result.verdict == "FAIL"
     assert "after the revert" in result.explanation
-    assert result.measurement.rejoin_outage.at_least_s >= 59
+    assert result.measurement.rejoin_outage.at_least_s >= 59  # the 60s pause, sampled once per second
 
 
 @pytest.mark.parametrize(("misses", "verdict", "repeats"), [(1, "PASS", 1), (9, "INCONCLUSIVE", 2)])
 def test_scenario_is_repeated_if_the_checked_keys_missed_the_target(monkeypatch, misses, verdict, repeats) -> None:
+    """The first `misses` data checks report that the fault affected none of their keys. There are 3 attempts."""
     checks = []
 
     def finish(coverage: FaultCoverage) -> None:
@@ -191,6 +200,7 @@ def test_scenario_is_repeated_if_the_checked_keys_missed_the_target(monkeypatch,
 
 @pytest.mark.parametrize(("code", "verdict"), [(RefusalCode.QUORUM, "PASS"), (RefusalCode.READ_ONLY, "INCONCLUSIVE")])
 def test_only_a_transient_refusal_is_repeated(monkeypatch, code, verdict) -> None:
+    """One late response can cause a quorum refusal, so the scenario is retried. Read-only mode is permanent."""
     refusals = [Refusal(code, "refused")]
     inject = RunHarness.inject_tracked
 
@@ -234,7 +244,7 @@ def test_rolling_restart_evicts_leaders_and_has_no_outage() -> None:
     (result,) = run_test("rolling-restart").scenarios
     assert result.verdict == ScenarioVerdict.PASS
     assert result.measurement.outage_s == 0
-    assert len(result.servers) == 6
+    assert len(result.servers) == 6  # 3 PD members and 3 stores
 
 
 def test_kill_switch_during_an_eviction_removes_it() -> None:
@@ -252,12 +262,14 @@ def test_kill_switch_during_an_eviction_removes_it() -> None:
 
             assert [each.outcome for each in reverts] == [Outcome.COMPLETE]
             assert not await list_evicted_stores(actor.lab)
-            assert session.cluster.instances["tikv1"].started_at == started_at
+            assert session.cluster.instances["tikv1"].started_at == started_at  # It was never restarted.
 
     run_in_virtual_time(interrupt())
 
 
 def fail_planning(monkeypatch: pytest.MonkeyPatch, error: PlatformError) -> None:
+    """Make a platform call fail while an injection is being planned."""
+
     async def fail(*_: object) -> None:
         raise error
 
