@@ -1,7 +1,6 @@
 """Test the simulated API server with the requests sent by the documented `kubectl apply` and `kubectl label`.
 
-`server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
-server.
+`server` is the simulator, with the stores tikv0 to tikv2 in the namespace `tidb`. `kube` is its Kubernetes API server.
 """
 
 from __future__ import annotations
@@ -62,18 +61,24 @@ def test_a_role_is_applied(server: SimServer) -> None:
 
 async def test_permission_is_queried_in_protobuf(kube: KubeServer) -> None:
     kube.denied.add("get pods")
-    # Protobuf access reviews for "get pods" and "get jobs".
-    bodies = [b"k8s\0\x0a\0\x12\x0f\x12\x0d\x0a\x0b\x12\x03get\x2a\x04" + resource for resource in (b"pods", b"jobs")]
-    responses = await send_requests(*(("POST", REVIEWS_PATH, body) for body in bodies))
-    assert [response["status"]["allowed"] for response in responses] == [False, True]
+    # An access review for the verb "get". It lacks only the four-letter resource name at the end.
+    can_i_get = b"k8s\0\x0a\0\x12\x0f\x12\x0d\x0a\x0b\x12\x03get\x2a\x04"
+
+    pods, jobs = await send_requests(
+        ("POST", REVIEWS_PATH, can_i_get + b"pods"), ("POST", REVIEWS_PATH, can_i_get + b"jobs")
+    )
+
+    assert pods["status"]["allowed"] is False
+    assert jobs["status"]["allowed"] is True
 
 
 async def test_an_object_selects_pods_by_their_labels(kube: KubeServer) -> None:
+    """All three stores have the label. In mode `one`, the simulated Chaos Mesh picks the first."""
     pods = KubePods.find(ADDRESS)
     selector = {"labelSelectors": {"app.kubernetes.io/component": "tikv"}}
     spec = {"action": "delay", "mode": "one", "selector": selector, "delay": {"latency": "100ms"}}
     await chaos_objects.create(pods, chaos_objects.build_object("NetworkChaos", "slow", spec, {}))
-    await chaos_objects.wait_until_injected(pods, "NetworkChaos", "cc-slow")
+    await chaos_objects.wait_until_injected(pods, "NetworkChaos", "cc-slow")  # object names get the prefix "cc-"
     await pods.close()
     records = kube.state.objects["networkchaos"]["cc-slow"]["status"]["experiment"]["containerRecords"]
 

@@ -1,4 +1,7 @@
-"""Test that `kill` follows the kubelet's SIGTERM with SIGKILL, and leaves no SIGKILL object behind."""
+"""Test that `kill` follows the kubelet's SIGTERM with SIGKILL, and leaves no SIGKILL object behind.
+
+Each signal is a Chaos Mesh object: `pod-failure` makes the kubelet send SIGTERM, and `container-kill` sends SIGKILL.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ from .conftest import ADDRESS
 
 @pytest_asyncio.fixture
 async def lab(server: SimServer, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[KubeLab]:
-    """A lab whose store seems to outlive its SIGTERM."""
+    """A simulated cluster in the namespace `tidb`, whose store seems to outlive its SIGTERM."""
     monkeypatch.setattr(chaos_kinds, "check_ended", AsyncMock(side_effect=NoEffectError("tikv1 still runs")))
     monkeypatch.setattr(chaos_objects, "POLL_S", 0.02)
     opened = KubeLab.create(KubePods.find(ADDRESS), Settings())
@@ -37,6 +40,7 @@ async def plan_kill(lab: KubeLab) -> ChaosUndo:
 
 
 async def list_actions(lab: KubeLab) -> list[str]:
+    """Return the actions of the Chaos Mesh objects that currently exist."""
     return sorted(chaos["spec"]["action"] for chaos in await chaos_objects.list_objects(lab.pods))
 
 
@@ -54,6 +58,7 @@ async def test_a_store_that_still_runs_gets_sigkill(lab: KubeLab, monkeypatch: p
 
 
 async def test_revert_removes_an_interrupted_sigkill(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The injection fails between creating and deleting the SIGKILL object, which could then hit the new process."""
     undo = await plan_kill(lab)
     monkeypatch.setattr(chaos_objects, "wait_until_tried", AsyncMock(side_effect=PlatformError("no answer")))
     with pytest.raises(PlatformError, match="no answer"):

@@ -1,7 +1,7 @@
 """Test the pod watch: reconnection, expired resource versions and recreated pods.
 
 `server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
-server.
+server, and `session` monitors it. pd0 and tikv0 run on node1 in zone-a, pd1 and tikv1 on node2 in zone-b, and so on.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ async def test_expired_watch_is_restarted(session: Session, server: SimServer, k
 
 @pytest.mark.thorough
 async def test_recreated_pod_is_another_instance(session: Session) -> None:
+    """On Kubernetes, `stop` deletes the pod. Its controller creates one with the same name and a new UID."""
     before = session.view().cluster.instances["tikv0"].id
     injections = await session.operations.inject(InjectionRequest("stop", "tikv0", params={"grace": 1}))
     assert not isinstance(injections, Refusal), injections
@@ -67,6 +68,7 @@ async def test_a_pod_has_the_zone_of_its_node(session: Session) -> None:
 
 
 async def test_pods_are_listed_without_node_permission(server: SimServer, kube: KubeServer) -> None:
+    """Zones come from node labels, so they are unknown."""
     server.call(lambda _: kube.denied.add("list nodes"))
     pods = KubePods.find(ADDRESS)
     try:
@@ -84,6 +86,7 @@ async def test_nodes_are_listed_once(server: SimServer) -> None:
 
 
 def test_store_running_pause_image_counts_as_exited() -> None:
+    """Chaos Mesh's pod-failure swaps in this image, so the container is running but TiKV is not."""
     state = {"name": "tikv", "image": "google-containers/pause:latest", "state": {"running": {"startedAt": "now"}}}
     pod = {"spec": {"containers": [{"name": "tikv"}]}, "status": {"containerStatuses": [state]}}
     assert parse_pod(pod, {}).state == "exited"
@@ -102,9 +105,12 @@ async def test_silent_watch_times_out(session: Session, server: SimServer, kube:
         mock.patch.multiple(pod_source, WATCH_S=0, WATCH_GRACE_S=0.5),
         mock.patch.object(pod_source.PodSource, "_watch", stay_silent),
     ):
+        # End the real watch, so that the source reconnects through the silent mock.
         while not is_silent.is_set():
             server.call(lambda _: kube.lists.end_watches())
             await asyncio.sleep(0.05)
+
+        # No event arrives. The source can notice the deletion only by giving up on the watch after 0.5s.
         server.call(lambda _: kube.state.drop("pods", "tikv2"))
         assert await session.wait_until(
             lambda: any("tikv2 exited" in event.text for event in session.timeline.events), TIMEOUT_S

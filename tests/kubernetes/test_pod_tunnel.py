@@ -1,7 +1,8 @@
 """Test access to a TLS cluster through persistent port-forwards, which must not block other clients.
 
 `server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
-server.
+server. `pki` is a directory with a test CA and certificates, which `build_settings` configures.
+A probe's reach is UNKNOWN if the request never got to the pod, such as while the tunnel is opening.
 """
 
 from __future__ import annotations
@@ -24,7 +25,6 @@ from console.model.health.component_health import evaluate_components
 from console.model.observation import HttpResponse, Reach
 from console.observe import probe
 from console.platforms.kubernetes.api import tunnel_pool
-from console.platforms.kubernetes.checks import TUNNEL_PERMISSIONS
 from console.platforms.kubernetes.faults.clock_skew import PodClockSkew
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
@@ -100,7 +100,7 @@ async def wait_for_count(forwards: Counter[str], name: str, number: int) -> None
 
 @contextlib.asynccontextmanager
 async def hold_handshake(server: SimServer) -> AsyncIterator[None]:
-    """Begin a handshake with the status port of tikv1, and leave it open until the end of the block."""
+    """Block tikv1's status port with an unfinished TLS handshake. TiKV runs one handshake at a time."""
     _, writer = await asyncio.open_connection(*probe.parse_address(server.addresses.status["tikv1"]))
     with contextlib.closing(writer):
         writer.write(b"\x16")  # the first byte of a TLS handshake record
@@ -126,7 +126,7 @@ async def test_probe_result_is_unknown_during_slow_handshake(
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", TIMEOUT_S)
     url = await find_store_url(lab)
     async with hold_handshake(server):
-        await read_reach(url)
+        await read_reach(url)  # starts opening the tunnel
         await wait_for_count(forwards, "opened", 1)
         assert [await read_reach(url) for _ in range(3)] == [Reach.UNKNOWN] * 3
 
@@ -140,6 +140,7 @@ async def test_hung_handshake_is_closed_and_fails_probe(
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", 1.0)
     url = await find_store_url(lab)
     async with hold_handshake(server), asyncio.timeout(TIMEOUT_S):
+        # Wait until the console gives up on the handshake and closes its port-forward.
         while await read_reach(url, deadline_s=0.3) is Reach.UNKNOWN or not forwards["ended"]:
             continue
         assert await read_reach(url, deadline_s=0.3) is not Reach.OK
@@ -157,17 +158,23 @@ async def test_dead_store_is_reset_and_dead_api_server_is_unknown(lab: KubeLab, 
         async with asyncio.timeout(TIMEOUT_S):
             while await wait_for_known_reach(url) is not expected:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
-    server.close()
+    server.close()  # also stops the API server
     assert await read_reach(url) is Reach.UNKNOWN
 
 
 @pytest.mark.parametrize(
-    ("flaw", "message"), [("ca", "certificate verification failed"), ("permission", "portforward")]
+    ("denied", "message"),
+    [
+        pytest.param(set(), "certificate verification failed", id="wrong CA"),
+        pytest.param(
+            {"get pods/portforward", "create pods/portforward"}, "portforward", id="denied before the handshake"
+        ),
+    ],
 )
-async def test_refused_tunnel_is_not_a_pod_failure(kube: KubeServer, pki: Path, flaw: str, message: str) -> None:
-    if flaw == "permission":
-        kube.denied.update(f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS)
-    lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))  # the wrong CA
+async def test_refused_tunnel_is_not_a_pod_failure(kube: KubeServer, pki: Path, denied: set[str], message: str) -> None:
+    kube.denied.update(denied)
+    wrong_ca = str(pki / "cert.pem")  # the client certificate
+    lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=wrong_ca)))
     try:
         async with asyncio.timeout(TIMEOUT_S):
             while "being opened" in (answer := await lab.pd.request_any("GET", "/stores")).text:
@@ -205,10 +212,9 @@ async def test_monitoring_and_pd_faults_work_through_tunnel(server: SimServer, p
 async def test_doctor_requires_port_forward_permission_for_tls(
     kube: KubeServer, pki: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """With TLS, all requests use port-forwards, so the missing proxy permission is not reported."""
     monkeypatch.setattr("console.cli.doctor.load_settings", lambda: build_settings(pki))
-    kube.denied.update(
-        {"get pods/proxy", *(f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS)}
-    )
+    kube.denied.update({"get pods/proxy", "get pods/portforward", "create pods/portforward"})
     (missing,) = [check for check in await _check_platform(ADDRESS) if check.name == "rights"]
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
 

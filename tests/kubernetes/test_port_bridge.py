@@ -1,5 +1,7 @@
 """Test that API server failures are not reported as pod failures.
 
+The bridge is a local port that forwards requests to a pod through the API server's proxy. A probe's reach is UNKNOWN
+if the request never got to the pod.
 `server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
 server.
 """
@@ -52,7 +54,7 @@ async def test_probe_result_is_unknown_if_request_is_not_forwarded(
     assert await read_reach(url) is Reach.UNKNOWN
     kube.is_busy = True  # responds with HTTP 429
     assert await read_reach(url) is Reach.UNKNOWN
-    server.close()
+    server.close()  # also stops the API server
     assert await read_reach(url) is Reach.UNKNOWN
 
 
@@ -76,13 +78,14 @@ async def test_throttled_api_server_makes_cluster_unobservable(
     assert await session.wait_until(lambda: "429" in session.view().cluster.sources[KUBE].error, TIMEOUT_S)
     assert await session.wait_until(lambda: session.view().level is Level.BLIND, TIMEOUT_S)
 
-    kube.denied.add("list pods")
+    kube.denied.add("list pods")  # so only the resumed watch can report the exit
     server.call(lambda world: world.calls.kill(world.find_container("tikv2")))
     kube.is_busy = False
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)
 
 
 async def test_bridge_rejects_other_users_and_browser_requests(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The bridge uses the console's credentials, which must not be available to web pages or other local users."""
     async with aiohttp.ClientSession() as browser:
         for headers in ({"Origin": "https://page.test"}, {"Host": "page.test"}):
             assert (await browser.get(f"{url}/status", headers=headers)).status == 403
@@ -95,7 +98,7 @@ async def test_a_connection_that_arrives_as_the_bridge_closes_is_closed_too(
     login_server: LoginServer, loop_iterations: int
 ) -> None:
     """A leaked socket emits a ResourceWarning. Each case closes the bridge at a different stage of the accept."""
-    bridge = PortBridge(login_server.open_api({}))
+    bridge = PortBridge(login_server.open_api({}))  # any API server will do, because no request is sent
     port = await bridge.open("/api/v1/namespaces/tidb/pods/pd0", 2379)
     with warnings.catch_warnings(record=True) as caught, socket.create_connection(("127.0.0.1", port)):
         gc.collect()

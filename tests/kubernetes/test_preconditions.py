@@ -1,7 +1,7 @@
 """Test that `doctor --kube` reports missing permissions with their RBAC rules, and unsupported fault types.
 
 `server` is the simulator, and `server.call` runs a function in its thread. `kube` is the simulated Kubernetes API
-server.
+server. A check's `ok` is False for a failure and None for a warning. The RBAC check is named "rights".
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ async def test_complete_setup_passes_all_preconditions(lab: KubeLab) -> None:
     checks = await check_all(lab)
     assert not [check for check in checks if check.ok is False]
     (accepted,) = [check.message for check in checks if check.name == "faults"]
-    assert accepted.count(",") == len(CHAOS_MESH_FAULTS) - 1
+    assert len(accepted.split(",")) == len(CHAOS_MESH_FAULTS)  # the fault types that passed a dry run
 
 
 @parametrize_first_quick(
@@ -64,13 +64,15 @@ async def test_missing_permission_is_reported_with_rbac_rule(
 
 
 async def test_withdraw_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
+    """It is needed only to remove a fault that a node could not apply."""
     kube.denied.add("patch podiochaos")
     (missing,) = [check for check in await check_all(lab) if check.name == "rights"]
-    assert missing.ok is None  # a warning; False is a failure
+    assert missing.ok is None
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
 
 
 async def test_port_forward_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
+    """Without TLS, monitoring uses the API server's proxy, and only the built-in clients need port-forwards."""
     kube.denied.update({"get pods/portforward", "create pods/portforward"})
     (missing,) = [check for check in await check_all(lab) if check.name == "rights"]
     assert missing.ok is None
@@ -87,13 +89,14 @@ async def test_built_in_clients_report_missing_permission(lab: KubeLab, kube: Ku
         with pytest.raises(
             PlatformError, match=r"missing permission for pods/portforward; `doctor --kube` prints the rule$"
         ):
-            await key_space.claim()
+            await key_space.claim()  # needs a port-forward to the cluster
     finally:
         await db.close()
 
 
 @pytest.mark.thorough
 async def test_disk_faults_are_refused_on_arm64(lab: KubeLab, kube: KubeServer) -> None:
+    """The dry run targets the first store, which runs on node1."""
     kube.processor = "arm64"
     (refused,) = [check.message for check in await check_all(lab) if check.name == "faults" and not check.ok]
     assert refused == ("disk-slow, disk-hang, disk-full: Chaos Mesh disk faults require amd64, and node1 is arm64")
@@ -101,6 +104,7 @@ async def test_disk_faults_are_refused_on_arm64(lab: KubeLab, kube: KubeServer) 
 
 @pytest.mark.parametrize("kind", ["kill", "eviction"])
 async def test_fault_that_operator_2_undoes_is_refused(lab: KubeLab, kind: str) -> None:
+    """TiDB Operator v2, recognized by its label, restores a failed pod and removes evictions it did not create."""
     store = next(instance for instance in await lab.list_instances() if instance.name == "tikv1")
     managed = replace(store, labels={"pingcap.com/managed-by": "tidb-operator"})
     with pytest.raises(PlatformError, match="TiDB Operator v2"):
@@ -139,6 +143,7 @@ async def test_unavailable_webhook_is_reported_with_fix(lab: KubeLab, kube: Kube
 
 
 async def test_namespace_filter_is_reported_with_fix(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With its filter enabled, Chaos Mesh ignores namespaces without the annotation, such as the simulated `tidb`."""
     real_request = lab.pods.api.request
     container = {"env": [{"name": "ENABLE_FILTER_NAMESPACE", "value": "true"}]}
 
@@ -152,11 +157,16 @@ async def test_namespace_filter_is_reported_with_fix(lab: KubeLab, monkeypatch: 
     assert missing.remedy == "kubectl annotate namespace tidb chaos-mesh.org/inject=enabled"
 
 
-@pytest.mark.parametrize(("ports", "expected"), [([{"name": "ticdc", "containerPort": 8301}], 8301), ([], 8300)])
+@pytest.mark.parametrize(
+    ("ports", "expected"),
+    [([{"name": "ticdc", "containerPort": 8301}], 8301), ([], 8300)],
+    ids=["port named by TiDB Operator v1", "default port"],
+)
 async def test_ticdc_is_probed_on_its_pod_port(
     lab: KubeLab, monkeypatch: pytest.MonkeyPatch, ports: list[object], expected: int
 ) -> None:
     async def open_same_port(path: str, port: int, addresses: object) -> int:
+        """Use the pod's port number locally, so that the URL shows which port was chosen."""
         return port
 
     monkeypatch.setattr(lab.pods.bridge, "open", open_same_port)

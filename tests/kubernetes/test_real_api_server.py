@@ -1,4 +1,8 @@
-"""Test the shipped RBAC role on a real API server. `.ci/kube` finds the binaries and runs these tests."""
+"""Test the shipped RBAC role on a real API server. `.ci/kube` finds the binaries and runs these tests.
+
+Only kube-apiserver and etcd are real. A simulator provides the pods and Chaos Mesh. The console uses the shipped role,
+and `api_server.admin` has full access.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +76,10 @@ async def session(api_server: RealApiServer, tmp_path: Path, monkeypatch: pytest
 
 
 async def wait_for_remedies(*rules: str) -> None:
-    """Wait until `doctor` asks for just these rules: a changed role takes effect a moment later."""
+    """Wait until `doctor` asks for exactly these RBAC rules, or fail with a timeout. Without rules, it must pass.
+
+    A changed role takes a moment to take effect.
+    """
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
 
     async def remedies_match() -> bool:
@@ -86,6 +93,7 @@ async def wait_for_remedies(*rules: str) -> None:
 
 
 async def test_each_missing_permission_is_reported(api_server: RealApiServer) -> None:
+    """Grant all permissions but one, for each in turn, and then restore the shipped role."""
     permissions = (*NEEDED_PERMISSIONS, *PROXY_PERMISSIONS)
     path = f"{PERMISSIONS_PATH}/roles/chaos-console"
     for missing in permissions:
@@ -108,6 +116,7 @@ async def test_a_fault_is_injected_and_reverted(api_server: RealApiServer, sessi
 
 
 async def test_resource_version_expires_on_server_restart(api_server: RealApiServer, session: Session) -> None:
+    """A restarted API server has no change history, so it cannot resume a watch from before the last change."""
     pods = session.resources.plan.instances.pods
     _, version = await pods.list_pods()
     await api_server.admin.request("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
@@ -130,6 +139,7 @@ async def test_the_watch_outlives_the_server(api_server: RealApiServer, session:
 
     await api_server.start_server()
     assert await session.wait_until(lambda: session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
+    # The API server outage must not be reported as a pod closing its connection.
     assert not [event.text for event in session.timeline.events if "connection closed" in event.text]
 
     await api_server.admin.request("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})

@@ -24,6 +24,7 @@ from tests.faults.released_journal import build_same_request, map_rows_by_kind, 
 from .api_objects import count_objects
 from .conftest import ADDRESS
 
+# The released version's journal rows for each fault type, from tests/faults/released_journal.sql.
 ROWS_BY_KIND = map_rows_by_kind(on_pods=True)
 
 
@@ -35,14 +36,16 @@ async def test_fault_from_released_journal_is_reverted(
     rows = ROWS_BY_KIND[kind]
     lab = await find_platform(ADDRESS).find_lab(LabSelector(ADDRESS))
     try:
+        # Recreate the fault that the rows describe, with the same injection IDs. This journal is then abandoned.
         async with open_database(tmp_path / "state") as db:
             actor = Actor(lab, db, Policy("tester", "a console that has died"), clock=time.monotonic)
             injections = await actor.inject(build_same_request(lab, rows), read_monitored_cluster)
         assert isinstance(injections, tuple), injections
-        assert count_objects(server, kube) == 1
+        assert count_objects(server, kube) == 1  # the fault's Chaos Mesh object
 
+        # Revert it from the released rows alone. `revert_released` asserts that each revert completes.
         write_released_database(tmp_path / "released.db", rows, injections)
-        await revert_released(lab, tmp_path / "released.db", Bed.pace)
+        await revert_released(lab, tmp_path / "released.db", pace=Bed.pace)
         assert count_objects(server, kube) == 0
     finally:
         await lab.disconnect()

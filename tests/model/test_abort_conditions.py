@@ -67,8 +67,9 @@ def test_invalid_condition_gives_its_reason(text: str, why: str) -> None:
 
 
 def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
+    """Only the last sample counts. The threshold selects the unit, and its value does not matter."""
     cluster = build_working_cluster(t=10, ops=[100, 80], errors=20, mean_us=3000)
-    assert measure_expression("errors > 1%", cluster) == 20
+    assert measure_expression("errors > 1%", cluster) == 20  # 20 failed and 80 succeeded
     assert measure_expression("throughput < 1/s", cluster) == 80
     assert measure_expression("throughput < 1%", cluster, baseline_ops=160) == 50
     assert measure_expression("latency > 1 ms", cluster) == 3
@@ -94,9 +95,9 @@ def test_server_and_region_counts_are_measured() -> None:
     }
     degraded = Cluster(t=5, stores=stores, members=members, probes=probes, regions=Regions(total=12))
 
-    assert measure_expression("stores < 9", degraded) == 1  # Only store a is healthy.
+    assert measure_expression("stores < 9", degraded) == 1  # Only a both responds and is Up.
     assert measure_expression("members < 9", degraded) == 1  # Only member x responds.
-    assert measure_expression("leaderless > 9", degraded) == 3  # 9 of 12 regions have a leader.
+    assert measure_expression("leaderless > 9", degraded) == 3  # Three stores lead 3 each, out of 12 regions.
 
 
 def test_staleness_is_the_time_since_a_failed_source_last_worked() -> None:
@@ -104,7 +105,7 @@ def test_staleness_is_the_time_since_a_failed_source_last_worked() -> None:
         t=50,
         sources={"docker": SourceHealth("docker", ok=False, since=20, at=50, last_ok=20), "pd0": SourceHealth("pd0")},
     )
-    assert measure_expression("stale > 1 s", stale_cluster) == 30
+    assert measure_expression("stale > 1 s", stale_cluster) == 30  # from last_ok=20 to t=50; PD sources do not count
 
 
 def test_a_client_whose_calls_hang_has_no_throughput() -> None:
@@ -124,6 +125,7 @@ def test_percentage_threshold_requires_baseline() -> None:
 
 
 def test_default_percentage_threshold_does_not_trip_without_baseline() -> None:
+    """Unlike a condition that the user asked for, a default one is accepted even if it cannot be measured."""
     watch = start_watch([], baseline_ops=None, default_conditions=["throughput < 30%"])
     _, tripped = watch.check_cluster(Cluster(t=9))
     assert tripped is None
@@ -150,5 +152,5 @@ def test_condition_trips_exactly_when_the_last_seconds_were_all_bad(values: list
     for t, ops in enumerate(values):
         watch, tripped = watch.check_cluster(build_working_cluster(t, [ops]))
         window = values[max(0, t - hold_s) : t + 1]
-        has_held = len(window) == hold_s + 1 and max(window) < 100
+        has_held = len(window) == hold_s + 1 and max(window) < 100  # one sample per second, including both ends
         assert (tripped is not None) == has_held

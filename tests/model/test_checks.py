@@ -12,6 +12,7 @@ from console.model.fault import Outcome
 
 
 def test_merge_returns_first_of_worst_results() -> None:
+    """FAIL is worse than UNKNOWN, which is worse than PASS."""
     random = Random(1)
     for _ in range(500):
         results = [CheckResult(str(n), random.choice(list(CheckStatus))) for n in range(random.randint(2, 6))]
@@ -22,6 +23,7 @@ def test_merge_returns_first_of_worst_results() -> None:
         merged = merge_results(results)
 
         assert merged == (failed or unknown or results)[0]
+        # Merging in two groups gives the same result, and shuffling gives the same status.
         assert merged == merge_results([merge_results(results[:split]), merge_results(results[split:])])
         assert merged.status is merge_results(random.sample(results, len(results))).status
 
@@ -42,4 +44,5 @@ def test_status_decides_exit_code_after_complete_revert(status: CheckStatus) -> 
 
 @pytest.mark.parametrize("status", CheckStatus)
 def test_incomplete_revert_decides_exit_code(status: CheckStatus) -> None:
+    """A fault that may still be active needs action, so it takes precedence over any check result."""
     assert choose_exit_code(status, [Outcome.COMPLETE, Outcome.PARTIAL]) == ExitCode.ROLLBACK

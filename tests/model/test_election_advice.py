@@ -1,4 +1,8 @@
-"""Test that recommended election settings are complete, derived from the current ones, and valid."""
+"""Test that recommended election settings are complete, derived from the current ones, and valid.
+
+`RaftSettings()` has TiKV's defaults: a 1s tick, a heartbeat every 2 ticks, an election after 10–20 ticks, a 9s lease.
+`PdSettings()` has PD's: a 0.5s tick, a 3s election interval and a 5s lease. `TUNED` has the recommended values.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +36,7 @@ def read_numbers(settings: tuple[str, ...]) -> list[int]:
 
 
 def test_advice_for_defaults_has_settings_trade_off_and_order() -> None:
+    """The target is a 2s election timeout, which is 10 ticks of 200ms. The longest valid lease is 9 ticks."""
     stores = recommend_for_stores(DEFAULTS)
     pd = recommend_for_pd(DEFAULTS)
     assert stores.settings == (
@@ -40,7 +45,7 @@ def test_advice_for_defaults_has_settings_trade_off_and_order() -> None:
     )
     assert pd.settings == ("pd:election-interval=1000ms", "pd:tick-interval=100ms", "pd:lease=2")
 
-    ScratchSpec(settings=(*stores.settings, *pd.settings)).check()
+    ScratchSpec(settings=(*stores.settings, *pd.settings)).check()  # raises if `--set` would reject them
     for words in ("from 10–20s to 2–4s", "Trade-off", "lease to all stores first", "finding-stale-read"):
         assert words in stores.describe()
 
@@ -68,8 +73,9 @@ def test_every_step_of_the_rollout_passes_the_checks_of_tikv(seed: int) -> None:
 
     tick_ms, lease_ms = read_numbers(recommend_for_stores(ElectionSettings({"tikv0": current})).settings)
 
+    # TiKV rejects a lease above the election timeout minus one tick. The lease must be valid with both ticks.
     assert 0 < lease_ms <= min((ticks - 1) * tick_ms, round(1000 * lease_s))
-    assert 100 <= tick_ms < 1000 * tick_s
+    assert 100 <= tick_ms < 1000 * tick_s  # a tick below 100ms costs too much CPU
 
 
 @pytest.mark.parametrize(
@@ -81,12 +87,14 @@ def test_every_step_of_the_rollout_passes_the_checks_of_tikv(seed: int) -> None:
     ],
 )
 def test_pd_settings_pass_the_checks_of_etcd(current: PdSettings) -> None:
+    """In etcd, an election interval is at least 5 ticks, and a lease is at least 1.5 election intervals."""
     election_ms, tick_ms, lease_s = read_numbers(recommend_for_pd(ElectionSettings(pd=current)).settings)
     assert election_ms >= 5 * tick_ms
     assert lease_s >= math.ceil(1.5 * election_ms / 1000)
 
 
 def test_a_tick_rolled_out_before_the_lease_is_a_conflict() -> None:
+    """An old store's 9s lease outlasts a new store's 2s election timeout, so a deposed leader can serve reads."""
     old = RaftSettings()
     lease_only = RaftSettings(lease_s=1.8)
     new = TUNED.stores["tikv0"]
@@ -96,6 +104,7 @@ def test_a_tick_rolled_out_before_the_lease_is_a_conflict() -> None:
 
 
 def test_the_order_of_a_rollout_depends_on_its_direction() -> None:
+    """To shorten elections, the lease changes first. To lengthen them, it changes last."""
     assert describe_rollout(DEFAULTS, TUNED)[0] == SHORTER_ROLLOUT
     assert describe_rollout(TUNED, DEFAULTS)[0] == LONGER_ROLLOUT
     assert describe_rollout(DEFAULTS, DEFAULTS) == []
@@ -109,6 +118,7 @@ def test_a_lease_change_always_names_the_restart() -> None:
 
 
 def test_a_reported_lease_does_not_prove_that_mixed_timeouts_are_safe() -> None:
+    """If store a's lease was changed online, it reports 1.8s while its existing regions keep 9s."""
     new = TUNED.stores["tikv0"]
     (advice,) = advise_on_leases(ElectionSettings({"a": RaftSettings(lease_s=1.8), "b": new}))
     assert "was started with its lease" in advice
@@ -141,11 +151,16 @@ def test_stores_that_are_configured_not_to_lead_do_not_decide_the_advice(remote_
 def test_a_rollout_keeps_heartbeats_within_the_election_timeout(
     old: float, new: float, intermediate_ticks_ms: list[int]
 ) -> None:
+    """An election timeout (10 ticks) must span two heartbeats (4 ticks) of a store with the longer tick.
+
+    Ticks may therefore differ by a factor of 2.5. The longer one is halved until the shorter one is that close.
+    """
     assert list_intermediate_ticks(RaftSettings(tick_s=old), RaftSettings(tick_s=new)) == intermediate_ticks_ms
 
 
 def test_etcd_raises_a_short_pd_lease() -> None:
-    assert PdSettings(lease_s=3).min_failover_s == 11
-    assert PdSettings(lease_s=3).max_failover_s == 14
+    """The minimum lease is 1.5 election intervals, rounded up. A failover takes 2–3 intervals plus the lease."""
+    assert PdSettings(lease_s=3).min_failover_s == 2 * 3 + 5  # 3s intervals raise the lease to 5s
+    assert PdSettings(lease_s=3).max_failover_s == 3 * 3 + 5
     assert TUNED.pd.effective_lease_s == 2
     assert PdSettings(lease_s=8).effective_lease_s == 8

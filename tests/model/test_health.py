@@ -1,4 +1,9 @@
-"""Test component and cluster health evaluation. The level BLIND means that the console cannot observe the cluster."""
+"""Test component and cluster health evaluation.
+
+A component is WELL (healthy), ILL (reported as unhealthy by another one) or LOST (down). The cluster level is GREEN,
+YELLOW (degraded), RED (quorum lost) or BLIND (the console cannot observe it). The `()` argument means no incidents.
+`Observer` is the console's own health: it lags by `late_ms` from `sick_since` to `sick_until`.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +19,7 @@ from console.util.structs import replace
 from tests.support.builders import build_pd_store
 
 HEALTHY_PROBE = Probe(Reach.OK, at=9.0, last_ok=9.0)
+# A port counts as down after two timeouts (SILENT) in a row, or one refused connection.
 SILENT_ONCE = Probe(Reach.SILENT, at=9.0, misses=1)
 SILENT_PROBE = Probe(Reach.SILENT, at=9.0, misses=2)
 REFUSED_PROBE = Probe(Reach.REFUSED, at=9.0, misses=1)
@@ -24,6 +30,7 @@ def build_store_in_state(state: str | None, number: int = 1) -> PdStore:
 
 
 def build_store_cluster(probe: Probe = HEALTHY_PROBE, state: str | None = "Up", container: str = "running") -> Cluster:
+    """Build a cluster at t=10 with one store. `state` is what PD reports, or None if PD does not list the store."""
     instance = Instance("lab-tikv1-1", "tikv1", Role.STORE, container)
     store = Store("tikv1", build_store_in_state(state) if state else None)
     return Cluster(t=10, stores={"tikv1": store}, instances={"tikv1": instance}, probes={"tikv1": {"status": probe}})
@@ -40,7 +47,7 @@ def build_unprobed_cluster(state: str, age_s: float) -> Cluster:
     [
         ("Up", 5, Condition.WELL),
         ("Disconnected", 60, Condition.ILL),  # some clusters send a heartbeat a minute
-        ("Disconnected", 100, Condition.LOST),
+        ("Disconnected", 100, Condition.LOST),  # the limit is 90s
         ("Down", 0, Condition.LOST),  # no store has a new heartbeat, so the ages are unknown
         ("Offline", 5, Condition.LEAVING),
         ("Offline", 100, Condition.LOST),
@@ -85,6 +92,7 @@ def test_store_condition_has_its_reason(cluster: Cluster, condition: Condition, 
     ],
 )
 def test_silent_port_is_distinguished_from_a_proven_failure(cluster: Cluster, silent: list[str]) -> None:
+    """A store is listed if timeouts are the only evidence, because an overloaded console can cause those."""
     assert list_silent(cluster) == silent
 
 
@@ -128,14 +136,14 @@ def test_quorum_ignores_tombstone_stores() -> None:
     assert evaluate_level(replace(cluster, probes=lost), ()) is Level.RED
 
 
-@pytest.mark.parametrize("state", ["exited", "created", "running"])
-def test_container_that_never_joined_is_not_a_down_store(state: str) -> None:
+@pytest.mark.parametrize(("state", "leftover"), [("exited", True), ("created", True), ("running", False)])
+def test_container_that_never_joined_is_not_a_down_store(state: str, leftover: bool) -> None:
     """`docker run IMAGE --version` leaves a stopped container that PD has never heard of."""
     cluster = build_store_cluster()
     old = Instance("old-tikv", "old-tikv", Role.STORE, state)
     with_old_container = replace(cluster, instances={**cluster.instances, "old-tikv": old})
-    assert is_leftover(with_old_container, "old-tikv") == (state != "running")
-    assert ("old-tikv" in list_components(with_old_container, Role.STORE)) == (state == "running")
+    assert is_leftover(with_old_container, "old-tikv") == leftover
+    assert ("old-tikv" not in list_components(with_old_container, Role.STORE)) == leftover
 
     # If PD lists a store that matches no container, the old container may be that store.
     stores = {**cluster.stores, "10.0.0.7:20160": replace(cluster.stores["tikv1"], name="10.0.0.7:20160")}
@@ -148,6 +156,7 @@ def test_unknown_cluster_is_neither_healthy_nor_lost() -> None:
 
 
 def test_overloaded_console_reports_unknown_health() -> None:
+    """With a lag of 1s or more, the timeouts may be the console's own fault."""
     late = Observer(at=10, lag_ms=1200, sick_since=10, sick_until=13, late_ms=1200)
     cluster = replace(build_store_cluster(SILENT_PROBE), observer=late)
     assert count_well(cluster, Role.STORE) is None
@@ -162,6 +171,7 @@ def test_overloaded_console_with_responses_stays_green() -> None:
 
 
 def test_only_repeated_delays_make_the_console_blind() -> None:
+    """A lag below 1s matters only after it has lasted 5s."""
     cluster = build_store_cluster()
     one_delay = Observer(at=10, lag_ms=400, sick_since=cluster.t, sick_until=cluster.t + 3, late_ms=400)
     assert evaluate_level(replace(cluster, observer=one_delay), ()) is Level.GREEN
@@ -184,6 +194,7 @@ def test_failing_component_is_never_green_even_without_an_incident() -> None:
 
 
 def test_cluster_without_any_response_is_blind() -> None:
+    """A TLS mismatch shows that a process is listening, but says nothing about its health."""
     tls = Probe(Reach.ERROR, at=9.0, detail="SpeaksTls it speaks TLS: give its CA")
     cluster = Cluster(t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": tls}})
     assert evaluate_level(cluster, ()) is Level.BLIND
@@ -194,10 +205,11 @@ def test_cluster_without_a_store_is_not_green() -> None:
     """A PD that was never bootstrapped answers its health checks, but a cluster that stores nothing is not GREEN."""
     cluster = Cluster(t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE}})
     assert evaluate_level(cluster, ()) is Level.BLIND
-    assert evaluate_level(replace(cluster, t=2), ()) is Level.GREEN
+    assert evaluate_level(replace(cluster, t=2), ()) is Level.GREEN  # stores get 5s to be discovered
 
 
 def test_member_health_is_unknown_without_pd_api_response() -> None:
+    """The port answers pings, but has never served the PD API, so another program may be listening."""
     wrong = Probe(Reach.UNKNOWN, at=9.0, misses=2)
     cluster = Cluster(
         t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE, "stores": wrong, "members": wrong}}
@@ -216,6 +228,10 @@ def test_member_health_is_unknown_without_pd_api_response() -> None:
     ids=["silent without heartbeats", "silent with heartbeats", "silent while overloaded", "refused while overloaded"],
 )
 def test_failed_probes_alone_do_not_mean_quorum_loss(probe, beat_at, sick_until, level) -> None:
+    """At t=10, the only store has failed its probes since t=5.
+
+    A later heartbeat, or a console that is still lagging, casts doubt on timeouts. A refused connection is conclusive.
+    """
     cluster = replace(
         build_store_cluster(replace(probe, down_since=5.0)),
         stores={"tikv1": Store("tikv1", replace(build_store_in_state("Up"), beat_at=beat_at))},

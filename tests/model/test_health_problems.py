@@ -13,16 +13,18 @@ from console.model.observation import Observation
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 
-HEALTHY = build_pd_store(1, "tikv0:20160", last_heartbeat_ns=1, capacity="100GiB", available="50GiB")
+HEALTHY = build_pd_store(1, "tikv0:20160", last_heartbeat_ns=1, regions=12, capacity="100GiB", available="50GiB")
 NO_STORE_UP = "PD reports no TiKV store as Up"
 RESERVE_HINT = "TiKV rejects writes below its reserve (default 5 GiB)"
 
 
 def build_cluster(pd: PdStore, **regions: int) -> Cluster:
+    """Build a cluster with one store and 12 regions. `regions` has the counts from PD's region checks."""
     return Cluster(t=10, stores={"tikv0": Store("tikv0", pd=pd)}, regions=Regions(12, regions))
 
 
 def add_healthy_store(cluster: Cluster) -> Cluster:
+    """Keep one store Up, so that `NO_STORE_UP` is not reported."""
     return replace(cluster, stores={**cluster.stores, "tikv1": Store("tikv1", pd=replace(HEALTHY, id=2))})
 
 
@@ -37,19 +39,21 @@ def add_healthy_store(cluster: Cluster) -> Cluster:
             {},
             [f"tikv0 has 4 GiB of disk space left; {RESERVE_HINT}"],
         ),
-        (replace(HEALTHY, capacity="9GiB", available="3GiB"), {}, []),  # a volume this small has a reserve of its own
-        (replace(HEALTHY, available="a lot"), {}, []),
+        # A volume of up to 10 GiB needs a custom reserve, so only 5% is assumed.
+        (replace(HEALTHY, capacity="9GiB", available="3GiB"), {}, []),
+        (replace(HEALTHY, available="a lot"), {}, []),  # an invalid size is ignored
         (replace(HEALTHY, slow_score=100), {}, ["PD reports the maximum slow score for tikv0"]),
+        # A pending peer is only catching up, so it is not reported.
         (HEALTHY, {"miss-peer": 12, "pending-peer": 3}, ["12 of 12 regions are missing a replica"]),
         (HEALTHY, {"down-peer": 1}, ["1 of 12 regions has a down peer"]),
-        (replace(HEALTHY, state="Down"), {"down-peer": 12}, []),  # the store is the problem, and its replicas follow
-        (replace(HEALTHY, state="Tombstone", available="0B", slow_score=100), {}, []),
+        (replace(HEALTHY, state="Down"), {"down-peer": 12}, []),  # the down store already explains the down peers
+        (replace(HEALTHY, state="Tombstone", available="0B", slow_score=100), {}, []),  # no longer part of the cluster
     ],
 )
 def test_problem_is_reported_and_turns_level_yellow(pd: PdStore, regions: dict[str, int], expected: list[str]) -> None:
     cluster = add_healthy_store(build_cluster(pd, **regions))
     assert [problem.text for problem in find_health_problems(cluster)] == expected
-    if pd.state == "Up":
+    if pd.state == "Up":  # otherwise, the store's state also affects the level
         assert evaluate_level(cluster, ()) is (Level.YELLOW if expected else Level.GREEN)
 
 
@@ -111,6 +115,7 @@ def test_leaderless_regions_are_reported_except_after_pd_election() -> None:
 
     assert list_problems(build_region_stats(t=1)) == ["PD reports no leader for 3 of 12 regions"]
 
+    # The leader changes at t=10. The new one gets 70s to learn the region leaders from heartbeats.
     election = [build_pd_response(t, "members", {"leader": leader}) for t, leader in ((0, "pd0"), (10, "pd1"))]
     assert list_problems(*election, build_region_stats(t=20)) == []
     assert list_problems(*election, build_region_stats(t=100))
@@ -122,7 +127,7 @@ def test_restart_loop_is_detected_from_pd_start_times() -> None:
 
     one_restart = [build_poll(t=0, started_at=100), build_poll(t=10, started_at=110)]
     two_restarts = [*one_restart, build_poll(t=20, started_at=120)]
-    stable_again = [*two_restarts, build_poll(t=700, started_at=120)]
+    stable_again = [*two_restarts, build_poll(t=700, started_at=120)]  # both restarts are over 10 minutes old
 
     assert list_problems(*one_restart) == []
     assert list_problems(*two_restarts) == ["tikv0 keeps restarting: PD saw 2 starts within 10 minutes"]
@@ -138,6 +143,7 @@ def test_restart_loop_is_detected_from_pd_start_times() -> None:
     ],
 )
 def test_exited_auxiliary_container_is_reported(image: str, code: int, problems: list[str], notes: list[str]) -> None:
+    """A crash is a problem if the image is a cluster server, and otherwise only a note. A clean exit is neither."""
     container = Instance("lab-sql-1", "sql", Role.OTHER, "exited", exit_code=code, image=image)
     cluster = replace(build_cluster(HEALTHY), instances={"sql": container})
     assert [problem.text for problem in find_health_problems(cluster)] == problems

@@ -20,20 +20,27 @@ def build_cluster(*intervals: TrafficSample, t: float, finished: bool = False) -
 
 
 def test_measures_use_the_last_interval() -> None:
-    cluster = build_cluster(build_interval(t=10, ops=900), build_interval(t=11, ops=1000, errors=10), t=11)
+    cluster = build_cluster(
+        build_interval(t=10, ops=900), build_interval(t=11, ops=1000, errors=10, mean_us=2000.0), t=11
+    )
     assert measure_cluster("throughput", cluster) == 1000
-    assert measure_cluster("latency", cluster) == 2.0
+    assert measure_cluster("latency", cluster) == 2.0  # milliseconds
     assert measure_cluster("errors", cluster) == pytest.approx(100 * 10 / 1010)
 
 
 def test_silent_client_has_zero_throughput() -> None:
+    """A client whose requests all hang prints nothing. Its last report, 10s ago, is stale."""
     cluster = build_cluster(build_interval(t=10, ops=900), t=20)
     assert measure_cluster("throughput", cluster) == 0.0
     assert measure_cluster("latency", cluster) is None
     assert measure_cluster("errors", cluster) is None
 
 
-@pytest.mark.parametrize("cluster", [Cluster(t=5), build_cluster(build_interval(t=10, ops=900), t=11, finished=True)])
+@pytest.mark.parametrize(
+    "cluster",
+    [Cluster(t=5), build_cluster(build_interval(t=10, ops=900), t=11, finished=True)],
+    ids=["no client", "client finished"],
+)
 def test_throughput_is_unmeasured_without_a_client(cluster: Cluster) -> None:
     assert measure_cluster("throughput", cluster) is None
 
@@ -41,9 +48,9 @@ def test_throughput_is_unmeasured_without_a_client(cluster: Cluster) -> None:
 def test_coverage_is_the_share_of_regions_that_have_a_leader() -> None:
     stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store(n, "", leaders=3, regions=9)) for n in range(3)}
     cluster = Cluster(t=9, stores=stores, regions=Regions(total=12))
-    assert measure_cluster("leaderless", cluster) == 3
+    assert measure_cluster("leaderless", cluster) == 3  # three stores lead 3 each, out of 12
     assert measure_cluster("coverage", cluster) == 75
-    assert measure_cluster("coverage", Cluster(stores=stores)) is None
+    assert measure_cluster("coverage", Cluster(stores=stores)) is None  # the region count is unknown
 
 
 def test_rebalance_is_measured() -> None:
@@ -57,7 +64,7 @@ def test_data_movement_is_measured_in_seconds() -> None:
     cluster = Cluster(t=100.0, regions=Regions(total=3), operators=("move",), operators_since=40.0)
     assert measure_cluster("moving", cluster) == 60.0
     assert measure_cluster("moving", Cluster(regions=Regions(total=3))) == 0.0
-    assert measure_cluster("moving", Cluster()) is None
+    assert measure_cluster("moving", Cluster()) is None  # PD has not responded yet
 
 
 def test_cpu_is_measured_on_the_busiest_store() -> None:
@@ -72,7 +79,7 @@ def test_empty_cluster_has_no_affected_components() -> None:
 
 def test_the_baseline_is_the_median_of_the_last_minute() -> None:
     cluster = build_cluster(
-        build_interval(t=10, ops=5),
+        build_interval(t=10, ops=5),  # too old
         build_interval(t=98, ops=900),
         build_interval(t=99, ops=1000),
         build_interval(t=100, ops=1100),
@@ -98,16 +105,14 @@ def build_sample(**values: float) -> Sample:
         ("latency", [build_sample(), build_sample(latency_ms=900), build_sample()], ""),  # the median counts
         ("latency", [build_sample(latency_ms=900)], "latency 900ms is over 200ms"),
         ("errors", [build_sample(errors_percent=1.5)], "errors 1.5% is over 0.1%"),
-        (
-            "coverage",
-            [build_sample(), build_sample(coverage_percent=99.5)],
-            "coverage 99.5% is below 100%",
-        ),  # the lowest counts
+        # For coverage, the lowest sample counts.
+        ("coverage", [build_sample(), build_sample(coverage_percent=99.5)], "coverage 99.5% is below 100%"),
         ("coverage", [], "coverage could not be measured"),
         ("throughput", [build_sample(ops=0)], ""),  # steady state sets it no limit
     ],
 )
 def test_deviation_from_steady_state_is_described(name: str, samples: list[Sample], why: str) -> None:
+    """The default limits are 200ms latency, 0.1% errors and 100% coverage. An empty text means no deviation."""
     assert MEASURES_BY_NAME[name].describe_deviation(samples, SteadyStateLimits()) == why
 
 
@@ -135,18 +140,21 @@ def build_serving_cluster(*stores: dict[str, float], at: float = 10.0) -> Cluste
 def test_store_p99_covers_recent_requests_of_all_stores() -> None:
     """The buckets of all stores are added up before the percentile is calculated."""
     fast = {"0.001": 90.0, "0.002": 100.0, "0.1": 100.0, "+Inf": 100.0}
+    # Request 99 of 100 is 9/10 of the way through the 1–2ms bucket.
     assert measure_stores_p99_ms(build_serving_cluster(fast)) == pytest.approx(1.9)
+
     slow = {"0.001": 0.0, "0.002": 0.0, "0.1": 100.0, "+Inf": 100.0}
+    # Request 198 of 200 is 98/100 of the way through the 2–100ms bucket.
     assert measure_stores_p99_ms(build_serving_cluster(fast, slow)) == pytest.approx(98.04, abs=0.1)
 
 
 @pytest.mark.parametrize(
     "cluster",
     [
-        Cluster(t=9),
-        build_serving_cluster({"0.001": 0.0, "+Inf": 0.0}),
-        build_serving_cluster({"0.001": 5.0, "+Inf": 5.0}, at=-20.0),
-        build_serving_cluster({}),
+        pytest.param(Cluster(t=9), id="no stores"),
+        pytest.param(build_serving_cluster({"0.001": 0.0, "+Inf": 0.0}), id="no requests"),
+        pytest.param(build_serving_cluster({"0.001": 5.0, "+Inf": 5.0}, at=-20.0), id="metrics older than 15s"),
+        pytest.param(build_serving_cluster({}), id="no histogram"),
     ],
 )
 def test_percentile_is_unmeasured_without_requests_or_metrics(cluster: Cluster) -> None:
@@ -154,4 +162,5 @@ def test_percentile_is_unmeasured_without_requests_or_metrics(cluster: Cluster) 
 
 
 def test_percentile_beyond_the_last_bucket_is_its_bound() -> None:
+    """The +Inf bucket cannot be interpolated, so the result is the last finite bound, 0.5s."""
     assert measure_stores_p99_ms(build_serving_cluster({"0.001": 1.0, "0.5": 2.0, "+Inf": 100.0})) == 500.0

@@ -13,10 +13,13 @@ def build_cluster(t: int, leaders: int) -> Cluster:
 
 
 @pytest.mark.parametrize(
-    ("period_s", "first_trip"), [(5, 25), (15, None), (999, None)], ids=["continuous from 5s", "occasional", "never"]
+    ("period_s", "first_trip"), [(5, 25), (15, None), (999, None)], ids=["continuous", "occasional", "never"]
 )
 def test_only_continuous_movement_triggers_abort(period_s, first_trip):
-    """The store gains one leader every `period_s` seconds."""
+    """The store gains one leader every `period_s` seconds. A break of more than 10s restarts the timing.
+
+    Movement is timed from t=0 to the latest change. With a change every 5s, it first exceeds 20s at t=25.
+    """
     watch = start_watch(["moving > 20 s"], baseline_ops=None)
     trips = []
     for t in range(60):

@@ -1,4 +1,8 @@
-"""Test which sets of servers lose the quorum of PD or of a region, and the reasons given."""
+"""Test which sets of servers lose the quorum of PD or of a region, and the reasons given.
+
+A reason says "holds" if the voters were observed, and "may hold" for the worst case that the placement rules allow.
+No reason means that quorum survives. `Placement()` defaults to three voters on any stores.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ from console.tikv.pd_responses import reduce_members
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 
+# Added to etcd but never started, so it has no name or client URL. It still counts toward the quorum size.
 UNSTARTED = {"member_id": 4104, "peer_urls": ["http://pd3:2380"]}
 
 
@@ -91,11 +96,11 @@ def test_absent_fourth_member_makes_one_failure_lose_the_quorum(member: dict, co
 @pytest.mark.parametrize(
     ("members", "down", "is_lost"),
     [
-        (THREE_MEMBERS, ("pd1",), False),
-        ([*THREE_MEMBERS, UNSTARTED], (), False),
-        ([*THREE_MEMBERS, UNSTARTED], ("pd1",), True),
-        ([*THREE_MEMBERS, UNSTARTED_LEARNER], ("pd1",), False),
-        (THREE_MEMBERS[:2], ("pd1",), True),
+        pytest.param(THREE_MEMBERS, ("pd1",), False, id="2 of 3 remain"),
+        pytest.param([*THREE_MEMBERS, UNSTARTED], (), False, id="3 of 4 remain"),
+        pytest.param([*THREE_MEMBERS, UNSTARTED], ("pd1",), True, id="2 of 4 remain"),
+        pytest.param([*THREE_MEMBERS, UNSTARTED_LEARNER], ("pd1",), False, id="2 of 3 voters remain"),
+        pytest.param(THREE_MEMBERS[:2], ("pd1",), True, id="1 of 2 remains"),
     ],
 )
 def test_health_level_agrees_with_the_prediction(members: list, down: tuple[str, ...], is_lost: bool) -> None:
@@ -121,6 +126,7 @@ def test_learner_is_noted() -> None:
 
 
 def test_older_recording_counts_its_nameless_member() -> None:
+    """Older recordings include an unstarted member in the count, but not in the list."""
     cluster = replace(observe_members(THREE_MEMBERS), member_count=4)
     assert build_quorums(cluster, Placement()).find_losses(["pd1"])[0].voter_count == 4
 
@@ -154,14 +160,15 @@ TWO_OF_THREE = "it may hold 2 of 3 voters of a region"
         ([BY_ZONE], SIX_STORES, "a1 a2", None),
         ([BY_ZONE], SIX_STORES, "a1 b1", TWO_OF_THREE),
         ([replace(BY_ZONE, count=4)], SIX_STORES, "a1 a2", "it may hold 2 of 4 voters of a region"),
-        ([replace(BY_ZONE, count=5)], SIX_STORES, "a1 a2", None),
+        ([replace(BY_ZONE, count=5)], SIX_STORES, "a1 a2", None),  # a zone holds at most 2 of 5
         # Neither a different case nor a missing label makes a third zone.
         ([BY_ZONE], build_stores(a1="a", a2="A", b1="b", b2="b"), "a1 a2", TWO_OF_THREE),
         ([BY_ZONE], build_stores(a1="a", a2="a", b1="b", x=""), "a1 a2", TWO_OF_THREE),
         # PD's spread is best effort, so it is not assumed while a store is down or still empty.
         ([BY_ZONE], ONE_DOWN, "a1", "it may hold 1 of 3 voters of a region; a2 is already down"),
-        ([ISOLATED], ONE_DOWN, "a1", None),
+        ([ISOLATED], ONE_DOWN, "a1", None),  # isolation is strict, so a1 and a2 share no region
         ([BY_ZONE], {**SIX_STORES, "c1": replace(SIX_STORES["c1"], is_empty=True)}, "a1 a2", TWO_OF_THREE),
+        # A store that is both down and empty holds no voter.
         ([VoterRule(count=3)], {**SIX_STORES, "a2": PlacedStore(is_up=False, is_empty=True)}, "a1", None),
         # Isolation levels and label constraints limit where voters can be.
         ([ISOLATED], build_stores(a1="a", a2="a", b1="b"), "a1", "it may hold 1 of 2 voters of a region"),
@@ -203,9 +210,10 @@ def build_region(number: int, voters: str, lagging: str = "", witnesses: str = "
         (build_region(7, "a1 b1 c1"), "a1 b2 c2", None),  # although the rule allows worse
         (build_region(7, "a1 b1"), "a1", "it holds 1 of 2 voters of region 7"),
         (build_region(7, "a1 b1 c1", lagging="b1"), "a1", "it holds 1 of 3 voters of region 7; b1 is not up to date"),
-        (build_region(7, "a1 b1 c1", lagging="b1"), "b1", None),
+        (build_region(7, "a1 b1 c1", lagging="b1"), "b1", None),  # the two up-to-date voters remain
+        # A voter on a store that PD does not list counts as down.
         (build_region(7, "a1 b1 store-9"), "a1", "it holds 1 of 3 voters of region 7; store-9 is already down"),
-        (build_region(7, "a1 b1 c1", lagging="b1 c1"), "a2", None),
+        (build_region(7, "a1 b1 c1", lagging="b1 c1"), "a2", None),  # no quorum, but a2 is not the cause
         (build_region(7, "a1 b1 c1", witnesses="c1"), "a1", None),
         (build_region(7, "a1 b1 c1", witnesses="b1 c1"), "a1", "it holds 1 of 1 full replicas of region 7"),
     ],
@@ -214,7 +222,7 @@ def test_actual_voters_take_precedence_over_rules(region: RegionVoters, lost: st
     placement = Placement(((BY_ZONE,),), SIX_STORES, doubt="failed to read the rules")
     quorums = build_quorums(Cluster(), placement, RegionPeers((region,), is_complete=True))
     assert explain_losses(quorums, lost) == ([reason] if reason else [])
-    assert quorums.doubt == ""
+    assert quorums.doubt == ""  # all regions were read, so the rules are not needed
 
 
 def test_one_fault_can_lose_both_quorums() -> None:
@@ -226,6 +234,7 @@ def test_one_fault_can_lose_both_quorums() -> None:
 
 
 def test_instance_that_pd_lists_under_another_address_still_votes() -> None:
+    """PD's stores x, y and z match no container, so each lost container is assumed to be one of them."""
     instances = {name: Instance(name, name, Role.STORE, "running") for name in ("tikv0", "tikv1", "tikv2")}
     placement = Placement(stores=build_stores(x="", y="", z=""))
     peers = RegionPeers((build_region(7, "x y z"),), is_complete=True)
@@ -237,8 +246,9 @@ def test_instance_that_pd_lists_under_another_address_still_votes() -> None:
 
 
 def test_stale_state_from_a_new_pd_leader_does_not_override_observed_health() -> None:
+    """The placement data says that a2 is down. That counts only if the console has not observed a2 itself."""
     cluster = Cluster(
-        stores={"a2": Store("a2", build_pd_store(2, "a2:20160", last_heartbeat_ns=1, leaders=1, regions=1))}
+        stores={"a2": Store("a2", build_pd_store(2, "a2:20160", state="Up", last_heartbeat_ns=1, leaders=1, regions=1))}
     )
     peers = RegionPeers((build_region(7, "a1 a2 b1"),), is_complete=True)
     assert explain_losses(build_quorums(cluster, Placement(stores=ONE_DOWN), peers), "a1") == []
@@ -249,6 +259,7 @@ def list_best_placements(rule: VoterRule, stores: Mapping[str, PlacedStore]) -> 
     """Yield, by brute force, the placements with the most voters and PD's highest isolation score."""
 
     def score_pair(one: str, other: str) -> int:
+        """Score the first label that differs. Each level outweighs the next by a factor of 100."""
         for depth, key in enumerate(rule.location_labels):
             values = stores[one].labels[key], stores[other].labels[key]
             if all(values) and values[0] != values[1]:
@@ -289,6 +300,7 @@ def test_worst_case_never_misses_a_placement_that_pd_could_choose(labels: tuple[
         can_lose = any(2 * len(voters - lost) <= len(voters) for voters in list_best_placements(rule, stores))
         is_predicted = bool(build_planned_quorums(Placement(((rule,),), stores)).find_losses(lost))
 
+        # A possible loss is always predicted. With one label that every store has, there are no false alarms either.
         assert is_predicted or not can_lose, (paths, rule, lost)
         if len(labels) == 1 and not has_unlabeled:
             assert is_predicted == can_lose, (paths, rule, lost)

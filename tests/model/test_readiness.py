@@ -13,6 +13,7 @@ LATENCY_FIELDS = "OPS: 1.0, Avg(us): 900, Min(us): 1, Max(us): 1, 99th(us): 1, 9
 
 
 def add_ycsb_reports(cluster: Cluster, operation: str, counts: list[int]) -> Cluster:
+    """Add one go-ycsb report per second. `counts` are cumulative, so equal values mean no progress."""
     lines = (f"{operation} - Takes(s): {n}.0, Count: {count}, {LATENCY_FIELDS}" for n, count in enumerate(counts, 1))
     return fold_all((Observation(cluster.t + n, "ycsb", "line", line) for n, line in enumerate(lines)), cluster)
 
@@ -25,9 +26,9 @@ def set_region_count(cluster: Cluster, count: int) -> Cluster:
 def test_readiness_names_the_pending_step() -> None:
     assert find_wait(Cluster()).stage is LabStage.PD_LEADER
 
-    stream = Stream()
+    stream = Stream()  # observations of a healthy cluster with three stores and three PD members
     stream.broken["ycsb", "line"] = None  # the client prints nothing
-    started = fold_all(stream.run(0, 12))
+    started = fold_all(stream.run(0, 12))  # its first 12 seconds
     assert find_wait(started).stage is LabStage.CLIENT
 
     loading = add_ycsb_reports(started, "INSERT", counts=[900, 1800, 2700])
@@ -39,6 +40,6 @@ def test_readiness_names_the_pending_step() -> None:
     working = add_ycsb_reports(started, "READ", counts=[50, 100, 150, 200])
     assert find_wait(working).text == "Waiting for region heartbeats"
 
-    # The stores hold 36 replicas, which is enough for 12 regions but not for 14.
+    # Each store reports 12 replicas. At three per region, these 36 are enough for 12 regions but not for 14.
     assert find_wait(set_region_count(working, 14)) == (LabStage.REPLICAS, "Waiting for replicas: 36/42", 36)
     assert find_wait(set_region_count(working, 12)) is None

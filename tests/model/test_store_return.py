@@ -14,16 +14,17 @@ from tests.support.builders import build_pd_store
 @pytest.mark.parametrize(
     ("state", "running_since", "heartbeat_at", "missing"),
     [
-        ("Up", 100.0, 101.0, ""),
-        ("Up", 100.0, 92.0, "no heartbeat to PD since it started"),
-        ("Up", None, 92.0, ""),
-        ("Up", 100.0, None, ""),
-        ("Disconnected", 100.0, 101.0, "PD reports it as Disconnected"),
+        pytest.param("Up", 100.0, 101.0, "", id="heartbeat after the start"),
+        pytest.param("Up", 100.0, 92.0, "no heartbeat to PD since it started", id="heartbeat before it"),
+        pytest.param("Up", None, 92.0, "", id="start time unknown"),
+        pytest.param("Up", 100.0, None, "", id="heartbeat time unknown"),
+        pytest.param("Disconnected", 100.0, 101.0, "PD reports it as Disconnected", id="not Up"),
     ],
 )
 def test_up_state_requires_heartbeat_since_start(
     state: str, running_since: float | None, heartbeat_at: float | None, missing: str
 ) -> None:
+    """PD reports Up for 20s after the old process's last heartbeat. An empty `missing` means recovered."""
     assert find_missing_sign(StoreSigns(state, running_since, heartbeat_at)) == missing
 
 

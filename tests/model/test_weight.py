@@ -13,7 +13,10 @@ def build_store(number: int, leaders: int | None) -> Store:
     return Store(f"tikv{number}", build_pd_store(number, "", leaders=leaders, regions=9))
 
 
-LED_CLUSTER = Cluster(leader="pd0", stores={f"tikv{n}": build_store(n, leaders) for n, leaders in enumerate((6, 3, 0))})
+LED_CLUSTER = Cluster(
+    leader="pd0",
+    stores={"tikv0": build_store(0, leaders=6), "tikv1": build_store(1, leaders=3), "tikv2": build_store(2, leaders=0)},
+)
 
 
 def test_load_summary_describes_leadership() -> None:
@@ -22,6 +25,7 @@ def test_load_summary_describes_leadership() -> None:
 
 
 def test_unknown_load_is_not_described() -> None:
+    # None of these leads anything or has CPU statistics.
     assert describe_load(LED_CLUSTER, ["pd1", "ycsb", "nobody"]) == ""
     unknown = replace(LED_CLUSTER, stores={"tikv0": build_store(0, leaders=None)})
     assert describe_load(unknown, ["tikv0"]) == ""
@@ -37,4 +41,5 @@ def test_several_stores_have_one_total() -> None:
     instances = {name: Instance(name, name, Role.STORE, stats=stats) for name in ("tikv0", "tikv1")}
     cluster = replace(LED_CLUSTER, instances=instances)
     assert describe_load(cluster, ["tikv0", "tikv1"]) == "2 stores lead 9 of 9 regions (100%) and use 8% of a core"
+    # tikv2 has no CPU statistics, so the CPU total is omitted.
     assert describe_load(cluster, ["tikv1", "tikv2"]) == "2 stores lead 3 of 9 regions (33%)"

@@ -27,6 +27,7 @@ from tests.support.marks import parametrize_first_quick
     ],
 )
 def test_api_version_is_negotiated(engine_max: str, engine_min: str | None, negotiated: str) -> None:
+    """The console uses the newest version it was tested with, 1.44, or the closest one that the engine supports."""
     assert choose_version({"ApiVersion": engine_max, "MinAPIVersion": engine_min, "Version": "x"}) == negotiated
 
 
@@ -35,7 +36,7 @@ def test_api_version_is_negotiated(engine_max: str, engine_min: str | None, nego
     [
         ({}, "not a Docker engine"),
         ({"ApiVersion": "soon"}, "not a Docker engine"),
-        ({"ApiVersion": "1.30", "Version": "17.06"}, "17.06.*1.30.*1.40"),
+        ({"ApiVersion": "1.30", "Version": "17.06"}, "17.06.*1.30.*1.40"),  # the console requires at least 1.40
     ],
 )
 def test_unsupported_api_version_is_refused(reported: dict[str, Any], why: str) -> None:
@@ -50,7 +51,7 @@ async def test_every_engine_can_be_used(name: str) -> None:
     engine = Engine(find_endpoint(server.start().docker_host))
     try:
         assert (await engine.read_version())["Version"] == ENGINE_PROFILES[name].engine
-        listed = await engine.list_containers({"com.docker.compose.project": "tikvlab"})
+        listed = await engine.list_containers({"com.docker.compose.project": "tikvlab"})  # the simulated project
         rows = [parse_container(await engine.inspect(str(row["Id"])), engine.where) for row in listed]
         store = next(f for f in rows if f.service == "tikv1")
         assert store.running

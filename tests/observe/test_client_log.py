@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from unittest.mock import Mock
 
 import pytest
 
@@ -36,6 +37,7 @@ class MockLogs:
 async def test_log_failure_is_reported_once_and_the_next_container_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ycsb, "HEALTH_REPEAT_S", 0.01)
     client = replace(build_container("ycsb"), id="first", log_driver="none")
+    get_client = Mock(return_value=client)
     logs = MockLogs(unreadable="first")
     reported = asyncio.Event()
     line_seen = asyncio.Event()
@@ -48,13 +50,13 @@ async def test_log_failure_is_reported_once_and_the_next_container_is_read(monke
         elif observation.kind == "line":
             line_seen.set()
 
-    source = asyncio.create_task(YcsbSource(logs, lambda: client, Clock(), emit).run())
+    source = asyncio.create_task(YcsbSource(logs, get_client, Clock(), emit).run())
     async with asyncio.timeout(10):
         await reported.wait()
     reason = "its log driver is none (configured logging driver does not support reading)"
     assert health_reports == [(False, f"failed to read the workload log: {reason}")]
 
-    client = replace(client, id="second")
+    get_client.return_value = replace(client, id="second")  # the container is recreated
     async with asyncio.timeout(10):
         await line_seen.wait()
     assert logs.requested == ["first", "second"]
@@ -63,6 +65,7 @@ async def test_log_failure_is_reported_once_and_the_next_container_is_read(monke
 
 @pytest.mark.parametrize("line", ["region is unavailable", ""])
 async def test_a_log_flood_lets_other_tasks_run(line: str) -> None:
+    """The mock log never awaits, so this test regains control midway only if the source yields voluntarily."""
     lines = iter([line] * 500_000)
 
     class Flood:
@@ -83,9 +86,11 @@ def test_a_flood_of_summaries_is_dropped_and_counted() -> None:
     line = "READ   - Takes(s): 1.0, Count: 9, OPS: 9.0, Avg(us): 1, Min(us): 1, Max(us): 1, 99th(us): 1"
     thinner = ycsb.LogThinner()
 
+    # Each call returns the observations to emit: one for a line that is kept, and none for a dropped one.
     first_second = [thinner.filter_line(now=0.5, line=line) for _ in range(600)]
     assert sum(map(len, first_second)) == ycsb.MAX_SUMMARY_LINES_PER_S
 
+    # The first line of the next second is preceded by the number of dropped lines.
     dropped_count, next_line = thinner.filter_line(now=1.5, line=line)
     assert dropped_count.data == 100  # 600 lines, with a limit of 500
     assert next_line.data == line

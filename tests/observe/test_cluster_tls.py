@@ -1,6 +1,6 @@
 """Test TLS connections to PD and stores with valid, missing and incomplete certificates.
 
-`pki` is a directory with a test CA and certificates.
+`pki` is a directory with a test CA, a client certificate, and a server certificate for 127.0.0.1.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ async def test_missing_ca_is_a_tls_error(pki: Path) -> None:
 
 
 async def test_configured_server_name_is_verified(pki: Path) -> None:
-    tls = TlsAccess(load_test_tls(pki).context, "elsewhere.example")
+    tls = TlsAccess(load_test_tls(pki).context, "elsewhere.example")  # the server name to verify
     async with serve_tls(pki) as port:
         answer = await probe.get(f"https://127.0.0.1:{port}", "/x", TIMEOUT_S, tls)
     assert "Hostname mismatch" in answer["msg"]
@@ -88,6 +88,7 @@ async def test_plain_request_to_a_tls_port_is_explained(pki: Path) -> None:
 
 
 async def test_port_that_once_answered_times_out_when_silent(pki: Path) -> None:
+    """After one plain HTTP response, TLS no longer explains a failure, even though a handshake would succeed."""
     async with serve_tls(pki) as port:
         url = f"http://127.0.0.1:{port}"
         check = TlsCheck()
@@ -105,7 +106,7 @@ async def test_plain_port_is_not_taken_for_tls() -> None:
     server = await asyncio.start_server(respond_without_tls, "127.0.0.1", 0)
     assert not await is_tls_port(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
     server.close()
-    assert not await is_tls_port("http://127.0.0.1:9")
+    assert not await is_tls_port("http://127.0.0.1:9")  # nothing listens here
 
 
 def test_no_certificates_means_no_tls() -> None:
@@ -136,6 +137,7 @@ async def test_certificate_for_the_container_name_is_accepted(tmp_path: Path, su
         assert "mismatch" in refused["msg"]
         assert "server_name" in refused["msg"]
 
+        # Once the container's names and addresses are known, the certificate may match any of them.
         tls.add_names(url, ("tikv1", "172.30.0.12:20160", "tikv1.lab:20160"))
         for _ in range(2):  # the second request already knows the name
             assert (await probe.get(url, "/x", TIMEOUT_S, tls))["status"] == 200

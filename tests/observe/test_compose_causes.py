@@ -13,6 +13,7 @@ RUNC_ERROR = (
 LIMIT_ERROR = "error setting rlimit type 7: operation not permitted: unknown"
 LIMIT_ADVICE = "; the open file limit may be too high for the engine: NOFILE=<its hard limit> chaos-console up"
 STORES = ("tikv0", "tikv1")
+# The same error appears twice per service. Only its innermost cause is of interest.
 OLD_OUTPUT = [  # docker-compose 1.29
     "Creating network lab_lab",
     *(f"Creating lab_{s}_1 ... error" for s in STORES),
@@ -29,13 +30,24 @@ NEW_OUTPUT = [
 @pytest.mark.parametrize(
     ("tail", "cause"),
     [
-        (OLD_OUTPUT, f"tikv0, tikv1: {LIMIT_ERROR}{LIMIT_ADVICE}"),
-        (NEW_OUTPUT, f"{LIMIT_ERROR}{LIMIT_ADVICE}"),
-        (['nofile to appropriate type: "x" is not a valid integer: invalid'], None),
-        (["Pulling tikv0 (no.such/image:9)...", "dial tcp: lookup no.such: no such host"], None),
-        (["nothing that tells", "the last word"], "the last word"),
-        ([], "no output"),
+        pytest.param(OLD_OUTPUT, f"tikv0, tikv1: {LIMIT_ERROR}{LIMIT_ADVICE}", id="Compose v1"),
+        pytest.param(NEW_OUTPUT, f"{LIMIT_ERROR}{LIMIT_ADVICE}", id="Compose v2"),
+        pytest.param([], "no output", id="no output"),
     ],
 )
-def test_compose_failure_cause_is_reported_once(tail: list[str], cause: str | None) -> None:
-    assert _describe_cause(tail) == (cause or tail[-1])  # None expects the last line unchanged
+def test_compose_failure_cause_is_reported_once(tail: list[str], cause: str) -> None:
+    assert _describe_cause(tail) == cause
+
+
+@pytest.mark.parametrize(
+    "tail",
+    [
+        pytest.param(['nofile to appropriate type: "x" is not a valid integer: invalid'], id="invalid setting"),
+        pytest.param(
+            ["Pulling tikv0 (no.such/image:9)...", "dial tcp: lookup no.such: no such host"], id="failed pull"
+        ),
+        pytest.param(["nothing that tells", "the last word"], id="no error text"),
+    ],
+)
+def test_other_failures_report_the_last_line_unchanged(tail: list[str]) -> None:
+    assert _describe_cause(tail) == tail[-1]

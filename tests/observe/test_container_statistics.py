@@ -9,9 +9,12 @@ from console.platforms.docker.source import reduce_stats
 
 @pytest.mark.parametrize(
     ("stats", "used"),
-    [({}, 900), ({"total_inactive_file": 300, "inactive_file": 5}, 600), ({"inactive_file": 200}, 700),
-     ({"inactive_file": 1000}, 900)],
-    ids=["neither", "version 1", "version 2", "not a part of it"],
-)  # fmt: skip
+    [
+        pytest.param({}, 900, id="cache not reported"),
+        pytest.param({"total_inactive_file": 300, "inactive_file": 5}, 900 - 300, id="cgroup v1 uses the total"),
+        pytest.param({"inactive_file": 200}, 900 - 200, id="cgroup v2"),
+        pytest.param({"inactive_file": 1000}, 900, id="cache larger than the usage is ignored"),
+    ],
+)
 def test_memory_is_counted_without_the_page_cache(stats: dict[str, int], used: int) -> None:
     assert reduce_stats({"memory_stats": {"usage": 900, "limit": 1000, "stats": stats}})["mem"] == used

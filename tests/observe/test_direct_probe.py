@@ -6,6 +6,7 @@ import asyncio
 import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,11 +22,9 @@ HTTP_ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\
 
 
 @asynccontextmanager
-async def serve_answer(slow: asyncio.Event | None = None) -> AsyncIterator[tuple[str, asyncio.Server]]:
+async def serve_answer() -> AsyncIterator[tuple[str, asyncio.Server]]:
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if await reader.readline():
-            if slow is not None:
-                await slow.wait()
             writer.write(HTTP_ANSWER)
             await writer.drain()
         writer.close()
@@ -39,17 +38,24 @@ async def test_address_that_was_never_reached_is_not_reported() -> None:
     """A remote engine's container addresses are not routable from here, so a failure proves nothing."""
     observations: list[Observation] = []
     async with serve_answer() as (url, _):
-        direct_url: str | None = None
-        probe = DirectProbe("pd0", "/pd/api/v1/ping", lambda: url, lambda: direct_url, Clock(), observations.append)
+        get_direct_url = Mock(return_value=None)
+        probe = DirectProbe(
+            "pd0",
+            "/pd/api/v1/ping",
+            get_published_url=lambda: url,
+            get_direct_url=get_direct_url,
+            clock=Clock(),
+            emit=observations.append,
+        )
         await probe.request_directly()
-        direct_url = CLOSED_PORT_URL
+        get_direct_url.return_value = CLOSED_PORT_URL
         await probe.request_directly()
         assert observations == []
 
         # After the first success, failures are reported.
-        direct_url = url
+        get_direct_url.return_value = url
         await probe.request_directly()
-        direct_url = CLOSED_PORT_URL
+        get_direct_url.return_value = CLOSED_PORT_URL
         await probe.request_directly()
 
     success, failure = observations
@@ -77,10 +83,13 @@ async def test_closed_idle_connection_is_reported_immediately(name: str) -> None
 
     server = await asyncio.start_server(hold, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    probe = DirectProbe(name, "/x", lambda: url, lambda: None, Clock(), emit)
+    probe = DirectProbe(
+        name, "/x", get_published_url=lambda: url, get_direct_url=lambda: None, clock=Clock(), emit=emit
+    )
     task = asyncio.create_task(probe.watch_idle_connection())
     await asyncio.wait_for(connected.wait(), timeout=5)
 
+    # Act like a killed process. A close is reported only if a new request also fails.
     server.close()
     for writer in held:
         writer.transport.abort()
@@ -97,7 +106,7 @@ def test_hung_pd_member_is_distinguished_from_an_isolated_one(direct_error: str,
     """The member's own address accepts connections and stays silent, or cannot be reached at all."""
     healthy = {"status": 200, "rtt_ms": 1.0}
     timeout = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}
-    # 20s of healthy responses, then 8 failed polls.
+    # 20s of healthy responses, then 8 failed polls. "ping" uses the published port, which times out either way.
     stream = [Observation(poll / 4, "pd1", kind, healthy) for poll in range(80) for kind in ("ping", "direct")]
     for poll in range(8):
         stream.append(Observation(20 + poll / 2, "pd1", "ping", timeout))
@@ -135,12 +144,13 @@ async def test_probe_reuses_connection_and_reads_kernel_rtt() -> None:
     assert [response["status"] for response in answers] == [200, 200, 200]
     assert connection_numbers == [1, 1, 1]
 
-    if direct_probe.read_tcp_info(socket.socket()) is not None:  # Linux
+    if direct_probe.read_tcp_info(socket.socket()) is not None:  # None for unconnected and loopback sockets
         assert all(response["resent"] == 0 and response["path_ms"] < 50 for response in answers)
     server.close()
 
 
 async def test_fresh_connection_finds_the_failing_step_after_a_timeout() -> None:
+    """A request that fails on the held connection is retried on a new one, whose error is reported."""
     connection_numbers: list[int] = []
     server = await asyncio.start_server(lambda r, w: serve_keep_alive(r, w, connection_numbers), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -173,7 +183,12 @@ async def test_reconnect_clears_earlier_reset() -> None:
     server = await asyncio.start_server(hold, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     probe = DirectProbe(
-        "tikv0", "/status", lambda: f"http://127.0.0.1:{port}", lambda: None, Clock(), reported.put_nowait
+        "tikv0",
+        "/status",
+        get_published_url=lambda: f"http://127.0.0.1:{port}",
+        get_direct_url=lambda: None,
+        clock=Clock(),
+        emit=reported.put_nowait,
     )
     task = asyncio.create_task(probe.watch_idle_connection())
     first = await asyncio.wait_for(held.get(), timeout=10)

@@ -1,6 +1,6 @@
 """Test that the Docker source always lists containers, but inspects them only on changes or periodically.
 
-`bed` is a simulated Docker cluster.
+`bed` is a simulated Docker cluster with one container for each of the seven `SERVICES`.
 """
 
 from __future__ import annotations
@@ -22,9 +22,11 @@ from console.platforms.docker.engine.project import ComposeProject
 from console.platforms.docker.source import DockerSource
 from tests.faults.bed import SERVICES, SimBed
 
+EVERY_100_MS = Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1)
+
 
 class CountingEngine(Engine):
-    """An engine that counts the inspections, and can be without events."""
+    """An engine client that counts inspections. With `fails_events`, it has no event stream."""
 
     inspected = 0
     fails_events = False
@@ -90,11 +92,11 @@ class WatchedSource:
 async def test_idle_source_needs_only_the_list(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 3600.0)
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(6)
-        assert engine.inspected == len(SERVICES)
+        assert engine.inspected == len(SERVICES)  # once each, for the first list
 
         await bed.run_docker("pause", bed.name("tikv1"))
         await watching.wait_until(lambda: watching.lists[-1]["tikv1"] == "paused")
@@ -104,7 +106,8 @@ async def test_idle_source_needs_only_the_list(
 async def test_every_container_is_inspected_each_time_without_events(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
+    """Without events, the source cannot tell which containers have changed."""
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
     engine.fails_events = True
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(3)
@@ -114,11 +117,11 @@ async def test_every_container_is_inspected_each_time_without_events(
 async def test_all_containers_are_inspected_periodically(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 0.0)
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(3)
-        assert engine.inspected >= 2 * len(SERVICES)
+        assert engine.inspected >= 2 * len(SERVICES)  # at least once more after the first list
 
 
 class CollectingEngine(Engine):
@@ -137,13 +140,14 @@ class CollectingEngine(Engine):
 async def test_stats_batch_size_depends_on_engine_version(
     version: str, batch_size: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """On Docker 20.10, seven sequential samples take 7s, and all would get the last one's timestamp."""
-    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
-    monkeypatch.setitem(PERIODS, Poll.STATISTICS, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
+    """Before Docker 25, a sample takes 1s. A batch of seven would take 7s, and all would get the last timestamp."""
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
+    monkeypatch.setitem(PERIODS, Poll.STATISTICS, EVERY_100_MS)
     bed = SimBed(engine=version)
     engine = CollectingEngine(find_endpoint(bed.docker_host))
     try:
         async with WatchedSource(engine, bed.project) as watching:
+            # Batching starts only after a successful round, so wait for more than two.
             await watching.wait_until(lambda: engine.calls > 2 * len(SERVICES))
         assert engine.largest_call == batch_size
     finally:

@@ -44,7 +44,7 @@ def test_default_endpoint_is_the_docker_socket(home: Path) -> None:
 def test_current_context_gives_endpoint_and_certificates(home: Path) -> None:
     choose_context(home, "lab")
     endpoint = find_endpoint()
-    assert endpoint.url == "https://lab.example:2376"
+    assert endpoint.url == "https://lab.example:2376"  # tcp:// with certificates
     assert endpoint.source == "context lab"
     assert endpoint.remote is True
     assert endpoint.tls is not None
@@ -78,7 +78,7 @@ def test_unreadable_certificates_are_refused(home: Path, monkeypatch: pytest.Mon
         find_endpoint("tcp://x.example:2376")
 
 
-@pytest.mark.parametrize(("given", "seconds"), [("", 5), ("20", 20), ("3600", 60)])
+@pytest.mark.parametrize(("given", "seconds"), [("", 5), ("20", 20), ("3600", 60)], ids=["default", "custom", "capped"])
 def test_engine_timeout_comes_from_the_environment(
     home: Path, monkeypatch: pytest.MonkeyPatch, given: str, seconds: float
 ) -> None:
@@ -94,7 +94,7 @@ def test_invalid_timeout_is_refused(home: Path, monkeypatch: pytest.MonkeyPatch,
 
 
 def test_several_engines_are_named_by_their_hosts(home: Path) -> None:
-    """Each context uses its own certificates, and the serialized address resolves to the same engines."""
+    """An entry is HOST=CONTEXT or HOST=URL. Formatting and reparsing keeps the engines and their use of TLS."""
     endpoints = find_endpoints("a=lab b=tcp://127.0.0.1:2375")
     assert [(each.host, each.url, each.remote) for each in endpoints] == [
         ("a", "https://lab.example:2376", True),
@@ -114,9 +114,9 @@ def test_single_engine_has_no_host_name(home: Path) -> None:
 @pytest.mark.parametrize(
     ("address", "why"),
     [
-        ("a=lab a=default", "duplicate engine name a"),
-        ("a=lab tcp://x:1", "must have the form"),
-        ("a=none", "'none' does not"),
+        pytest.param("a=lab a=default", "duplicate engine name a", id="duplicate name"),
+        pytest.param("a=lab tcp://x:1", "must have the form", id="entry without a name"),
+        pytest.param("a=none", "'none' does not", id="unknown context"),
     ],
 )
 def test_ambiguous_or_unknown_engines_are_refused(home: Path, address: str, why: str) -> None:

@@ -23,7 +23,7 @@ async def read_stats_from_response(status, body):
         path = f"{stack.enter_context(tempfile.TemporaryDirectory())}/engine.sock"
         await stack.enter_async_context(await asyncio.start_unix_server(answer, path))
         engine = Engine(EngineEndpoint(f"unix://{path}", "a test"), deadline_s=30.0)
-        engine._transport.api_version = "1.41"
+        engine._transport.api_version = "1.41"  # skips version negotiation
         stack.push_async_callback(engine.close)
         return (await engine.read_stats(["abc"])).get("abc")
 
@@ -50,10 +50,12 @@ async def test_bad_response_raises_engine_error(status, body, message):
 
 
 # A frame has a stream byte (1 stdout, 2 stderr), three zero bytes, a 4-byte big-endian length, and the payload.
+# A container with a TTY sends its output without frames.
+FRAMES = [b"\1\0\0\0\0\0\0\2a\n", b"\2\0\0\0\0\0\0\0", b"\2\0\0\0\0\0\0\1b"]  # "a\n", an empty frame, and "b"
+
+
 @pytest.mark.parametrize("size", [1, 5, 100])
-@pytest.mark.parametrize(
-    "stream", [b"\1\0\0\0\0\0\0\2a\n\2\0\0\0\0\0\0\0\2\0\0\0\0\0\0\1b", b"a\nb"], ids=["frames", "tty"]
-)
+@pytest.mark.parametrize("stream", [b"".join(FRAMES), b"a\nb"], ids=["frames", "tty"])
 def test_frame_decoding_is_independent_of_chunk_size(stream, size):
     decoder = FrameDecoder(caps.ENGINE_PIECE)
     chunks = [stream[start : start + size] for start in range(0, len(stream), size)]
@@ -61,11 +63,16 @@ def test_frame_decoding_is_independent_of_chunk_size(stream, size):
 
 
 def test_a_frame_above_the_limit_is_refused():
+    """The header announces about 4 GB, and the limit is 1 MB."""
     with pytest.raises(caps.ExcessError):
         FrameDecoder(caps.ENGINE_PIECE).decode(b"\1\0\0\0\xff\0\0\0")
 
 
-@pytest.mark.parametrize("url", ["tcp://127.0.0.1", "tcp://127.0.0.1:x", "ftp://127.0.0.1:1", "ssh://", "tcp://[::1"])
+@pytest.mark.parametrize(
+    "url",
+    ["tcp://127.0.0.1", "tcp://127.0.0.1:x", "ftp://127.0.0.1:1", "ssh://", "tcp://[::1"],
+    ids=["no port", "invalid port", "unknown scheme", "no host", "unclosed bracket"],
+)
 async def test_invalid_address_raises_engine_error(url):
     with pytest.raises(EngineError, match="invalid engine address"):
         await Engine(EngineEndpoint(url, "a test")).read_version()

@@ -51,6 +51,7 @@ def url(port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
     for name in ("host", "user"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(tmp_path / name)], check=True)
     shutil.copy(tmp_path / "user.pub", tmp_path / "authorized")
+    # The remote `docker` command finds the simulator through DOCKER_HOST.
     (tmp_path / "sshd_config").write_text(
         f"Port {port}\nListenAddress 127.0.0.1\nHostKey {tmp_path}/host\nAuthorizedKeysFile {tmp_path}/authorized\n"
         f"PidFile none\nUsePAM no\nStrictModes no\nPasswordAuthentication no\nPermitRootLogin prohibit-password\n"
@@ -60,11 +61,14 @@ def url(port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
         f"IdentityFile {tmp_path}/user\nIdentitiesOnly yes\nStrictHostKeyChecking no\n"
         f"UserKnownHostsFile /dev/null\nLogLevel ERROR\nBatchMode yes\n"
     )
+
+    # Wrap `ssh`, so that it uses this config instead of the user's.
     tools = tmp_path / "bin"
     tools.mkdir()
     (tools / "ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} -F {tmp_path}/ssh_config "$@"\n')
     (tools / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tools}:{os.environ['PATH']}")
+
     if os.getuid() == 0:
         Path("/run/sshd").mkdir(exist_ok=True)  # sshd needs this directory to drop its privileges
     server = subprocess.Popen(
@@ -86,21 +90,21 @@ async def test_an_engine_behind_ssh_is_used_like_any_other(url: str) -> None:
 
     engine = Engine(endpoint, deadline_s=20)
     try:
-        assert (await engine.read_version())["Version"] == "27.5.1"
+        assert (await engine.read_version())["Version"] == "27.5.1"  # the simulated engine's version
         containers = await engine.list_containers({"com.docker.compose.project": "tikvlab"})
         assert len(containers) == 7  # 3 PD members, 3 stores and the load generator
 
         store = next(c for c in containers if c["Names"] == ["/tikvlab-tikv1-1"])
         await engine.pause(str(store["Id"]))
         assert (await engine.inspect(str(store["Id"])))["State"]["Paused"]
-        await engine.remove("nothing")  # a command of the SDK
+        await engine.remove("nothing")  # uses the Docker SDK's separate connection; a missing container is no error
     finally:
         await engine.close()
 
 
 @pytest.mark.thorough
 async def test_failed_ssh_login_is_a_one_line_error(url: str, tmp_path: Path) -> None:
-    (tmp_path / "authorized").write_text("")
+    (tmp_path / "authorized").write_text("")  # sshd no longer accepts the user's key
     engine = Engine(find_endpoint(url), deadline_s=10)
     try:
         with pytest.raises(EngineError) as refused:

@@ -18,6 +18,9 @@ from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.sim.server import SimServer
 from tests.support.pki import build_server_context
 
+WRONG_CA = "cert.pem"  # the client certificate, which did not sign the server's
+ENGINE_API_VERSION = "1.52"  # reported by the simulated Docker 29.1
+
 
 @pytest.fixture
 def socket_path() -> Iterator[str]:
@@ -70,6 +73,7 @@ def choose_context(
 async def test_context_ca_overrides_the_environment(
     pki: Path, socket_path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bundle: str
 ) -> None:
+    """The variable points to an empty CA bundle, so verification would fail if the SDK used it."""
     if bundle:
         other = tmp_path / "bundle.pem"
         other.write_text("")
@@ -81,9 +85,9 @@ async def test_context_ca_overrides_the_environment(
 
         engine = Engine(endpoint)
         try:
-            assert (await engine.read_version())["ApiVersion"] == "1.52"
+            assert (await engine.read_version())["ApiVersion"] == ENGINE_API_VERSION
             assert len(await engine.list_containers()) == 7  # 3 PD members, 3 stores and the load generator
-            await engine.remove("nothing")  # a command of the SDK
+            await engine.remove("nothing")  # uses the Docker SDK's separate connection; a missing container is no error
         finally:
             await engine.close()
 
@@ -93,10 +97,10 @@ async def test_context_can_skip_tls_verification(
     pki: Path, socket_path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with run_tls_proxy(pki, socket_path) as port:
-        choose_context(pki, tmp_path, port, monkeypatch, ca="cert.pem", verify=False)
+        choose_context(pki, tmp_path, port, monkeypatch, ca=WRONG_CA, verify=False)
         engine = Engine(find_endpoint())
         try:
-            assert (await engine.read_version())["ApiVersion"] == "1.52"
+            assert (await engine.read_version())["ApiVersion"] == ENGINE_API_VERSION
         finally:
             await engine.close()
 
@@ -105,7 +109,7 @@ async def test_wrong_ca_is_reported(
     pki: Path, socket_path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with run_tls_proxy(pki, socket_path) as port:
-        choose_context(pki, tmp_path, port, monkeypatch, ca="cert.pem")
+        choose_context(pki, tmp_path, port, monkeypatch, ca=WRONG_CA)
         engine = Engine(find_endpoint())
         try:
             with pytest.raises(EngineError, match="not signed by the CA of this context"):

@@ -16,7 +16,10 @@ from console.observe.clock import Clock
 async def read_pressure(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pressure: str | None, *stats: str
 ) -> list[Observation]:
-    """Return the observations of a system whose `/proc/stat` takes these values in turn."""
+    """Return one observation per `/proc/stat` text in `stats`, or a single one with that file missing.
+
+    `pressure` is the text of `/proc/pressure/cpu`, or None if the file is missing.
+    """
     files = {"PRESSURE_FILE": tmp_path / "cpu", "STAT_FILE": tmp_path / "stat"}
     for name, path in files.items():
         monkeypatch.setattr(host, name, path)
@@ -39,14 +42,14 @@ async def test_pressure_and_stolen_time_are_read(tmp_path: Path, monkeypatch: py
     # The eighth number is steal time: 20 of the 100 ticks between the two readings.
     first, second = "cpu  100 0 0 900 0 0 0 0 0 0\n", "cpu  150 0 0 930 0 0 0 20 0 0\n"
     observations = await read_pressure(tmp_path, monkeypatch, pressure_text, first, second)
-    assert observations[-1].data["pressure"] == 37.2
+    assert observations[-1].data["pressure"] == 37.2  # "some avg10", rounded
     assert observations[-1].data["stolen"] == 20.0
     assert fold_all(observations).observer.pressure == 37.2
 
 
-@pytest.mark.parametrize("pressure", [None, "", "some avg10=much\n"])
+@pytest.mark.parametrize("pressure", [None, "", "some avg10=much\n"], ids=["no file", "empty file", "invalid number"])
 async def test_unavailable_metrics_are_omitted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pressure: str | None
 ) -> None:
     (seen,) = await read_pressure(tmp_path, monkeypatch, pressure)
-    assert set(seen.data) <= {"load"}
+    assert set(seen.data) <= {"load"}  # the load average comes from the real host, if it has one

@@ -55,6 +55,7 @@ async def scrape_page(megabytes: int) -> tuple[float, float]:
 
 @pytest.mark.parametrize(("megabytes", "period_s"), [(1, 1), (12, 2)])
 async def test_large_page_is_counted_and_scraped_less_often(megabytes: int, period_s: float) -> None:
+    """A busy TiDB server is scraped every second, but at no more than 6 MB/s."""
     statement_count, next_scrape_s = await scrape_page(megabytes)
     assert statement_count == 100 * megabytes
     assert next_scrape_s == period_s
@@ -75,8 +76,11 @@ async def test_blocks_are_small_and_hold_whole_lines() -> None:
     assert max(map(len, await read_blocks(b"a 1\n" * 100_000))) <= BLOCK_BYTES
 
 
-@pytest.mark.parametrize(("unit", "limit"), [(b"x", "1 MB"), (b"x\n", "2 MB")])
+@pytest.mark.parametrize(
+    ("unit", "limit"), [(b"x", "1 MB"), (b"x\n", "2 MB")], ids=["one 1.5 MB line", "3 MB of short lines"]
+)
 async def test_oversized_line_or_page_is_rejected(unit: bytes, limit: str) -> None:
+    """The line limit is built in, and `read_blocks` sets the page limit."""
     with pytest.raises(ExcessError, match=limit):
         await read_blocks(unit * 1_500_000)
 
@@ -87,6 +91,8 @@ async def test_oversized_line_or_page_is_rejected(unit: bytes, limit: str) -> No
     ids=["small: every round", "large: every 3rd", "huge: every 12th", "invalid count", "no count"],
 )
 async def test_region_statistics_are_polled_less_often_as_they_grow(regions: int | None, polls: int) -> None:
+    """PD scans all regions under a lock, so one round is skipped per 100,000 regions, up to 11 in a row."""
+
     async def respond(*_: object, **__: object) -> PdResponse:
         return PdResponse("pd0", 200, {"count": regions})
 
@@ -114,12 +120,14 @@ def test_sql_evidence_lasts_between_slow_scrapes() -> None:
     for before, after in pairwise(scrapes):
         evidence = add_sample(evidence, "tidb0", before, after)
 
-    assert evidence.is_sustained("sql_errors")
+    assert evidence.is_sustained("sql_errors")  # rose in three samples
+    # The last scrape, at t=30, is current for its 10s interval plus 40%, so until t=44.
     assert evidence.measure_rates(now=40).rates == {"sql_errors": 1}
     assert evidence.measure_rates(now=45) is None
 
 
 async def test_other_tasks_get_several_turns_per_block() -> None:
+    """The reader yields 8 times per block, because handling a key press takes dozens of event loop iterations."""
     reading = asyncio.create_task(read_blocks(b"a 1\n" * 100_000))
     turns = 0
     while not reading.done():

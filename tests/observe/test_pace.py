@@ -1,7 +1,10 @@
 """Test how the poll rate adapts to cluster size, failures and operator activity.
 
-A "share" multiplies the poll period: 1 is the full rate (every 0.25s), and 1,000 processes give about 42.
+A "share" multiplies the poll period: 1 is the full rate (every 0.25s). Beyond `FULL_PACE_PROCESSES` (24), it grows
+with the cluster to keep the total request rate constant, so 1,000 processes give about 42.
 `LEARNING_ANSWERS` responses per process establish the baseline, after which polling may slow down.
+The rates are FULL (a recent change), STEADY (a known failure), CALM (healthy) and IDLE (healthy, with an idle user).
+A response is slow if it takes at least `SLOW_ANSWER_MS` (50ms) and three times its baseline.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ def test_poll_rate_is_bounded(process_count: int, share: float) -> None:
     pace = Pace(count_processes=lambda: process_count)
     assert pace.get_share() == pytest.approx(share)
     assert pace.get_period(PORT, share=pace.get_share()) == pytest.approx(0.25 * share)
-    assert 0 <= pace.choose_first_delay(PORT) <= 0.25 * (share - 1)
+    assert 0 <= pace.choose_first_delay(PORT) <= 0.25 * (share - 1)  # spreads the first polls over the added time
 
 
 HEALTHY_ANSWER = {"status": 200, "rtt_ms": 1.2}
@@ -48,6 +51,7 @@ def learn_healthy_baseline(pace: Pace) -> None:
 
 
 def test_silent_store_is_polled_at_full_rate_unless_many_are_silent() -> None:
+    """The share of a failing store depends only on the number of failing stores."""
     pace = Pace(count_processes=lambda: 1000)
     pace.note_response("tikv1", SILENT_ANSWER)
     assert pace.get_share("tikv1") == 1
@@ -71,12 +75,14 @@ def test_healthy_cluster_is_polled_less_often() -> None:
     learn_healthy_baseline(pace)
 
     assert pace.get_period(PORT) == PERIODS[PORT].calm == 1.0
-    assert pace.get_period(Poll.PD_STORES, unit_s=2.0) == 4.0
+    assert pace.get_period(Poll.PD_STORES, unit_s=2.0) == 4.0  # twice the configured interval
     assert pace.get_period(PORT, share=40) == 10.0  # 40 * 0.25s already exceeds the calm period
 
 
 @pytest.mark.parametrize(
-    "bad_response", [SILENT_ANSWER, {"status": 503, "rtt_ms": 1.0}, {"status": 200, "rtt_ms": SLOW_ANSWER_MS}]
+    "bad_response",
+    [SILENT_ANSWER, {"status": 503, "rtt_ms": 1.0}, {"status": 200, "rtt_ms": SLOW_ANSWER_MS}],
+    ids=["timeout", "HTTP error", "slow"],
 )
 def test_bad_response_restores_full_rate_until_recovery(bad_response: dict[str, object]) -> None:
     pace = Pace(count_processes=lambda: 3)
@@ -92,8 +98,10 @@ def test_bad_response_restores_full_rate_until_recovery(bad_response: dict[str, 
 
 def test_known_failure_halves_the_polls() -> None:
     pace = Pace(count_processes=lambda: 3)
-    for n in range(3 * LEARNING_ANSWERS):
-        pace.note_response(f"tikv{n % 3}", SILENT_ANSWER if n % 3 == 1 else HEALTHY_ANSWER)
+    for _ in range(LEARNING_ANSWERS):
+        pace.note_response("tikv0", HEALTHY_ANSWER)
+        pace.note_response("tikv1", SILENT_ANSWER)
+        pace.note_response("tikv2", HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.STEADY
     assert pace.get_period(PORT) == PERIODS[PORT].steady == 0.5
 
@@ -180,12 +188,13 @@ def test_response_delayed_by_a_scrape_does_not_raise_the_rate(
 ) -> None:
     pace = Pace(count_processes=lambda: 3)
     learn_healthy_baseline(pace)
-    with pace.expect_delay("tikv1"):
+    with pace.expect_delay("tikv1"):  # held while the console scrapes tikv1's single-threaded status port
         pace.note_response(name, answer)
     assert pace.poll_rate is poll_rate
 
 
 def test_large_cluster_raises_the_rate_only_for_a_missing_response() -> None:
+    """In a crowded cluster, listing the stores delays other responses, so slowness is not a symptom."""
     pace = Pace(count_processes=lambda: 3, is_crowded=lambda: True)
     for _ in range(3 * LEARNING_ANSWERS):
         pace.note_response("pd0", HEALTHY_ANSWER)

@@ -10,7 +10,7 @@ FREEZE_TIMEOUT_ERROR = "Cannot pause container c: OCI runtime pause failed: unab
 
 
 def build_engine(refusals: list[str], calls: list[str]) -> Engine:
-    """Build an engine that refuses its first calls with these texts."""
+    """Build an engine that fails once for each text in `refusals` and then succeeds. It logs commands in `calls`."""
     engine = Engine(find_endpoint("unix:///nowhere"))
 
     async def answer(command: str, container: str) -> None:
@@ -28,7 +28,11 @@ async def test_abandoned_pause_is_retried() -> None:
     assert calls == ["pause c"] * 3
 
 
-@pytest.mark.parametrize(("refusals", "tries"), [([FREEZE_TIMEOUT_ERROR] * 9, 3), (["No such container: c"], 1)])
+@pytest.mark.parametrize(
+    ("refusals", "tries"),
+    [([FREEZE_TIMEOUT_ERROR] * 9, 3), (["No such container: c"], 1)],
+    ids=["at most three tries", "no retry"],
+)
 async def test_pause_retries_are_bounded_and_stop_at_other_refusals(refusals: list[str], tries: int) -> None:
     calls: list[str] = []
     with pytest.raises(EngineError, match=refusals[0][:20]):

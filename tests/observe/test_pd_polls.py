@@ -14,17 +14,22 @@ from console.tikv.pd_client import PdClient, use_fixed_members
 from tests.tikv.http_server import build_http_response, serve_handler
 
 POLL_S = 0.001
+ROUNDS = LONG_LIST_FACTOR + 1  # a long list is polled once every LONG_LIST_FACTOR rounds
 
 
-@pytest.mark.parametrize(("region_count", "expected_polls"), [(LONG_LIST_ITEMS, 2), (12, LONG_LIST_FACTOR + 1)])
+@pytest.mark.parametrize(
+    ("region_count", "expected_polls"),
+    [(LONG_LIST_ITEMS, 2), (12, ROUNDS)],
+    ids=["long list: first and last round", "short list: every round"],
+)
 async def test_long_list_is_polled_seldom(region_count: int, expected_polls: int) -> None:
     """PD builds the whole list to count it, which is expensive with a million regions."""
     requested: Counter[str] = Counter()
     rounds_finished = asyncio.Event()
 
     async def answer_request(method: str, path: str) -> bytes:
-        # `/stats/region` is polled once per round. Hang after LONG_LIST_FACTOR + 1 rounds to freeze the counts.
-        if path.endswith("/stats/region") and requested[path] == LONG_LIST_FACTOR:
+        # `/stats/region` is polled once per round, after the region checks. Hang in the last one to freeze the counts.
+        if path.endswith("/stats/region") and requested[path] == ROUNDS - 1:
             rounds_finished.set()
             await asyncio.sleep(60)
         requested[path] += 1

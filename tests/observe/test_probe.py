@@ -1,4 +1,8 @@
-"""Test single requests over real sockets: an error names the phase that failed."""
+"""Test single requests over real sockets: an error names the phase that failed.
+
+The outcome is a `Reach`: UNREACHABLE (SYN lost), REFUSED (no listener or no such name), SILENT (connected, then timed
+out), RESET (closed early), ERROR (HTTP error), OK, or UNKNOWN if it says nothing about the server's health.
+"""
 
 from __future__ import annotations
 
@@ -67,6 +71,7 @@ async def answer_as_old_pd_follower(reader: asyncio.StreamReader, writer: asynci
 
 @pytest.mark.parametrize(("endpoint", "status"), [("ping", 200), ("health", 200), ("stores", 500)])
 async def test_only_health_checks_stay_on_a_pd_follower(endpoint: str, status: int) -> None:
+    """Health checks are about the member itself, so only they carry the header that prevents forwarding."""
     path = f"/pd/api/v1/{endpoint}"
     client = PdClient(use_fixed_members({}))
     async with run_server(answer_as_old_pd_follower) as url:

@@ -19,6 +19,7 @@ LOCAL_ENGINE = EngineEndpoint("unix:///x.sock", "test")
 def build_container(
     name: str, service: str | None, *, image: str = "busybox", number: str = "", **config: Any
 ) -> InstanceFacts:
+    """Build a container with Compose's service and replica `number` labels. With `service=None`, it has neither."""
     labels = {} if service is None else {PROJECT_LABEL: "lab", SERVICE_LABEL: service}
     if number:
         labels[NUMBER_LABEL] = number
@@ -49,8 +50,8 @@ async def test_compose_run_leftover_is_no_component() -> None:
     class MockEngine:
         async def list_containers(self, _: object = None) -> list[dict[str, Any]]:
             return [
-                {"Id": "1", "Labels": {PROJECT_LABEL: "lab", SERVICE_LABEL: "kv-a", ONE_OFF_LABEL: once}}
-                for once in ("False", "True")
+                {"Id": "1", "Labels": {PROJECT_LABEL: "lab", SERVICE_LABEL: "kv-a", ONE_OFF_LABEL: is_one_off}}
+                for is_one_off in ("False", "True")
             ]
 
     assert len(await list_project_containers(cast("Engine", MockEngine()), "lab")) == 1
@@ -62,6 +63,7 @@ def test_scaled_service_has_one_component_per_replica() -> None:
 
 
 def test_duplicate_replica_numbers_are_not_used_as_names() -> None:
+    """All three claim to be replica 1, so their names are extracted from the container names instead."""
     scaled = [build_container(f"lab-tikv{n}-1", "tikv", number="1") for n in range(3)]
     assert list_names(*scaled) == [(f"tikv{n}", Role.STORE) for n in range(3)]
 
@@ -79,18 +81,24 @@ def test_uninformative_names_are_kept_whole() -> None:
         ("storage-node-0", "pingcap/tikv:v8.5.5", {}, Role.STORE),
         ("placement", "registry.local:5000/pingcap/pd@sha256:00", {}, Role.PD),
         ("bench", "mine", {"Cmd": ["go-ycsb", "run", "tikv"]}, Role.LOAD),
-        (None, "mine", {"Entrypoint": ["/tikv-server"], "Cmd": ["--addr=0.0.0.0:20160"]}, Role.STORE),
         ("grafana", "grafana/grafana", {}, Role.OTHER),
     ],
 )
 def test_role_comes_from_the_program_if_the_name_has_none(
-    service: str | None, image: str, config: dict[str, Any], role: Role
+    service: str, image: str, config: dict[str, Any], role: Role
 ) -> None:
-    assert list_names(build_container("x", service, image=image, **config)) == [(service or "x", role)]
+    assert list_names(build_container("x", service, image=image, **config)) == [(service, role)]
+
+
+def test_container_without_a_service_keeps_its_name_and_gets_the_role_of_its_program() -> None:
+    container = build_container(
+        "x", service=None, image="mine", Entrypoint=["/tikv-server"], Cmd=["--addr=0.0.0.0:20160"]
+    )
+    assert list_names(container) == [("x", Role.STORE)]
 
 
 def test_settings_override_role_and_address() -> None:
-    mapping = ComponentMap({"blob": "store"}, {"10.9.9.9:20160": "blob"})
+    mapping = ComponentMap(roles={"blob": "store"}, addresses={"10.9.9.9:20160": "blob"})
     (mapped,) = name_components([build_container("lab-blob-1", "blob")], mapping)
     assert mapped.role is Role.STORE
     assert "10.9.9.9:20160" in mapped.addresses
@@ -100,7 +108,7 @@ def test_container_addresses_include_names_and_ips() -> None:
     command = ["--advertise-addr=db.local:20160", "--status-addr=0.0.0.0:20180"]
     addresses = build_container("lab-tikv0-1", "tikv0", Cmd=["/tikv-server", *command]).addresses
     assert {"tikv0", "lab-tikv0-1", "172.18.0.9", "db.local:20160"} <= set(addresses)
-    assert "0.0.0.0:20180" not in addresses
+    assert "0.0.0.0:20180" not in addresses  # a wildcard address identifies no container
 
 
 def test_host_network_container_uses_its_command_line_addresses() -> None:
@@ -111,7 +119,7 @@ def test_host_network_container_uses_its_command_line_addresses() -> None:
         "NetworkSettings": {"Networks": {"host": {"IPAddress": ""}}, "Ports": None},
     }  # fmt: skip
     found = parse_container(inspected, LOCAL_ENGINE)
-    assert found.build_url("2379/tcp") == "http://127.0.0.1:12379"
+    assert found.build_url("2379/tcp") == "http://127.0.0.1:12379"  # "2379/tcp" stands for PD's client port
     assert found.build_url("2379/tcp", "https") == "https://127.0.0.1:12379"
     assert "pd-a" in found.addresses
 
@@ -125,7 +133,7 @@ def test_invalid_address_is_ignored(address: object) -> None:
 def test_names_are_kept_when_nothing_changes() -> None:
     containers = [build_container(f"lab-tikv-{n}", "tikv", number=str(n)) for n in (1, 2)]
     once = name_components(containers)
-    assert [replace(component) for component in name_components(containers)] == once
+    assert name_components(containers) == once
 
 
 def test_while_compose_recreates_a_container_there_is_one_component() -> None:

@@ -1,4 +1,8 @@
-"""Test read probe rounds against mock stores."""
+"""Test read probe rounds against mock stores.
+
+Each 1s round reads one region per store. A read that is rejected or unanswered is resent to all of the region's stores.
+If it outlasts its round, the next round reads all regions to count the affected ones.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,10 @@ from console.observe.read_rounds import MAX_READS_PER_ROUND, ReadRequest, ReadRo
 
 
 class MockStores:
-    """Stores that hold every region, and respond immediately or never."""
+    """Stores that hold every region. By default, stores 1, 2 and 3 each lead three of nine regions.
+
+    The leader serves a read and followers reject it. Stores in `silent` never respond.
+    """
 
     def __init__(self, count: int = 3, regions: int = 9) -> None:
         self.ids = list(range(1, count + 1))
@@ -17,7 +24,7 @@ class MockStores:
         self.silent: set[int] = set()
         self.sent: list[ReadRequest] = []
         self._answered = 0
-        self.rounds = ReadRounds(lambda key: self.ids, self.sent.append, lambda: 0.0)
+        self.rounds = ReadRounds(list_voters=lambda key: self.ids, send=self.sent.append, now=lambda: 0.0)
         self.rounds.set_sample(dict(self.leaders))
 
     def run_round(self) -> ReadRound:
@@ -25,7 +32,7 @@ class MockStores:
         self._answer()
         self.rounds.repeat_open_reads()
         self._answer()
-        return self.rounds.end_round(1.0)
+        return self.rounds.end_round(seconds=1.0)
 
     def elect(self, old: int, new: int) -> None:
         self.leaders = {key: new if store == old else store for key, store in self.leaders.items()}
@@ -55,7 +62,7 @@ def test_unresponsive_store_stalls_its_regions_until_election() -> None:
     # `stalled` has a store ID per stalled region: first one region of store 1, then all three.
     assert [result.stalled for result in results] == [(1,), (1, 1, 1), (1, 1, 1), (1, 1, 1)]
     assert [result.waited_s for result in results] == [1, 2, 3, 4]
-    assert [each.is_stall for each in results] == [False, True, True, True]
+    assert [each.is_stall for each in results] == [False, True, True, True]  # a wait of one round is only a slow read
 
     stores.elect(old=1, new=2)
     assert [stores.run_round().stalled for _ in range(5)] == [()] * 5
@@ -75,6 +82,7 @@ def test_a_moved_leader_is_found_within_the_round_and_remembered() -> None:
 
 
 def test_the_sample_is_bounded_and_has_every_store() -> None:
+    """Store 1 leads the first 190 regions, and must not crowd out ten stores that lead one each."""
     leaders = {b"%03d" % n: 1 if n < 190 else n for n in range(200)}
     sample = choose_sample(leaders)
     assert len(sample) == MAX_SAMPLED_REGIONS

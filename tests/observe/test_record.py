@@ -1,4 +1,8 @@
-"""Test writing and reading recordings. A corrupt file yields a one-line error or its readable rows."""
+"""Test writing and reading recordings. A corrupt file yields a one-line error or its readable rows.
+
+A recording is JSON Lines: an optional header with the format version in `flight_record`, then one observation per line.
+`steady.jsonl.gz` is a sample recording whose first half has more than 50 observations.
+"""
 
 from __future__ import annotations
 
@@ -45,6 +49,7 @@ def test_record_survives_the_round_trip(tmp_path_factory: pytest.TempPathFactory
     writer.close()
     record = read_record(path)
 
+    # Recordings are untrusted, so their text is sanitized.
     assert record.observations == [observe(o.t, clean_structure(o.data)) for o in written]
     assert record.header["started_at"] == "2026-01-01T00:00:00Z"
 
@@ -63,7 +68,7 @@ def test_a_record_is_bounded_and_keeps_its_newest_parts(tmp_path: Path) -> None:
     files = sorted(tmp_path.glob("*.jsonl"))
 
     assert len(files) == 3, "the first part, which has the beginning, and the newest two"
-    assert all(f.stat().st_size < 2500 for f in files)
+    assert all(f.stat().st_size < 2500 for f in files)  # a part may exceed `max_bytes` by its last line
     last = max(read_record(f).observations[-1].data["n"] for f in files)
     assert last == 199
 
@@ -73,15 +78,15 @@ def test_a_record_is_bounded_and_keeps_its_newest_parts(tmp_path: Path) -> None:
     [
         (b"", "not a recording"),
         (b"hello\n", "not a recording"),
-        (b'{"flight_record": 2}\n{"t":1,"src":"a","kind":"b"}\n', "version 2"),
-        (b'{"flight_record": 1, \n', "line 1"),
-        (b"\x1f\x8b\x08\x00garbage", "compressed data"),
+        (b'{"flight_record": 2}\n{"t":1,"src":"a","kind":"b"}\n', "version 2"),  # only version 1 is supported
+        (b'{"flight_record": 1, \n', "line 1"),  # a truncated header
+        (b"\x1f\x8b\x08\x00garbage", "compressed data"),  # a gzip header without valid data
         (b"\x00" * 100, "not a recording"),
         (b'{"t":"one","src":"a","kind":"b"}\n', "not a recording"),
         pytest.param(gzip.compress(b"\x00" * 9_000_000), "not a recording", id="bomb"),
         (b'{"t":1,"src":"a","kind":"b","data":' + b"[" * 60 + b"]" * 60 + b"}", "nested deeper"),
         (b'{"t":1,"src":"a","kind":"b","data":1e300}', "a number that exceeds 64 bits"),
-        (b'{"t":1e9,"src":"a","kind":"b"}', "not a valid time"),
+        (b'{"t":1e9,"src":"a","kind":"b"}', "not a valid time"),  # 31 years into the session
     ],
 )
 def test_bad_file_is_a_one_line_error(tmp_path: Path, content: bytes, message: str) -> None:
@@ -95,7 +100,7 @@ def test_bad_file_is_a_one_line_error(tmp_path: Path, content: bytes, message: s
     assert "\n" not in str(error.value)
 
 
-@pytest.mark.parametrize("name", ["nowhere.jsonl", ".", "/dev/zero"])
+@pytest.mark.parametrize("name", ["nowhere.jsonl", ".", "/dev/zero"], ids=["missing", "directory", "endless device"])
 def test_unreadable_path_is_a_one_line_error(tmp_path: Path, name: str) -> None:
     with pytest.raises(RecordError, match=str(tmp_path / name)):
         read_record(tmp_path / name)
@@ -110,7 +115,8 @@ def test_fifo_is_rejected_without_blocking(tmp_path: Path) -> None:
 def test_bad_lines_are_counted_and_the_rest_is_read(tmp_path: Path) -> None:
     path = tmp_path / "x.jsonl"
     good = json.dumps({"t": 1.0, "src": "a", "kind": "b", "data": 1})
-    path.write_text(f'{good}\nnot json\n{{"t": 2}}\n[1]\n{{"t":null,"src":"a","kind":"b"}}\n{good}\n')
+    bad = ["not json", '{"t": 2}', "[1]", '{"t":null,"src":"a","kind":"b"}']
+    path.write_text("\n".join([good, *bad, good]) + "\n")
     record = read_record(path)
 
     assert len(record.observations) == 2
@@ -149,6 +155,7 @@ def test_damaged_compressed_record_is_read_up_to_the_damage(tmp_path: Path) -> N
 def test_oversized_record_is_read_up_to_the_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, value: object, message: str
 ) -> None:
+    """The file has 500 lines of about 40 bytes, each from its own source, so every limit is reached before line 100."""
     path = tmp_path / "x.jsonl"
     path.write_text("".join(json.dumps({"t": t, "src": f"a{t}", "kind": "b"}) + "\n" for t in range(500)))
     monkeypatch.setattr(caps, name, value)
@@ -182,7 +189,7 @@ def test_a_record_may_have_been_saved_on_windows(encoding: str, tmp_path: Path) 
 def test_iterate_source_filters_observations(tmp_path: Path) -> None:
     path = tmp_path / "x.jsonl"
     path.write_text("".join(json.dumps({"t": t, "src": s, "kind": "lab"}) + "\n" for t, s in ((1, "a"), (2, "lab"))))
-    assert [o.t for o in read_record(path).iterate_source(LAB)] == [2]
+    assert [o.t for o in read_record(path).iterate_source(LAB)] == [2]  # LAB is the source "lab"
 
 
 def test_every_written_part_fits_reader_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -196,4 +203,5 @@ def test_every_written_part_fits_reader_limits(tmp_path: Path, monkeypatch: pyte
 
     assert sum(len(record.observations) for record in records) == 25
     assert not any(record.skipped for record in records)
+    # The largest configurable part, plus the line that overflows it, is within the reader's size limit.
     assert MAX_RECORD_MB * 1_000_000 + caps.RECORD_LINE.most_bytes <= caps.RECORD_PART.most_bytes

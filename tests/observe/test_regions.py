@@ -28,13 +28,14 @@ def build_list(t: float, **row: Any) -> Observation:
 
 
 def test_real_responses_are_parsed() -> None:
+    """The expected values come from the PD 8.5.5 responses in tests/records/pd-api-samples-v8.5.5.txt."""
     listed, hot, operators = read_region_answers()
     (row,) = reduce_region_rows(listed)
     assert row["id"] == 1000
     assert row["leader"] == 1
     assert row["voters"] == [1, 2, 3]
     assert format_key(row["end"]) == "usertable:user17"
-    assert list_hot_regions(hot, total=12) == []
+    assert list_hot_regions(hot, total=12) == []  # no region has over twice the average flow
     assert map_operators(operators)[1011].startswith("labeler-split-region {split: region 1011")
 
 
@@ -44,6 +45,7 @@ def test_key_is_escaped_for_display() -> None:
 
 @pytest.mark.parametrize(("flows", "hot"), [((5, 5, 5, 5), []), ((1, 20, 1, 1), [2])])
 def test_only_outlier_flow_is_hot(flows: tuple[int, ...], hot: list[int]) -> None:
+    """`flows` are those of regions 1 to 4. A region is hot above twice the average."""
     rows = [{"region_id": n, "flow_bytes": flow} for n, flow in enumerate(flows, 1)]
     assert list_hot_regions({"as_leader": {"1": {"statistics": rows}}}, len(flows)) == hot
 
@@ -59,6 +61,7 @@ def test_only_outlier_flow_is_hot(flows: tuple[int, ...], hot: list[int]) -> Non
     ids=["election", "new replica", "nothing", "at an unknown time"],
 )
 def test_change_between_two_lists_is_recorded(second: Observation, change: RegionChange | None) -> None:
+    """`left` and `reached` are store IDs. A change between lists over 12s apart cannot be timed, so it is dropped."""
     assert fold_all([build_list(t=1), second]).region_list.regions[0].change == change
 
 
@@ -79,6 +82,8 @@ async def test_a_failure_keeps_the_last_list() -> None:
 
 
 async def test_unhealthy_regions_are_listed_among_thousands() -> None:
+    """The list is limited to 200 regions. The 300 lagging ones take precedence over the 200 healthy ones."""
+
     def build_region(n: int, **fields: Any) -> dict[str, Any]:
         return {"id": n, "peers": [{"store_id": s} for s in (1, 2, 3)], "leader": {"store_id": 1}, **fields}
 
@@ -116,7 +121,7 @@ def test_regions_are_polled_during_elections_and_on_demand() -> None:
                 h.region.id for h in evaluate_regions(session.view().cluster) if h.state is RegionState.NO_LEADER
             }
             assert len(leaderless) == 4  # tikv1 led a third of the 12 regions
-            await asyncio.sleep(25)
+            await asyncio.sleep(25)  # elections take 10–20s
             evaluated = evaluate_regions(session.view().cluster)
             assert all(health.leader and health.region.change for health in evaluated if health.region.id in leaderless)
 

@@ -15,6 +15,14 @@ from console.observe.request_queue import RequestQueue
 HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadTimeout", "rtt_ms": 500.0}
 
 
+def build_calm_pace() -> Pace:
+    """Return a poll scheduler that has seen enough healthy responses to slow down from the full rate."""
+    pace = Pace(count_processes=lambda: 3)
+    for n in range(3 * LEARNING_ANSWERS):
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
+    return pace
+
+
 async def test_next_poll_waits_for_the_previous_response() -> None:
     queue = RequestQueue()
     in_flight = 0
@@ -57,7 +65,7 @@ def test_polls_run_in_due_order_and_never_early() -> None:
 
 async def test_silent_or_cancelled_poll_blocks_no_other() -> None:
     queue = RequestQueue()
-    assert await queue.wait_for_turn(due=0.0) is not None  # this turn never ends
+    assert await queue.wait_for_turn(due=0.0) is not None  # never ended, so the queue moves on after 10ms
 
     canceled = asyncio.create_task(queue.wait_for_turn(due=0.0))
     last = asyncio.create_task(queue.wait_for_turn(due=0.0))
@@ -68,24 +76,22 @@ async def test_silent_or_cancelled_poll_blocks_no_other() -> None:
 
 
 async def test_failed_poll_does_not_block_queue() -> None:
-    pace = Pace(count_processes=lambda: 3)
+    pace = build_calm_pace()
     order = asyncio.Queue[str]()
     polling_continued = asyncio.Event()
-    for n in range(3 * LEARNING_ANSWERS):
-        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
 
     async def raise_error() -> None:
         order.put_nowait("fails")
-        if order.qsize() > 1:
+        if order.qsize() > 1:  # the first poll bypasses the queue, so fail on the second, which holds a turn
             raise ValueError("no answer")
 
     async def count_answer() -> None:
         order.put_nowait("answers")
-        if order.qsize() > 8:
+        if order.qsize() > 8:  # several polls after the failure
             polling_continued.set()
 
-    failing = asyncio.create_task(pace.repeat(Clock(), lambda: 0.02, raise_error))
-    answering = asyncio.create_task(pace.repeat(Clock(), lambda: 0.02, count_answer))
+    failing = asyncio.create_task(pace.repeat(Clock(), period_s=lambda: 0.02, once=raise_error))
+    answering = asyncio.create_task(pace.repeat(Clock(), period_s=lambda: 0.02, once=count_answer))
     async with asyncio.timeout(30):
         await asyncio.wait((failing,))
         await polling_continued.wait()
@@ -93,12 +99,14 @@ async def test_failed_poll_does_not_block_queue() -> None:
     answering.cancel()
 
 
-@pytest.mark.parametrize("wake", [lambda pace: pace.note_response("tikv1", SILENT_ANSWER), Pace.resume_full_pace])
+@pytest.mark.parametrize(
+    "wake",
+    [lambda pace: pace.note_response("tikv1", SILENT_ANSWER), Pace.resume_full_pace],
+    ids=["bad response", "event"],
+)
 async def test_first_bad_response_and_events_wake_idle_pollers(wake: Callable[[Pace], None]) -> None:
-    pace = Pace(count_processes=lambda: 3)
+    pace = build_calm_pace()
     requested = asyncio.Queue[None]()
-    for n in range(3 * LEARNING_ANSWERS):
-        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
 
     async def send_request() -> None:
         requested.put_nowait(None)

@@ -18,6 +18,7 @@ async def answer_status(reader: asyncio.StreamReader, writer: asyncio.StreamWrit
 
 
 async def test_only_a_port_that_answers_is_probed() -> None:
+    """PD may list addresses that this host cannot reach. Probing those would report healthy stores as down."""
     server = await asyncio.start_server(answer_status, "127.0.0.1", 0)
     closed = await asyncio.start_server(answer_status, "127.0.0.1", 0)
     listed = {
@@ -32,7 +33,10 @@ async def test_only_a_port_that_answers_is_probed() -> None:
         if obs.kind == "status":
             probed.set()
 
-    sources = Sources(Plan(), Clock(), emit, lambda: None, lambda role: listed if role is Role.STORE else {})
+    def get_addresses_from_pd(role: Role) -> dict[str, str]:
+        return listed if role is Role.STORE else {}
+
+    sources = Sources(Plan(), Clock(), emit, leader=lambda: None, status_addresses=get_addresses_from_pd)
     sources.start()
     async with asyncio.timeout(20):
         await probed.wait()

@@ -17,8 +17,17 @@ async def test_relaxed_probe_reports_its_period() -> None:
     clock = Clock()
     pace = Pace(count_processes=lambda: 3)
     async with run_server(answer_ok) as url:
-        health = HealthReporter("probes", reported.append, clock, PERIODS[Poll.PUBLISHED_PORT].full)
-        probe = ServerProbe("tikv0", lambda: url, lambda: url, clock, reported.append, health, pace=pace)
+        health = HealthReporter("probes", reported.append, clock, period_s=PERIODS[Poll.PUBLISHED_PORT].full)
+        probe = ServerProbe(
+            "tikv0",
+            get_published_url=lambda: url,
+            get_direct_url=lambda: url,
+            clock=clock,
+            emit=reported.append,
+            health=health,
+            pace=pace,
+        )
+        # Polling slows to the calm period once the direct address also responds and a healthy baseline is learned.
         probe._direct_probe.is_responding = True
         for _ in range(3 * LEARNING_ANSWERS):
             pace.note_response("tikv0", {"status": 200, "rtt_ms": 1.0})

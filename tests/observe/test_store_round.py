@@ -33,11 +33,15 @@ async def test_suspects_are_polled_every_tick_and_others_once_per_round() -> Non
     ticks = 10
     queue = asyncio.Queue[str]()
     pace = Pace(count_processes=lambda: 3)
-    urls = {f"tikv{n}": "" for n in range(ticks * STORES_PER_BEAT)}
+    urls = {f"tikv{n}": "" for n in range(ticks * STORES_PER_BEAT)}  # one round takes exactly `ticks` ticks
     pace.note_response("tikv7", {"error": "ReadTimeout"})
-    # There are two suspect stores: tikv7 timed out, and tikv8 is on the suspect list.
+    # There are two suspect stores: tikv7 timed out, and tikv8 is on the suspect list. pd0 is not a store.
     stores = RoundRobinProbe(
-        urls, lambda n: cast(ServerProbe, RecordingProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(speed=50), pace
+        urls,
+        build_probe=lambda name: cast(ServerProbe, RecordingProbe(name, queue)),
+        list_suspects=lambda: ["tikv8", "pd0"],
+        clock=Clock(speed=50),
+        pace=pace,
     )
 
     requested: list[str] = []
@@ -47,11 +51,12 @@ async def test_suspects_are_polled_every_tick_and_others_once_per_round() -> Non
 
     repeated = {name: count for name, count in Counter(requested).items() if count > 1}
     assert repeated == {"tikv7": ticks, "tikv8": ticks}
-    assert set(requested) - urls.keys() == {"tikv7 metrics", "tikv8 metrics"}
+    assert set(requested) - urls.keys() == {"tikv7 metrics", "tikv8 metrics"}  # only suspects are scraped
 
 
 def test_large_store_list_is_read_from_one_responsive_member() -> None:
-    turn = StoreListTurn(count_stores=lambda: 1000)  # listed every 4s, or every 20s while idle
+    """Each call asks whether a PD member may list the stores. `has_answered` is whether its last request succeeded."""
+    turn = StoreListTurn(count_stores=lambda: 1000)  # at 250 stores/s: every 4s, or every 20s while idle
     assert not turn.take_turn(now=0.0, has_answered=False)
     assert turn.take_turn(now=0.0, has_answered=True)
     assert not turn.take_turn(now=0.0, has_answered=True), "another member already has this turn"
@@ -60,7 +65,7 @@ def test_large_store_list_is_read_from_one_responsive_member() -> None:
 
     assert not turn.take_turn(now=8.0, has_answered=True, is_idle=True)
     assert turn.take_turn(now=24.0, has_answered=True, is_idle=True)
-    assert turn.take_turn(now=28.0, has_answered=True), "the first failure restores the normal period"
+    assert turn.take_turn(now=28.0, has_answered=True), "leaving the idle state restores the normal period"
 
 
 def test_small_store_list_is_read_from_any_member() -> None:

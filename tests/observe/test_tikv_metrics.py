@@ -27,13 +27,14 @@ tikv_raftstore_slow_score{type="raft"} 1 1795180000000
 
 
 def test_only_wanted_metrics_are_kept() -> None:
+    """The NaN and "nonsense" values are dropped, and so is the target "x y", which is not a store ID."""
     assert reduce_metrics(METRICS_PAGE) == {
         "grpc_le/0.5": 9.0,
-        "grpc_s": 3.5,
-        "leaders": 4.0,
-        "net_n/4": 600.0,
+        "grpc_s": 1.5 + 2,  # summed over request types
+        "leaders": 4.0,  # type="region" is not needed
+        "net_n/4": 600.0,  # network inspections of store 4
         "process_start_time_seconds": 1795180000.0,
-        "slow_score": 1.0,
+        "slow_score": 1.0,  # the number after it is a timestamp
     }
 
 
@@ -45,10 +46,12 @@ tikv_storage_engine_async_request_total{type="write",status="success"} 30
 tikv_storage_engine_async_request_total{type="write",status="err_not_leader"} 5
 tikv_storage_engine_async_request_total{type="write",status="err_disk_full"} 3
 """
+    # check_leader is internal, and err_not_leader is a redirect. The errors are 2 gRPC failures and 3 for a full disk.
     assert reduce_metrics(page) == {"grpc_n": 40.0, "errors": 5.0, "disk_full_errors": 3.0}
 
 
 def test_the_slow_score_of_versions_before_8_5_has_no_label() -> None:
+    """Only the slow score may lack its label. If it has one, only type="raft" counts."""
     assert reduce_metrics("tikv_raftstore_slow_score 64\ntikv_raftstore_region_count 3") == {"slow_score": 64.0}
     assert reduce_metrics('tikv_raftstore_slow_score{type="network"} 9') == {}
 

@@ -1,4 +1,8 @@
-"""Test TSO probe rounds against mock PD members."""
+"""Test TSO probe rounds against mock PD members.
+
+Each round asks the member that issued the last timestamp. All members are asked after a failure, and again halfway
+through a round without a timestamp. The first round of a test asks all members, and finds the leader pd0.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ MEMBERS = ["pd0", "pd1", "pd2"]
 
 
 class MockMembers:
-    """PD members that respond immediately, fail immediately or hang."""
+    """PD members of which only `leader` issues timestamps. `frozen` ones hang, and `unreachable` ones fail."""
 
     def __init__(self) -> None:
         self.leader = "pd0"
@@ -16,7 +20,7 @@ class MockMembers:
         self.unreachable: set[str] = set()
         self.sent: list[str] = []
         self._open: list[str] = []
-        self.rounds = TimestampRounds(lambda: MEMBERS, lambda: self.leader, self._send)
+        self.rounds = TimestampRounds(list_members=lambda: MEMBERS, find_leader=lambda: self.leader, send=self._send)
 
     def run_rounds(self, count: int) -> list[float | None]:
         """Reset `sent`, run 1s rounds, and return each one's TSO wait in seconds: 0 if served, None if unmeasured."""
@@ -54,7 +58,8 @@ def test_paused_leader_does_not_delay_other_members() -> None:
     members.frozen = {"pd0"}
 
     assert members.run_rounds(3) == [1.0, 2.0, 3.0]
-    assert members.sent == ["pd0", *["pd1", "pd2"] * 3]
+    assert members.sent == ["pd0", *["pd1", "pd2"] * 3]  # pd0 is not asked again while its request is pending
+
     members.leader = "pd2"
     assert members.run_rounds(1) == [0.0]
     assert members.run_rounds(1) == [0.0]
@@ -80,12 +85,14 @@ def test_never_reachable_tso_is_unmeasured_and_polled_rarely() -> None:
     members = MockMembers()
     members.unreachable = set(MEMBERS)
     assert set(members.run_rounds(UNMEASURED_PERIOD_ROUNDS)) == {None}
-    assert members.sent == MEMBERS
+    assert members.sent == MEMBERS  # only once in all those rounds
+
     members.unreachable.clear()
     assert members.run_rounds(1) == [0.0]
 
 
 def test_never_reachable_leader_is_not_a_stall() -> None:
+    """A leader that the console has never reached may still be serving other clients."""
     members = MockMembers()
     members.unreachable = {"pd2"}
     members.run_rounds(1)

@@ -1,7 +1,8 @@
 """Test that a bare process crash is reported from its log and distinguished from a kill.
 
 `servers` runs mock processes for pd0 and tikv0 to tikv2. `hosts` is a mock `tiup cluster` deployment behind a local
-sshd.
+sshd. `wait_for_name` asserts that the console diagnoses the given fault on the given server.
+Each `*_PANIC` is a sample panic log, and the matching `*_WORDS` is its message and source line.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ async def wait_for_log_offsets(session: Session) -> None:
 
 
 async def list_summaries(session: Session) -> list[str]:
+    """Return the session's crashes. A plain SIGKILL does not count as one."""
     return [crash.summary for crash in await session.list_crashes(since=0.0, allows_kills=True)]
 
 
@@ -68,8 +70,15 @@ async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: MockServers)
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("has_panicked", [True, False])
-async def test_go_panic_is_read_from_stderr(servers: MockServers, has_panicked: bool) -> None:
+@pytest.mark.parametrize(
+    ("last_output", "diagnosis", "summaries"),
+    [(GO_PANIC, "crash", [f"tikv2 crashed: {GO_WORDS}"]), ("", "kill", [])],
+    ids=["new panic", "only the earlier panic"],
+)
+async def test_go_panic_is_read_from_stderr(
+    servers: MockServers, last_output: str, diagnosis: str, summaries: list[str]
+) -> None:
+    """The stderr file already holds an earlier process's panic, which must not be attributed to this one."""
     errors = servers.folder["tikv2"] / "errors"
     errors.write_text(GO_PANIC.replace("nil map", "a map of an earlier process"))
     servers.start("pd0", "tikv0", "tikv1")
@@ -77,16 +86,16 @@ async def test_go_panic_is_read_from_stderr(servers: MockServers, has_panicked: 
         subprocess.Popen(servers.build_command("tikv2"), cwd=servers.folder["tikv2"], stderr=output)
     servers.wait()
     async with open_console(f"local://{servers.id}") as session:
-        crash(servers, "tikv2", "errors", GO_PANIC if has_panicked else "")
-        await wait_for_name(session, "crash" if has_panicked else "kill", "tikv2")
-        assert await list_summaries(session) == ([f"tikv2 crashed: {GO_WORDS}"] if has_panicked else [])
+        crash(servers, "tikv2", "errors", last_output)
+        await wait_for_name(session, diagnosis, "tikv2")
+        assert await list_summaries(session) == summaries
 
 
 @pytest.mark.thorough
 async def test_crash_before_the_session_is_reported(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}"):
-        pass
+        pass  # an earlier session saves the server list, so that the next one knows the dead store
     crash(servers, "tikv1", "tikv.log", SNAPSHOT_PANIC)
     async with open_console(f"local://{servers.id}") as session:
         await wait_for_name(session, "crash", "tikv1")
@@ -126,7 +135,7 @@ async def test_process_watch_detects_pause_and_exit() -> None:
         assert watch.poll() == (False, {sleeper.pid})
 
         process.kill()
-        await asyncio.wait_for(watch.wait_for_exit(10 * DEADLINE_S), DEADLINE_S)
+        await asyncio.wait_for(watch.wait_for_exit(10 * DEADLINE_S), DEADLINE_S)  # must return before its own timeout
         assert watch.poll().has_exit
         watch.close()
 

@@ -1,6 +1,7 @@
 """Test the disk-hang fault on a bare process, using the host's strace.
 
-`servers` runs mock processes for pd0 and tikv0 to tikv2.
+`servers` runs mock processes for pd0 and tikv0 to tikv2. Their `/sync` endpoint calls fsync, and `/status` does not.
+The fault is active while strace is attached.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ async def test_disk_hang_blocks_syncs_and_revert_restarts_dead_store(servers: Mo
         await revert(session)
         assert (await sync).status_code == 200
 
-        # The store dies during a second hang.
+        # The store dies during a second hang. `revert` asserts that the revert, including the restart, completes.
         await inject(session, "disk-hang", "tikv1")
         servers.find("tikv1").kill()
         await asyncio.to_thread(wait_until, lambda: servers.find("tikv1") is None)
@@ -52,6 +53,7 @@ async def test_disk_hang_blocks_syncs_and_revert_restarts_dead_store(servers: Mo
 
 @pytest.mark.thorough
 async def test_disk_hang_ends_without_the_console(servers: MockServers, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nothing reverts the fault. A timer on the host detaches strace after the 3s duration."""
     monkeypatch.setattr(host_fault, "TIMER_MARGIN_S", 0)
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)

@@ -73,6 +73,7 @@ async def test_pd_microservice_is_reported_as_unmonitored(servers: MockServers) 
 
 
 async def test_member_number_comes_from_pd_name(servers: MockServers) -> None:
+    """The fixture calls its only PD process pd0, but the console follows the name that PD reports."""
     servers.pd_name = "pd-2"
     servers.update_pd()
     servers.start("pd0")
@@ -80,6 +81,7 @@ async def test_member_number_comes_from_pd_name(servers: MockServers) -> None:
 
 
 async def test_listen_and_advertised_addresses_may_differ(servers: MockServers) -> None:
+    """Nothing listens at the advertised addresses, so servers are healthy only if probed where they listen."""
     servers.advertised = {name: f"127.0.0.9:{servers.reserve_port()}" for name in servers.address}
     servers.update_pd()
     servers.start()
@@ -88,7 +90,7 @@ async def test_listen_and_advertised_addresses_may_differ(servers: MockServers) 
         def list_healthy() -> list[str]:
             cluster = session.view().cluster
             evaluated = [*evaluate_components(cluster, Role.PD), *evaluate_components(cluster, Role.STORE)]
-            return [health.name if health.well else "" for health in evaluated]
+            return [health.name if health.well else f"unhealthy {health.name}" for health in evaluated]
 
         assert await session.wait_until(lambda: list_healthy() == ["pd0", *STORES], DEADLINE_S), list_healthy()
 
@@ -154,6 +156,7 @@ async def test_store_with_deleted_config_is_identified_by_port(servers: MockServ
 
 
 async def test_member_is_probed_at_its_bound_address(servers: MockServers) -> None:
+    """The address of the process's listening socket overrides the one derived from its configuration."""
     port = servers.address["pd0"].partition(":")[2]
     servers.address["pd0"] = servers.status["pd0"] = f"127.0.0.7:{port}"
     servers.update_pd()
@@ -175,6 +178,7 @@ async def test_member_is_probed_at_its_bound_address(servers: MockServers) -> No
 async def test_quorum_guard_counts_stores_on_other_hosts(
     servers: MockServers, local_stores: list[str], remote_state: str, reason: str
 ) -> None:
+    """PD lists tikv0 to tikv2 and a fourth store. Any that has no local process counts as remote."""
     servers.advertised["remote"] = "127.0.0.9:7"
     servers.states["remote"] = remote_state
     servers.update_pd()

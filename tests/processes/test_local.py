@@ -1,6 +1,8 @@
 """Test local process clusters: discovery, consent, signals and TiUP playground.
 
-`servers` runs mock processes for pd0 and tikv0 to tikv2.
+`servers` runs mock processes for pd0 and tikv0 to tikv2, with TZ=UTC and the secret "hunter2" in their environment.
+`servers.find` returns None for a dead one. Consent is the user's permission to inject faults, given with `allow`.
+`inject` and `revert` assert success, `refuse` returns the refusal reason, and `wait_for_name` waits for a diagnosis.
 """
 
 from __future__ import annotations
@@ -40,8 +42,9 @@ async def test_killed_store_is_diagnosed_and_restarted_without_secrets(servers: 
     assert started.cwd() == str(servers.folder["tikv1"])
     assert started.environ()["TZ"] == "UTC"
 
+    # Neither the revert plan nor the saved server list may hold the secret, so the new process lacks it too.
     stored = json.dumps(dict(injection.undo)) + (get_cluster_folder() / f"{servers.id}.json").read_text()
-    assert "hunter2" not in stored + repr(started.environ())  # the fixture puts this secret in the environment
+    assert "hunter2" not in stored + repr(started.environ())
 
 
 @pytest.mark.thorough
@@ -56,6 +59,7 @@ async def test_pause_and_stop_are_distinguished(servers: MockServers) -> None:
         await inject(session, "stop", "tikv2")
         await wait_for_name(session, "stop", "tikv2")
         lab = session.resources.actor.lab
+        # The mock logs this on SIGTERM.
         assert "stopping server" in await lab.read_log_tail(f"store@{servers.address['tikv2']}", lines=1)
         await revert(session)
     assert all(map(is_listening, servers.status.values()))
@@ -71,7 +75,8 @@ async def test_consent_applies_to_one_cluster_id(servers: MockServers) -> None:
         servers.end()
         servers.renew_id()
         servers.start()
-        assert "already" in await refuse(session, "pause", "tikv0")  # the old one is dead, the new one not ours
+        # The session's tikv0 is already down. The new process belongs to another cluster, so it is not a target.
+        assert "already" in await refuse(session, "pause", "tikv0")
     assert servers.find("tikv0").status() != psutil.STATUS_STOPPED
 
 
@@ -81,7 +86,7 @@ def test_allow_requires_confirmation_and_is_audited(servers: MockServers, capsys
     consent = get_cluster_folder() / f"{servers.id}.allowed"
     args = ["allow", "--local", servers.id]
 
-    assert run(args) == ExitCode.USAGE
+    assert run(args) == ExitCode.USAGE  # no --yes, and no terminal to ask on
     assert not consent.exists()
 
     assert run([*args, "--yes"]) == ExitCode.OK
@@ -121,9 +126,10 @@ async def test_process_with_a_reused_pid_gets_no_signal(servers: MockServers) ->
 
 @pytest.mark.thorough
 async def test_restarted_server_ends_with_the_playground(servers: MockServers) -> None:
+    """The restarted store is no longer the playground's child, but must not outlive it."""
     playground = servers.start_playground("tiup-playground")
     async with open_console(f"local://{servers.id}") as session:
-        assert session.view().project == "lab"
+        assert session.view().project == "lab"  # the playground's tag, from its data directory
         await inject(session, "restart", "tikv1")
     assert servers.find("tikv1").ppid() != playground.pid
 
@@ -134,6 +140,7 @@ async def test_restarted_server_ends_with_the_playground(servers: MockServers) -
 
 @pytest.mark.thorough
 async def test_faults_that_would_end_playground_are_refused(servers: MockServers) -> None:
+    """playground-ng shuts down the whole cluster if it loses its last PD member or store."""
     servers.start_playground("tiup-playground-ng")
     async with open_console(f"local://{servers.id}") as session:
         for kind, target in (("kill", "pd0"), ("rolling-restart", "all-stores")):
@@ -144,6 +151,7 @@ async def test_faults_that_would_end_playground_are_refused(servers: MockServers
 
 @pytest.mark.thorough
 def test_documented_quick_start_is_repeatable(servers: MockServers) -> None:
+    """Run the documented commands: allow faults, kill tikv1, check the status and revert."""
     page = (Path(__file__).parents[2] / "docs/connect.md").read_text().partition("## TiUP and bare processes")[2]
     lines = [shlex.split(line, comments=True) for line in page.split("```")[1].strip().splitlines()]
     allow_args, kill_args, status_args, revert_args = (args[1:] for args in lines if args[0] == "chaos-console")
@@ -154,7 +162,7 @@ def test_documented_quick_start_is_repeatable(servers: MockServers) -> None:
     for _ in range(2):
         assert run(kill_args) == ExitCode.OK
         assert servers.find("tikv1") is None
-        assert run(status_args) == ExitCode.CHECK_FAILED
+        assert run(status_args) == ExitCode.CHECK_FAILED  # a store is down
         assert run(revert_args) == ExitCode.OK
         assert is_listening(servers.status["tikv1"])
 
@@ -169,7 +177,7 @@ def test_watchdog_restarts_server_after_console_is_killed(servers: MockServers) 
     wait_until(lambda: servers.find("tikv2") is None or console.poll() is not None)
     assert console.poll() is None
 
-    children = psutil.Process(console.pid).children()
+    children = psutil.Process(console.pid).children()  # includes the watchdog
     console.kill()
     console.wait()
     try:
@@ -184,6 +192,7 @@ def test_watchdog_restarts_server_after_console_is_killed(servers: MockServers) 
 
 @pytest.mark.thorough
 async def test_store_using_pd_alias_is_discovered(servers: MockServers) -> None:
+    """tikv2 refers to PD by an unknown host name, but belongs to the cluster because PD lists its address."""
     servers.start("pd0", "tikv0", "tikv1")
     command = [
         word.replace("--pd-endpoints=127.0.0.1", "--pd-endpoints=db1") for word in servers.build_command("tikv2")
@@ -205,7 +214,7 @@ async def test_multiple_clusters_require_a_choice(servers: MockServers, tmp_path
     other.start()
     try:
         with pytest.raises(OpenError, match=f"multiple clusters found.*{other.id}"):
-            await find_local_lab("", NO_TLS)
+            await find_local_lab("", NO_TLS)  # no cluster specified
         lab = await find_local_lab(other.id, NO_TLS)
         assert {instance.addresses[0] for instance in await lab.list_instances()} == set(other.address.values())
         await lab.disconnect()
@@ -218,11 +227,14 @@ async def test_multiple_clusters_require_a_choice(servers: MockServers, tmp_path
     ("args", "config", "dialled", "status"),
     [
         ("tikv-server", "", ["127.0.0.1:20160"], "127.0.0.1:20180"),
+        # A wildcard status address is probed on loopback.
         ("tikv-server -A 0.0.0.0:7 --advertise-addr db1:7 --status-addr=[::]:8", "", ["db1:7"], "127.0.0.1:8"),
         ("tikv-server -C own.toml", '[server]\naddr = "[::1]:7"\nstatus-addr = "[::1]:8"', ["[::1]:7"], "[::1]:8"),
+        # An invalid config file is ignored.
         ("tikv-server --config own.toml --addr=db1:9", "[server\n", ["db1:9"], "127.0.0.1:20180"),
         ("tidb-server -P 7 --config=own.toml", "[status]\nstatus-port = 8", ["127.0.0.1:7"], "127.0.0.1:8"),
         ("tiflash server -- --flash.service_addr=db1:7 --flash.proxy.status-addr=db1:8", "", ["db1:7"], "db1:8"),
+        # PD also has a peer address, on port 2380 by default. Its client port is its status port.
         ("pd-server-v8.5.0 --advertise-client-urls=http://db1:7", "", ["db1:7", "127.0.0.1:2380"], "127.0.0.1:2379"),
         ("cdc server --addr=db1:7", "", ["db1:7"], "db1:7"),
         ("pd-server --client-urls http://db1:7,http://db2:7", "", ["db1:7", "127.0.0.1:2380"], "db1:7"),
@@ -231,8 +243,9 @@ async def test_multiple_clusters_require_a_choice(servers: MockServers, tmp_path
 def test_addresses_come_from_options_files_and_defaults(
     tmp_path: Path, args: str, config: str, dialled: list[str], status: str
 ) -> None:
+    """`dialled` are the addresses that peers connect to, and `status` is the one that the console probes."""
     program, *options = args.split()
-    (tmp_path / program).write_text("print(flush=True); input()")
+    (tmp_path / program).write_text("print(flush=True); input()")  # signals its start, then idles
     (tmp_path / "own.toml").write_text(config)
     command = [sys.executable, program, *options]
     pipe = subprocess.PIPE

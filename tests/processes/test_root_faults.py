@@ -1,6 +1,8 @@
 """Test the faults that require root, using real nftables and cgroups.
 
-`servers` runs mock processes for pd0 and tikv0 to tikv2.
+`servers` runs mock processes for pd0 and tikv0 to tikv2. `inject` and `revert` assert success, `refuse` returns the
+refusal reason, and `wait_for_name` waits for a diagnosis. Each test has its own network namespace, with no rules.
+Network faults move a process into a new cgroup to match its packets, so a revert must also restore its cgroup.
 """
 
 from __future__ import annotations
@@ -37,6 +39,7 @@ def read_cgroups(servers: MockServers) -> list[str]:
 
 
 async def list_blocked_links(servers: MockServers, links: tuple[tuple[str, str], ...] = LINKS) -> set[tuple[str, str]]:
+    """Make each source server send requests to its destination, and return the links that fail within 1s."""
     probes = [
         asyncio.to_thread(servers.probe_link, source, servers.address[destination]) for source, destination in links
     ]
@@ -51,7 +54,7 @@ async def list_blocked_links(servers: MockServers, links: tuple[tuple[str, str],
     [
         ("isolate-peers", "tikv0", {("tikv0", "tikv1"), ("tikv1", "tikv0"), ("tikv0", "tikv2")}),
         ("isolate-pd", "tikv0", {("tikv0", "pd0")}),
-        ("one-way", "tikv0", {("tikv1", "tikv0")}),
+        ("one-way", "tikv0", {("tikv1", "tikv0")}),  # drops inbound traffic by default
         ("cut-between", "tikv0~tikv1", {("tikv0", "tikv1"), ("tikv1", "tikv0")}),
     ],
 )
@@ -84,6 +87,7 @@ async def test_partitioned_zone_stays_connected_internally(servers: MockServers)
     instances = await lab.list_instances()
     kind = load_platform("processes").kinds["partition"]
     zone = [each for each in instances if each.service in ("tikv0", "tikv1")]
+    # A zone fault has one injection per server, each with its own ID.
     specs = [
         InjectionSpec(f"0a0b0c0{n}", params={}, duration_s=60, others=instances, targets=zone, domain="zone:a")
         for n in range(2)
@@ -92,7 +96,7 @@ async def test_partitioned_zone_stays_connected_internally(servers: MockServers)
 
     try:
         await asyncio.gather(*(kind.apply(lab, undo) for undo in undos))
-        assert not is_listening(servers.address["tikv0"])
+        assert not is_listening(servers.address["tikv0"])  # this test is outside the zone
         # The test asks each server over its status port, so those requests must count as internal.
         ports = ", ".join(servers.status[each.service].rpartition(":")[2] for each in zone)
         rule = f"tcp dport {{ {ports} }} ct mark set {undos[0]['internal']['mark']}"
@@ -114,7 +118,7 @@ async def test_partitioned_zone_stays_connected_internally(servers: MockServers)
 async def test_delay_affects_one_process(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
-        await inject(session, "latency", "tikv0", delay=1500)  # longer than the mock server's timeout
+        await inject(session, "latency", "tikv0", delay=1500)  # milliseconds, so the 1s link probe times out
         links = (("tikv1", "tikv0"), ("tikv1", "tikv2"), ("tikv2", "pd0"))
         assert await list_blocked_links(servers, links) == {("tikv1", "tikv0")}
         await revert(session)
@@ -126,6 +130,7 @@ async def test_cpu_limit_is_diagnosed_and_reverted(servers: MockServers) -> None
     servers.start()
     original_cgroups = read_cgroups(servers)
     async with open_console(f"local://{servers.id}") as session:
+        # The console must know the original limits to notice the change.
         assert await session.wait_until(lambda: bool(session.view().cluster.instances["tikv1"].limits), seconds=60)
         await inject(session, "cpu", "tikv1", percent=50)
         await wait_for_name(session, "cpu", "tikv1")
@@ -147,18 +152,17 @@ async def test_a_partition_ends_without_the_console(
     instances = await lab.list_instances()
     kind = load_platform("processes").kinds["partition"]
 
-    # A 4s partition of tikv0, with a unique ID.
-    undo = await kind.plan(
-        lab, instances[1], InjectionSpec(f"{time.time_ns():x}"[-8:], params={}, duration_s=4, others=instances)
-    )
+    tikv0 = instances[1]
+    unique_id = f"{time.time_ns():x}"[-8:]
+    undo = await kind.plan(lab, tikv0, InjectionSpec(unique_id, params={}, duration_s=4, others=instances))
     await kind.apply(lab, undo)
     assert not is_listening(servers.address["tikv0"])
 
     if not has_timer:
-        await lab.shells[""].cancel_timer(undo["id"], as_root=True)
+        await lab.shells[""].cancel_timer(undo["id"], as_root=True)  # "" is the local host
     wait_until(lambda: is_listening(servers.address["tikv0"]))
 
-    if not has_timer:
+    if not has_timer:  # expiry restores traffic, but leaves the table and cgroup behind
         await kind.revert(lab, undo)
     wait_until(lambda: (read_ruleset(), read_cgroups(servers)) == ("", original_cgroups))
     await lab.disconnect()
@@ -166,6 +170,7 @@ async def test_a_partition_ends_without_the_console(
 
 @pytest.mark.thorough
 async def test_memory_limit_requires_dedicated_cgroup(servers: MockServers) -> None:
+    """Allocated memory cannot move to another cgroup. Here, tikv1 gets its own, and tikv0 stays in a shared one."""
     servers.start()
     cgroups = Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text()
     current_cgroup = cgroups.partition(":memory:")[2].partition("\n")[0]
@@ -184,7 +189,7 @@ async def test_memory_limit_requires_dedicated_cgroup(servers: MockServers) -> N
             await revert(session)
             assert (group / "memory.limit_in_bytes").read_text() == before
 
-            # An OOM kill under an external 64 MiB limit is reported as a crash.
+            # An OOM kill under an external 64 MiB limit is reported as a crash. `/grow` allocates 256 MiB.
             (group / "memory.limit_in_bytes").write_text(str(64 << 20))
             with contextlib.suppress(httpx.HTTPError):
                 await asyncio.to_thread(httpx.get, f"http://{servers.status['tikv1']}/grow", trust_env=False)

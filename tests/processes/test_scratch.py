@@ -1,6 +1,7 @@
 """Test bare-process scratch labs: startup, removal and destructive faults.
 
-`servers` runs mock processes for pd0 and tikv0 to tikv2.
+A scratch lab is a disposable cluster that the console creates, here in a per-test state directory. Reverting a fault
+that destroys data rebuilds the lab. `inject` and `revert` assert success, and `refuse` returns the refusal reason.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ from console.model.scratch import ScratchSpec
 from console.session.scratch_labs import run_temporary_lab
 
 async def own():
-    async with run_temporary_lab(ScratchRequest(ScratchSpec(1), "processes", sys.argv[1]), lambda _: None):
+    async with run_temporary_lab(ScratchRequest(ScratchSpec(stores=1), "processes", sys.argv[1]), lambda _: None):
         print("ready", flush=True)
         await asyncio.sleep(600)
 
@@ -84,7 +85,11 @@ def list_lab_processes() -> list[psutil.Process]:
 
 @pytest.fixture
 def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A directory of mock binaries. They fail at startup if their config sets `refuse` or `killed`."""
+    """A directory of mock binaries. TiKV reports version 8.5.7, and TiDB 8.5.4.
+
+    The setting `refuse=TEXT` makes a server exit with that error text, and `killed=true` makes a store SIGKILL itself.
+    TiKV accepts `log-level` but omits it from `/config`, as it would a deprecated key.
+    """
     monkeypatch.setattr(lifecycle, "POLL_S", 0.05)
     yield write_programs(tmp_path / "programs", "pd-server", "tikv-server", "tidb-server")
     for process in list_lab_processes():
@@ -93,7 +98,7 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 @asynccontextmanager
 async def open_scratch(programs: Path) -> AsyncIterator[tuple[Session, ScratchRecord]]:
-    """Yield a console on a new lab, whose consent is withdrawn: it needs none."""
+    """Yield a session on a new three-store lab. Faults work without `allow`, because the lab is disposable."""
     record = await scratch_labs.start_lab(
         ScratchRequest(ScratchSpec(), "processes", str(programs)), print, timeout_s=60
     )
@@ -120,16 +125,17 @@ def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.Captu
     regions = httpx.get(f"{record.pd_urls['pd0']}/pd/api/v1/regions", trust_env=False).json()["regions"]
     assert sorted(region["leader"]["store_id"] for region in regions) == [1, 1, 2, 2, 3, 3, 4, 4]
     assert "(renamed or deprecated): tikv0:log-level\n" in capsys.readouterr().out
+    # The temporary parent shells, which record startup failures, are gone.
     assert all(MONITOR_NAME not in process.parent().cmdline() for process in list_lab_processes())
     assert "50s" not in (record.folder / "tikv0.toml").read_text()
     assert "50s" in (record.folder / "tikv1.toml").read_text()
 
     # Other commands find the running lab.
-    assert run(["up", "--scratch", "--programs", str(programs)]) == ExitCode.REFUSED
+    assert run(["up", "--scratch", "--programs", str(programs)]) == ExitCode.REFUSED  # only one lab at a time
     capsys.readouterr()
     run(["status", "--json"])
     assert json.loads(capsys.readouterr().out)["project"] == record.name
-    assert run(["allow", "--local", record.name, "--revoke"]) == ExitCode.USAGE
+    assert run(["allow", "--local", record.name, "--revoke"]) == ExitCode.USAGE  # a scratch lab always allows faults
 
     assert run(["down"]) == ExitCode.OK
     assert list_lab_processes() == []
@@ -144,6 +150,7 @@ def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.Captu
             ExitCode.NOT_RUN,
             "tikv0 failed to start (exit code 1, no OOM kill reported): invalid configuration: x",
         ),
+        # The error names a setting that the console chose, not the user.
         pytest.param(
             "--set=refuse=memory_usage_limit", ExitCode.NOT_RUN, "is the lab's default", marks=pytest.mark.thorough
         ),
@@ -156,8 +163,8 @@ def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.Captu
         ("--version=7.1.0", ExitCode.NOT_RUN, "is 8.5.7, but the lab requires 7.1.0"),
         ("--set=storage.data-dir=/srv", ExitCode.USAGE, "manages its own paths"),
         ("--tidb=10", ExitCode.USAGE, "0 to 9 TiDB servers"),
-        ("--zones=2", ExitCode.USAGE, "every zone needs a store"),
-        ("--set=tidb:token-limit=5", ExitCode.USAGE, "unknown server 'tidb'"),
+        ("--zones=2", ExitCode.USAGE, "every zone needs a store"),  # the lab has one store
+        ("--set=tidb:token-limit=5", ExitCode.USAGE, "unknown server 'tidb'"),  # the lab has no TiDB
         pytest.param(
             "--tidb=1 --set=tidb:refuse=x",
             ExitCode.NOT_RUN,
@@ -167,7 +174,7 @@ def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.Captu
         pytest.param(
             "--tidb=1 --set=tidb:tokens=5", ExitCode.NOT_RUN, "unknown setting tidb0:tokens", marks=pytest.mark.thorough
         ),
-        ("--docker", ExitCode.USAGE, "mutually exclusive"),
+        ("--docker", ExitCode.USAGE, "mutually exclusive"),  # conflicts with --programs
     ],
 )
 def test_a_lab_that_cannot_start_leaves_nothing(
@@ -183,7 +190,7 @@ def find_backend(record: ScratchRecord) -> str:
     """Connect to the SQL endpoint, and return the server name that the mock TiDB sends in its greeting."""
     host, _, port = record.sql_endpoint.partition(":")
     with socket.create_connection((host, int(port)), timeout=30) as connection:
-        return connection.makefile("rb").read()[5:].decode()
+        return connection.makefile("rb").read()[5:].decode()  # skips the MySQL packet header and protocol version
 
 
 @pytest.mark.thorough
@@ -205,6 +212,7 @@ def test_sql_lab_balances_through_haproxy_and_labels_zones(programs: Path, capsy
         finally:
             await lab.disconnect()
 
+    # Each role is assigned to zones in turn, except for pd1's explicit label.
     expected = {
         "pd0": "a",
         "pd1": "a",
@@ -232,7 +240,7 @@ async def test_only_several_tidb_servers_require_haproxy(programs: Path, monkeyp
     monkeypatch.setenv("PATH", str(programs))
     monkeypatch.setattr(scratch_programs, "SYSTEM_PATH", "")
     with pytest.raises(PlatformError, match="apt install haproxy"):
-        await ProcessScratchHost().choose_place("", ScratchSpec(tidb=2), str(programs))
+        await ProcessScratchHost().choose_place(name="", spec=ScratchSpec(tidb=2), folder=str(programs))
 
     request = ScratchRequest(ScratchSpec(tidb=1), "processes", str(programs))
     record = await lifecycle.plan_lab("scratch-000000", request, is_temporary=False)
@@ -256,30 +264,30 @@ async def test_tiup_binaries_are_newest_or_requested_version(tmp_path: Path, mon
             write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
     host = ProcessScratchHost()
 
-    newest_common = await host.choose_place("", ScratchSpec(), "")
+    newest_common = await host.choose_place(name="", spec=ScratchSpec(), folder="")
     assert "/pd/v8.5.10/" in newest_common.programs["pd"]
 
-    requested = await host.choose_place("", ScratchSpec(version="8.5.9"), "")
+    requested = await host.choose_place(name="", spec=ScratchSpec(version="8.5.9"), folder="")
     assert "/tikv/v8.5.9/" in requested.programs["tikv"]
 
     with pytest.raises(PlatformError, match=r"tiup install pd:v8\.5\.11 tikv:v8\.5\.11"):
-        await host.choose_place("", ScratchSpec(version="v8.5.11"), "")
+        await host.choose_place(name="", spec=ScratchSpec(version="v8.5.11"), folder="")
     with pytest.raises(PlatformError, match=r"PD, TiKV and TiDB .* `tiup install pd tikv tidb`"):
-        await host.choose_place("", ScratchSpec(tidb=1), "")
+        await host.choose_place(name="", spec=ScratchSpec(tidb=1), folder="")
 
 
 async def test_releases_are_preferred_and_nightly_dates_may_differ(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def find_versions(version: str) -> list[str]:
-        place = await ProcessScratchHost().choose_place("", ScratchSpec(version=version), "")
+        place = await ProcessScratchHost().choose_place(name="", spec=ScratchSpec(version=version), folder="")
         return [Path(program).parent.name for program in place.programs.values()]
 
     monkeypatch.setenv("TIUP_HOME", str(tmp_path))
     nightlies = ["v9.0.0-nightly-20260503", "v9.0.0-nightly-20260504"]
     for kind, version in zip(("pd", "tikv"), nightlies, strict=True):
         write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
-    assert await find_versions("") == nightlies
+    assert await find_versions("") == nightlies  # no version requested, and no release installed
 
     for kind, version in itertools.product(("pd", "tikv"), ("v8.5.0", "v8.5.0-pre")):
         write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
@@ -299,6 +307,7 @@ def start_small_lab(programs: Path) -> ScratchRecord:
 def test_down_stops_servers_started_through_symlink(
     programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_link_kept: bool
 ) -> None:
+    """An earlier version started servers with unresolved paths, so their command lines name the symlink."""
     get_state_dir().mkdir(mode=0o700, parents=True, exist_ok=True)
     link = tmp_path / "link"
     link.symlink_to(get_state_dir())
@@ -325,6 +334,7 @@ def test_down_as_root_kills_only_lab_owner_processes(programs: Path) -> None:
     record = start_small_lab(programs)
     for path in (get_state_dir(), *get_state_dir().rglob("*")):
         os.chown(path, OWNER_UID, OWNER_UID)
+    # The owner plants links to a root-owned file. `down` must not follow them when it hands files to the owner.
     root_file = programs / "pd-server"
     (get_state_dir() / "soft").symlink_to(root_file)
     (get_state_dir() / "hard").hardlink_to(root_file)
@@ -392,8 +402,8 @@ async def test_symlink_targets_are_not_changed(programs: Path, tmp_path: Path) -
 def test_temporary_lab_is_removed_when_console_is_killed(programs: Path) -> None:
     with subprocess.Popen([sys.executable, "-c", LAB_OWNER_SCRIPT, programs], stdout=subprocess.PIPE) as owner:
         assert owner.stdout.readline() == b"ready\n"
-        assert asyncio.run(scratch_labs.remove_abandoned_labs()) == []
-        assert find_running_record() is None
+        assert asyncio.run(scratch_labs.remove_abandoned_labs()) == []  # its owner is still alive
+        assert find_running_record() is None  # other commands do not pick up temporary labs
         os.kill(owner.pid, signal.SIGKILL)
     wait_until(lambda: not list_records())
     assert not list_lab_processes()
@@ -405,7 +415,7 @@ async def test_destructive_faults_take_effect_and_revert_rebuilds_lab(programs: 
         preview = await session.operations.preview(InjectionRequest("lying-disk", "tikv0"))
         assert "ALL DATA IS LOST" in preview.undo
 
-        # lying-disk loses the writes made after it copies the data directory.
+        # lying-disk loses the writes made after it copies the data directory to `tikv0.earlier`.
         kept = write_file(record, "kept")
         injecting = asyncio.create_task(inject(session, "lying-disk", "tikv0", seconds=2))
         await asyncio.to_thread(wait_until, kept.parent.with_name("tikv0.earlier").joinpath("kept").exists)
@@ -414,14 +424,15 @@ async def test_destructive_faults_take_effect_and_revert_rebuilds_lab(programs: 
         assert kept.exists()
         assert not lost.exists()
         await revert(session)
-        assert not kept.exists()
+        assert not kept.exists()  # the rebuilt lab is empty
 
-        # damaged-file crashes the store. The rebuild saves the old lab's logs.
+        # damaged-file corrupts the Raft log, or an SST file with table=1. The mock has only a Raft log, and crashes.
         sst_request = InjectionRequest("damaged-file", "tikv1", {"table": 1}, allow_quorum_loss=True)
         assert "has no SST file yet" in (await session.operations.preview(sst_request)).refusal.reason
         await inject(session, "damaged-file", "tikv1")
         assert await session.wait_until(lambda: bool(session.view().cluster.crashes), seconds=60)
         await revert(session)
+        # The rebuild saves the logs of the old lab, which was generation 2 because of the first revert.
         assert "the log is damaged" in read_destroyed_logs(read_record(record.name))["tikv1"]
         saved = (get_evidence_folder(record.name, generation=2) / "lab.txt").read_text()
         assert saved.startswith(f"chaos-console up --scratch --programs {programs} --stores 3")
@@ -469,6 +480,7 @@ async def test_disk_error_revert_restarts_store_with_its_data(programs: Path) ->
 
 @pytest.mark.thorough
 async def test_other_clusters_refuse_destructive_faults(servers: MockServers) -> None:
+    """`servers` is a mock cluster that the console did not create."""
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         for kind in (kind for kind, fault in FAULTS.items() if fault.needs_scratch):

@@ -1,4 +1,8 @@
-"""Test a console running as root on a host with two users: the cluster owner and an unrelated user."""
+"""Test a console running as root on a host with two users: the cluster owner and an unrelated user.
+
+Root must not access files on a user's behalf that the user could not. `plan_fault` and `kill_store` target tikv0.
+Planning a fault returns its revert plan, or raises if the fault could not be reverted.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ from console.tikv.tls import NO_TLS
 from .conftest import MockServers, wait_until
 from .plans import plan_fault
 
-SYSTEM_PYTHON = "/usr/bin/python3"  # other users may not be able to reach that of the tests
+SYSTEM_PYTHON = "/usr/bin/python3"  # other users may not have access to the test suite's interpreter
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not all(map(shutil.which, ("useradd", "setpriv", "prlimit", SYSTEM_PYTHON))),
     reason="it needs root on Linux, util-linux and the system's Python",
@@ -103,7 +107,7 @@ async def kill_store(lab: LocalLab) -> dict:
 
 
 async def revert_kill(host: SharedHost, undo: dict) -> None:
-    """Revert as the watchdog does, in a lab that knows only the journal and the roster."""
+    """Revert as the watchdog does, with only the revert plan and the saved server list."""
     lab = LocalLab(host.id, "local", NO_TLS)
     try:
         await load_platform("processes").kinds["kill"].revert(lab, undo)
@@ -117,6 +121,7 @@ def test_open_as_enforces_user_permissions(host: SharedHost) -> None:
     own.chmod(0o600)
     os.close(open_as(host.owner, str(own)))
 
+    # `/proc/self/environ` would expose the root console's environment.
     for user, path in ((host.stranger, own), (host.owner, host.private / "secret"), (host.owner, "/proc/self/environ")):
         with pytest.raises(PermissionError):
             open_as(user, str(path))
@@ -128,7 +133,7 @@ async def test_symlinked_log_does_not_expose_root_file(host: SharedHost) -> None
     log = host.folder["tikv0"] / "tikv.log"
     async with host.open_lab() as lab:
         facts = next(instance for instance in await lab.list_instances() if instance.pid == store.pid)
-        assert "Welcome" in await lab.read_log_tail(facts.id, lines=5)
+        assert "Welcome" in await lab.read_log_tail(facts.id, lines=5)  # the mock's startup line
 
         log.unlink()
         log.symlink_to(host.private / "secret")
@@ -139,6 +144,7 @@ async def test_symlinked_log_does_not_expose_root_file(host: SharedHost) -> None
 
 @pytest.mark.thorough
 async def test_root_only_config_is_not_read_for_user_process(host: SharedHost) -> None:
+    """Without address options, discovery looks in the config file, which the store's owner cannot read."""
     command = [word for word in host.build_command("tikv0") if not word.startswith(("--addr", "--advertise-addr"))]
     with subprocess.Popen([*command, f"--config={host.private}/secret"], user=host.owner.uid, cwd="/") as store:
         try:
@@ -152,6 +158,7 @@ async def test_root_only_config_is_not_read_for_user_process(host: SharedHost) -
 
 @pytest.mark.thorough
 async def test_restart_does_not_enter_root_only_directory(host: SharedHost) -> None:
+    """The working directory becomes a link to a directory that the owner cannot reach, although root can."""
     host.start_as(host.owner, "tikv0")
     (host.private / "open").mkdir(0o777)
     async with host.open_lab() as lab:
@@ -212,6 +219,7 @@ async def test_restart_preserves_process_settings(host: SharedHost) -> None:
     ],
 )
 async def test_fault_that_cannot_be_reverted_is_refused(host: SharedHost, wrapper: str, reason: str) -> None:
+    """A restart could not reproduce these process attributes. A pause needs no restart."""
     host.start_as(host.owner, "tikv0", *wrapper.format(uid=host.owner.uid).split())
     async with host.open_lab() as lab:
         with pytest.raises(PlatformError, match=f"{reason}.*use pause"):
@@ -224,7 +232,7 @@ async def test_fault_that_cannot_be_reverted_is_refused(host: SharedHost, wrappe
 async def test_foreign_process_does_not_replace_a_killed_server(host: SharedHost, consent: str) -> None:
     host.start_as(host.owner, "tikv0")
     async with host.open_lab() as lab:
-        if consent == "older format":
+        if consent == "older format":  # does not list the users that `allow` covered
             (get_cluster_folder() / f"{host.id}.allowed").write_text('{"who": "a test", "at": 1}')
         undo = await kill_store(lab)
 
@@ -245,6 +253,7 @@ async def test_foreign_process_does_not_replace_a_killed_server(host: SharedHost
 
 @pytest.mark.thorough
 def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.CaptureFixture[str]) -> None:
+    """`allow` covers the users who own the cluster's servers at the time it runs."""
     args = ["allow", "--local", host.id, "--yes", "--json"]
     assert run(args) == 0
     assert host.stranger.name not in capsys.readouterr().out
@@ -257,8 +266,11 @@ def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.C
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"])
+@pytest.mark.parametrize(
+    "name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"], ids=["escaped newline", "carriage return", "quote", "comment"]
+)
 async def test_cgroup_name_is_never_executed(host: SharedHost, name: str) -> None:
+    """Users choose cgroup names, which end up in root scripts and firewall rules."""
     store = host.start_as(host.owner, "tikv0")
     groups = process_settings.read_settings(store).control_groups
     parent_cgroup = next((group for group in groups if os.access(f"{group}/cpu.cfs_quota_us", os.W_OK)), None)

@@ -27,7 +27,11 @@ pytestmark = pytest.mark.thorough
 
 @dataclass
 class Host:
-    """A host whose login runs the file `login`, and a client that reads the file `config`."""
+    """An sshd and its client, configured by files in `folder`, which is also the remote home directory.
+
+    The server has `authorized` (authorized_keys) and `login` (a shell startup file). The client has `config`
+    (ssh_config), `known` (known_hosts), `key` (the cluster's private key) and `ssh` (a wrapper that is first in PATH).
+    """
 
     folder: Path
     port: int
@@ -81,7 +85,7 @@ def host(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 
 @pytest.fixture
 def agent(tmp_path: Path, host: Host, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """An agent with six keys, `other0` to `other5`."""
+    """An agent with six keys, `other0` to `other5`, which are enough to use up sshd's six login attempts."""
     with subprocess.Popen(["ssh-agent", "-D"], stdout=subprocess.PIPE, text=True) as process:
         try:
             monkeypatch.setenv("SSH_AUTH_SOCK", process.stdout.readline().partition("=")[2].partition(";")[0])
@@ -102,10 +106,11 @@ async def test_a_script_is_unaffected_by_interactive_settings_and_a_noisy_login(
     (host.folder / "login").write_text(
         "echo '#'; printf welcome; echo 'Error: no quota' >&2; read answer; cd /; trap 'echo bye; echo bye >&2' EXIT"
     )
+    # The login's output, `read` and `cd` affect neither the script's output nor its error message.
     assert await host.run("pwd; printf end") == f"{host.folder}\nend"
     with pytest.raises(PlatformError, match=r"^127\.0\.0\.1: its own cause$"):
         await host.run("echo 'its own cause' >&2; exit 1")
-    assert not (host.folder / "made").exists()
+    assert not (host.folder / "made").exists()  # LocalCommand did not run
 
 
 @pytest.mark.usefixtures("agent")
@@ -118,6 +123,7 @@ async def test_login_works_with_cluster_key_or_agent_key(host: Host, accepted: s
 async def test_a_setting_that_an_older_ssh_lacks_is_left_out(host: Host) -> None:
     refusal = "echo 'command-line: line 0: Bad configuration option: sessiontype' >&2; exit 255"
     client = host.folder / "ssh"
+    # Insert a line after the wrapper's shebang, so that it rejects SessionType as an older OpenSSH does.
     client.write_text(client.read_text().replace("\n", f'\ncase "$*" in *SessionType*) {refusal};; esac\n', 1))
     assert await host.run("echo in") == "in\n"
 
@@ -141,14 +147,14 @@ async def test_a_slow_login_is_not_counted_against_the_script(host: Host) -> Non
             "echo 'echo This account is not available; exit 1' >login",
             "failed to run a script .*account is not available",
         ),
-        ("echo 'cat >/dev/null' >login", "failed to run a script"),
+        ("echo 'cat >/dev/null' >login", "failed to run a script"),  # the login consumes the script from stdin
     ],
 )
 async def test_a_failed_login_names_its_cause(host: Host, damage: str, cause: str) -> None:
     subprocess.run(["sh", "-c", damage], cwd=host.folder, check=True, capture_output=True)
     shell = host.open_shell()
     with pytest.raises(LoginError, match=cause):
-        await check_need(shell, "root")
+        await check_need(shell, "root")  # must raise, instead of reporting that root access is missing
     await shell.close()
 
 
@@ -157,6 +163,7 @@ async def test_hung_scripts_are_bounded_and_do_not_block_a_revert(host: Host, is
     shell, limit = (host.open_shell(), MAX_SESSIONS) if is_remote else (Shell(), MAX_LOCAL_SCRIPTS)
     started = host.folder / "started"
     started.touch()
+    # Each script appends one byte to `started`, and runs until that file is removed.
     script = f"setsid sh -c 'echo >>{started}; while [ -e {started} ]; do sleep 0.5; done' & wait"
     calls = [asyncio.create_task(shell.run(script, deadline_s=120)) for _ in range(limit)]
     try:
@@ -180,6 +187,6 @@ async def test_hung_scripts_are_bounded_and_do_not_block_a_revert(host: Host, is
 async def test_concurrent_closes_release_the_connection_once(host: Host) -> None:
     shell = host.open_shell()
     await shell.run("true")
-    folder = shell._folder
+    folder = shell._folder  # holds the connection's control socket
     assert await asyncio.gather(shell.close(), shell.close(), return_exceptions=True) == [None, None]
     assert not await asyncio.to_thread(Path(folder).exists)

@@ -1,6 +1,7 @@
 """Test that a supervised local server is restarted by its supervisor, or the fault is refused.
 
-`servers` runs mock processes for pd0 and tikv0 to tikv2.
+`servers` runs mock processes for pd0 and tikv0 to tikv2. They log "receive signal" on SIGTERM.
+`plan_fault` targets tikv0, and raises if the fault could not be reverted.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import ANY, AsyncMock
 
 import psutil
 import pytest
@@ -44,6 +46,7 @@ def unit(servers: MockServers, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path
     (root / name).mkdir()
     shutil.copy(Path(__file__).with_name("systemctl"), servers.bin)
     command = shlex.join(servers.build_command("tikv0"))
+    # The mock runs the script HOST-UNIT, where HOST is empty without SSH. It saves the PID in HOST-UNIT.state.
     (servers.bin / f"-{name}").write_text(
         f"echo $$ >{root / name}/cgroup.procs; cd {servers.folder['tikv0']}; exec {command}"
     )
@@ -66,6 +69,7 @@ async def end_and_revert(servers: MockServers, fault_type: str) -> psutil.Proces
     try:
         undo = await plan_fault(lab, fault_type, grace=20)
         await kind.apply(lab, undo)
+        # After `kill` or `stop`, the supervisor must not restart the store before the revert.
         assert fault_type == "restart" or servers.find("tikv0") is None
         was_graceful = "receive signal" in (servers.folder["tikv0"] / "tikv.log").read_text()
         assert was_graceful == (fault_type != "kill")
@@ -118,6 +122,7 @@ async def test_restarted_server_stays_under_its_supervisor(servers: MockServers,
 
 
 async def find_refusal(servers: MockServers) -> str:
+    """Return why killing tikv0 is refused."""
     lab = await find_local_lab(servers.id, NO_TLS)
     try:
         with pytest.raises(PlatformError) as refused:
@@ -131,7 +136,9 @@ async def find_refusal(servers: MockServers) -> str:
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
+        # The shell would restart the store, and the console cannot tell it to wait.
         ('while :; do "$@"; sleep 1; done', "restarts it in a loop"),
+        # The config file is deleted after startup, so the store could not be restarted.
         ('echo >made.toml; "$@" --config made.toml & rm made.toml; wait', "can no longer read made.toml"),
     ],
 )
@@ -153,6 +160,7 @@ async def test_kill_without_a_revert_is_refused(servers: MockServers, script: st
 
 @pytest.mark.thorough
 async def test_command_line_secret_is_stored_only_until_revert(servers: MockServers) -> None:
+    """The revert plan needs the full command line to restart the store. The saved server list never does."""
     build_plain_command = servers.build_command
     servers.build_command = lambda name: [*build_plain_command(name), "--storage.s3.secret_access_key=hunter2"]
     servers.start()
@@ -184,38 +192,43 @@ async def test_command_line_secret_is_stored_only_until_revert(servers: MockServ
     ],
 )
 def test_user_cgroup_cannot_impersonate_system_unit(group: str, unit_and_uid: tuple | None) -> None:
+    """The outermost unit counts, because a unit can name its children freely. The UID is None for a system service.
+
+    The children of the first `user@UID.service` are that user's services. A scope is not a service.
+    """
     assert control_groups.find_unit(f"/sys/fs/cgroup/{group}") == unit_and_uid
 
 
-@pytest.mark.parametrize(
-    ("cgroup_facts", "expected"),
-    [
-        ({"systemd": "yes", "known": "yes"}, "systemctl set-property --runtime tikv.service CPUQuota=50%"),
-        ({"known": "yes", "giver": "/sys/fs/cgroup/system.slice"}, "mkdir /sys/fs/cgroup/system.slice/chaos-console-"),
-        ({"known": "yes"}, "the controller cpu is not enabled"),
-        ({}, "has no cpu cgroup controller"),
-    ],
-    ids=["systemd unit", "ancestor has the controller", "controller disabled", "no controller"],
-)
-async def test_cpu_limit_without_cgroup_v2_delegation(
-    monkeypatch: pytest.MonkeyPatch, cgroup_facts: dict, expected: str
-) -> None:
-    class Recorder:
-        async def run(self, script: str, *, as_root: bool) -> None:
-            scripts_or_errors.append(script)
+async def apply_cpu_limit(monkeypatch: pytest.MonkeyPatch, cgroup_facts: dict) -> str:
+    """Return the script that sets a 50% CPU limit on a store whose v2 cgroup has no `cpu.max` file.
 
-    async def read_group(*_: object) -> dict:
-        return {"version": "2", "group": "/sys/fs/cgroup/system.slice/tikv.service", "processes": "1", **cgroup_facts}
-
-    scripts_or_errors: list[str] = []
-    monkeypatch.setattr(limits, "_read_group", read_group)
+    In `cgroup_facts`, `known` means that the kernel has the CPU controller, `giver` is the nearest ancestor that
+    enables it, and `systemd` means that systemd manages the host.
+    """
+    group = {"version": "2", "group": "/sys/fs/cgroup/system.slice/tikv.service", "processes": "1", **cgroup_facts}
+    monkeypatch.setattr(limits, "_read_group", AsyncMock(return_value=group))
     kind = load_platform("processes").kinds["cpu"]
     target = InstanceFacts("store@db1:20160", "tikv0", "tikv0", Role.STORE, "lab", pid=7)
+    shell = AsyncMock()
 
-    try:
-        undo = await kind.plan(None, target, InjectionSpec("0a", {"percent": 50}, duration_s=30))
-        await kind.apply_on(Recorder(), undo)
-    except PlatformError as error:
-        scripts_or_errors.append(str(error))
+    undo = await kind.plan(None, target, InjectionSpec("0a", {"percent": 50}, duration_s=30))
+    await kind.apply_on(shell, undo)
+    shell.run.assert_awaited_once_with(ANY, as_root=True)
+    return shell.run.call_args.args[0]
 
-    assert expected in scripts_or_errors[0]
+
+async def test_cpu_limit_without_delegation_is_set_through_systemd(monkeypatch: pytest.MonkeyPatch) -> None:
+    script = await apply_cpu_limit(monkeypatch, {"systemd": "yes", "known": "yes"})
+    assert "systemctl set-property --runtime tikv.service CPUQuota=50%" in script
+
+
+async def test_cpu_limit_without_systemd_uses_a_new_cgroup(monkeypatch: pytest.MonkeyPatch) -> None:
+    script = await apply_cpu_limit(monkeypatch, {"known": "yes", "giver": "/sys/fs/cgroup/system.slice"})
+    assert "mkdir /sys/fs/cgroup/system.slice/chaos-console-" in script
+
+
+async def test_cpu_limit_is_refused_if_the_controller_is_disabled_or_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(PlatformError, match="the controller cpu is not enabled"):
+        await apply_cpu_limit(monkeypatch, {"known": "yes"})
+    with pytest.raises(PlatformError, match="has no cpu cgroup controller"):
+        await apply_cpu_limit(monkeypatch, {})

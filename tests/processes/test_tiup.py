@@ -1,6 +1,8 @@
 """Test a `tiup cluster` deployment: its `meta.yaml`, and three loopback hosts behind a real sshd.
 
-`hosts` is a mock `tiup cluster` deployment behind a local sshd.
+`hosts` is a mock deployment named "lab". tikvN runs on `HOST_ADDRESSES[N]`, and pd0 shares the first host.
+`hosts.update_pd()` makes the mock PD report `hosts.states`. `write_meta` writes a `meta.yaml` and starts nothing.
+`inject` and `revert` assert success, `refuse` returns the refusal reason, and `wait_for_name` waits for a diagnosis.
 """
 
 from __future__ import annotations
@@ -66,6 +68,7 @@ async def test_kill_and_revert_use_one_ssh_connection_per_host(hosts: MockServer
 
         await wait_for_name(session, "kill", "tikv1")
         await revert(session)
+        # Reading the mock's startup line from the remote log reuses the connection too.
         assert "Welcome" in await session.resources.actor.lab.read_log_tail(f"store@{hosts.address['tikv1']}", lines=5)
         assert (tmp_path / "sshd.log").read_text().count("Accepted publickey") == len(HOST_ADDRESSES)
 
@@ -78,7 +81,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: MockSer
             assert await session.wait_until(lambda: bool(condition(session.view().cluster)), DEADLINE_S)
 
         # Scale out: tikv3 appears in the topology, starts and joins, while tikv1 begins to drain.
-        hosts.add_store("tikv3", HOST_ADDRESSES[0], "New")
+        hosts.add_store("tikv3", HOST_ADDRESSES[0], "New")  # no heartbeat yet, so PD reports it as Down
         with edit_topology() as topology:
             topology["tikv_servers"].append(install_unit(hosts, "tikv3"))
         await wait_for(lambda cluster: "not started yet: tikv3" in str(cluster.platform_notes))
@@ -97,6 +100,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: MockSer
         with edit_topology() as topology:
             topology["tikv_servers"][1]["offline"] = True
         await wait_for(lambda cluster: "tikv1" not in cluster.instances)
+        # Its host has no other server, so it is no longer polled.
         await wait_for(lambda cluster: f"platform@{HOST_ADDRESSES[1]}" not in cluster.sources)
         control_unit(hosts, "stop", "tikv1")
         with edit_topology() as topology:
@@ -118,6 +122,7 @@ async def test_tombstone_store_is_left_out_until_its_address_is_reused(
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     control_unit(hosts, "stop", "tikv0")
     wait_until(lambda: hosts.find("tikv0") is None)
+    # The second "Down" stands for a new store at the tombstone's address.
     for state, expected in (("Down", ["tikv0"]), ("Tombstone", []), ("Down", ["tikv0"])):
         hosts.states["tikv0"] = state
         hosts.update_pd()
@@ -127,11 +132,12 @@ async def test_tombstone_store_is_left_out_until_its_address_is_reused(
 
 @pytest.mark.thorough
 async def test_server_is_probed_at_the_address_that_this_machine_reaches(hosts: MockServers) -> None:
+    """Of tikv0's three addresses, it listens only on `manage_host`."""
     with edit_topology() as topology:
         row = topology["tikv_servers"][0]
         row |= {"manage_host": row["host"], "host": "127.0.0.5", "advertise_addr": "db1.example:7"}
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
-    store = (await lab.list_instances())[1]
+    store = (await lab.list_instances())[1]  # tikv0, after pd0
     await lab.disconnect()
 
     assert store.build_url(Role.STORE.health_port, "http") == f"http://{hosts.status['tikv0']}"
@@ -141,10 +147,10 @@ async def test_server_is_probed_at_the_address_that_this_machine_reaches(hosts: 
 @pytest.mark.parametrize(
     ("pd_names", "names"),
     [
-        (["pd1", "pd2", "pd3"], ["pd1", "pd2", "pd3"]),
-        (["pd-2", "pd-0", "pd-1"], ["pd2", "pd0", "pd1"]),
-        (["pd-10.0.0.1-2379", "pd0", "east"], ["pd1", "pd0", "pd2"]),
-        (["pd-1", "pd1"], ["pd0", "pd1"]),
+        pytest.param(["pd1", "pd2", "pd3"], ["pd1", "pd2", "pd3"], id="kept"),
+        pytest.param(["pd-2", "pd-0", "pd-1"], ["pd2", "pd0", "pd1"], id="number is kept"),
+        pytest.param(["pd-10.0.0.1-2379", "pd0", "east"], ["pd1", "pd0", "pd2"], id="others get a free number"),
+        pytest.param(["pd-1", "pd1"], ["pd0", "pd1"], id="exact name wins a conflict"),
     ],
 )
 def test_member_names_never_conflict_with_those_of_pd(
@@ -162,7 +168,7 @@ async def test_unreachable_unit_ports_are_reported(tmp_path: Path, monkeypatch: 
     with reserve_port() as port:
         topology = {"pd_servers": [{"host": "127.0.0.1", "client_port": port}]}
         inventory = Inventory(write_meta(tmp_path, monkeypatch, topology))
-        await inventory.note_units({f"pd@127.0.0.1:{port}": True})
+        await inventory.note_units({f"pd@127.0.0.1:{port}": True})  # the unit is running, but nothing listens
     (note,) = inventory.list_notes()
     assert f"their ports are unreachable from this host (tried: 127.0.0.1:{port})" in note
 
@@ -174,9 +180,9 @@ async def test_corrupt_topology_and_unknown_roles_are_reported(tmp_path: Path, m
     await inventory.reload_if_changed()
     unwatched, outdated = inventory.list_notes()
 
-    assert unwatched.endswith("meta.yaml: tso on db2")
+    assert unwatched.endswith("meta.yaml: tso on db2")  # Grafana is omitted, because no client depends on it
     assert "may be out of date" in outdated
-    assert [server.name for server in inventory.list_present()] == ["pd0"]
+    assert [server.name for server in inventory.list_present()] == ["pd0"]  # from the last valid file
 
 
 @pytest.mark.thorough
@@ -186,9 +192,8 @@ async def test_remote_timer_reverts_fault(hosts: MockServers, monkeypatch: pytes
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds[fault_type]
     instances = await lab.list_instances()
-    undo = await kind.plan(
-        lab, instances[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=4, others=instances)
-    )
+    tikv2 = instances[-1]
+    undo = await kind.plan(lab, tikv2, InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=4, others=instances))
     await kind.apply(lab, undo)
     await kind.check_effect(lab, undo)
     await lab.disconnect()
@@ -203,18 +208,17 @@ async def test_unfinished_stop_keeps_timer_until_revert(hosts: MockServers, monk
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds["stop"]
     instances = await lab.list_instances()
-    undo = await kind.plan(
-        lab, instances[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=60, others=instances)
-    )
+    tikv2 = instances[-1]
+    undo = await kind.plan(lab, tikv2, InjectionSpec(hosts.id[:8], {"grace": 5}, duration_s=60, others=instances))
 
     # A suspended store cannot finish its shutdown.
     hung_store = hosts.find("tikv2")
     hung_store.suspend()
-    await lab.begin_signal(undo)
+    await lab.begin_signal(undo)  # arms the revert timer on the host
     await lab._run(undo["container"], '$systemctl stop --no-block "$unit"')
-    await lab.end_signal(undo)
+    await lab.end_signal(undo)  # cancels the timer only if the unit is up again
     timer = Path(lab.shells[undo["host"]]._name_timer(undo["id"]))
-    assert os.listdir(timer)
+    assert os.listdir(timer)  # still armed
 
     await kind.revert(lab, undo)
     await lab.disconnect()
@@ -261,15 +265,17 @@ async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: MockS
             lambda: session.view().cluster.instances["tikv2"].state == "unobservable", DEADLINE_S
         )
         assert "kill" not in [diagnosis.fault for diagnosis in session.view().verdicts.values()]
+        # While one host cannot be observed, faults on the others are refused too.
         assert HOST_ADDRESSES[2] in await refuse(session, "pause", "tikv1")
         subprocess.run(["nft", "delete table ip away"], check=True)
 
 
 @pytest.mark.thorough
 async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: MockServers, tmp_path: Path) -> None:
-    (tmp_path / "known").write_text("")
+    (tmp_path / "known").write_text("")  # the client's known_hosts
     checks = await load_platform("processes").check_setup("tiup://lab", Settings())
     assert {check.ok for check in checks} == {False}
+    # The last check is for the last host. It suggests a manual login, which lets the user accept the host key.
     key = find_cluster_folder("lab") / "ssh/id_rsa"
     assert f"ssh -p {hosts.ssh_port} -i {key} {getpass.getuser()}@{HOST_ADDRESSES[2]}" in checks[-1].message
 
@@ -298,7 +304,7 @@ async def test_directory_name_is_shell_quoted(tmp_path: Path, monkeypatch: pytes
     logs.mkdir()
     (logs / "pd.log").write_text("one\ntwo\n")
     topology = {
-        "global": {"ssh_type": "none"},
+        "global": {"ssh_type": "none"},  # runs scripts locally
         "pd_servers": [{"host": "127.0.0.1", "deploy_dir": logs.name, "log_dir": "."}],
     }
     lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, topology), Settings())
@@ -310,6 +316,7 @@ async def test_directory_name_is_shell_quoted(tmp_path: Path, monkeypatch: pytes
 def test_each_client_gets_separate_tls_context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The gRPC client enables HTTP/2 on its context, which would break other PD clients that shared it."""
     folder = write_meta(tmp_path, monkeypatch, {"global": {"enable_tls": True}, "pd_servers": [{"host": "db1"}]})
+    # With TLS enabled, the deployment's certificates are required.
     with pytest.raises(TlsError, match=r"tls/ca\.crt"):
         tiup.TiupLab(folder, Settings())
 

@@ -1,4 +1,7 @@
-"""Test the contents and redaction of finding archives."""
+"""Test the contents and redaction of finding archives.
+
+A finding archive bundles an experiment run's report, logs and settings, so that it can be shared in a bug report.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +24,13 @@ LOG = f"""[INFO] [server.rs:1] ["listening"] [addr=10.1.2.3:20160] [pd=db-7.exam
 
 
 async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) -> None:
-    run = replace(await run_experiment(FakeWorld(loss=0.9)), versions={"tikv0": "8.5.7"})  # loses 90% of its throughput
+    # A mock run of a kill experiment, in which the cluster loses 90% of its throughput.
+    run = replace(await run_experiment(FakeWorld(loss=0.9)), versions={"tikv0": "8.5.7"})
     (tmp_path / "report.md").write_text(f"see {tmp_path}/plot.svg")
     (tmp_path / "history-set.jsonl").write_text("{}\n")
+    # The component name attempts a path traversal. In its file name, "../" becomes "___".
     settings = {"../tikv0": {"s3": {"secret-access-key": "hunter2hunter2"}, "lease": "9s"}}
-    evidence = Evidence(settings, {"tikv0": LOG}, ("db-7.example.org",), ("the log of pd0 (no file)",))
+    evidence = Evidence(settings, logs={"tikv0": LOG}, hosts=("db-7.example.org",), gaps=("the log of pd0 (no file)",))
 
     write_archive(tmp_path, run, run.experiment.raw, "chaos-console experiment run experiment.yaml", evidence)
     files = read_archive(tmp_path / ARCHIVE_NAME)
@@ -47,7 +52,7 @@ async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) 
         str(tmp_path),
     ):
         assert private not in everything
-    assert "[local=127.0.0.1:2379]" in files["logs/tikv0.log"]
+    assert "[local=127.0.0.1:2379]" in files["logs/tikv0.log"]  # a loopback address reveals nothing
     assert json.loads(files["settings/___tikv0.json"])["lease"] == "9s"
     for expected in (
         "| tikv0 | 8.5.7 |",
@@ -63,4 +68,4 @@ async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) 
 
 
 def test_address_keeps_one_pseudonym() -> None:
-    assert Pseudonyms(()).hide("10.0.0.1:1 10.0.0.2:1 10.0.0.1:2 v8.5.7") == "host-1:1 host-2:1 host-1:2 v8.5.7"
+    assert Pseudonyms(hosts=()).hide("10.0.0.1:1 10.0.0.2:1 10.0.0.1:2 v8.5.7") == "host-1:1 host-2:1 host-1:2 v8.5.7"

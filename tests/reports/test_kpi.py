@@ -1,4 +1,8 @@
-"""Test the KPIs and their targets, with synthetic records and with no data."""
+"""Test the KPIs and their targets, with synthetic records and with no data.
+
+A ticket's history has one occurrence per "opened", "reopened" or "back" entry. It lasts until "over", or else until the
+end of the period. An "injected" entry marks its occurrence as planned. Watched time is when a console was monitoring.
+"""
 
 from __future__ import annotations
 
@@ -71,7 +75,7 @@ def calculate_by_name(days: int, *, runs=(), histories=(), watched=(), faults=()
 def test_kpis_without_data_neither_pass_nor_fail() -> None:
     rows = calculate_kpis(0.0, DAY_S, runs=[], histories=[], watched_times=[])
     assert {r.result for r in rows} == {KpiResult.NO_DATA}
-    assert len(rows) == 7
+    assert len(rows) == 7  # p50 and p95 of detection and recovery, open tickets, incident interval, hypotheses
 
 
 @pytest.mark.parametrize(
@@ -88,14 +92,15 @@ def test_kpis_without_data_neither_pass_nor_fail() -> None:
             100 * 46 / 48,
         ),
         ([("opened", DAY_S), ("injected", DAY_S + 1), ("over", DAY_S + HOUR_S)], 100.0),
+        # Only the second occurrence counts, and it covers the last 12 of the 48 hours.
         ([("opened", DAY_S), ("over", DAY_S + HOUR_S), ("injected", DAY_S + HOUR_S), ("back", 1.5 * DAY_S)], 75.0),
         ([("opened", -DAY_S), ("note", 1.0), ("over", HOUR_S)], 100 * 47 / 48),
     ],
-    ids=["once", "twice", "injected", "injected once, and lasts", "from before the window"],
+    ids=["once", "twice", "injected", "injected, then recurs", "from before the window"],
 )
 def test_uptime_covers_watched_time_and_excludes_injections(entries: list[tuple[str, float]], uptime: float) -> None:
     histories = [(build_ticket(), build_history(*entries))]
-    two_consoles = [build_watched_time(), build_watched_time(HOUR_S, DAY_S)]
+    two_consoles = [build_watched_time(), build_watched_time(HOUR_S, DAY_S)]  # their overlap counts once
     rows = calculate_by_name(days=2, histories=histories, watched=two_consoles)
     assert rows["uptime tikv1"].value == pytest.approx(uptime)
     assert rows["uptime tikv2"].value == 100.0
@@ -130,10 +135,11 @@ def test_slowness_is_not_downtime() -> None:
     histories = [(build_ticket(symptom="slow"), build_history(("opened", DAY_S)))]
     rows = calculate_by_name(days=2, histories=histories, watched=[build_watched_time()])
     assert rows["uptime tikv1"].value == 100.0
-    assert rows["mean time between incidents"].value == 48.0
+    assert rows["mean time between incidents"].value == 48.0  # it is still an incident: one in 48 hours
 
 
 def test_percentiles_are_values_that_were_measured() -> None:
+    """Detection takes 1s to 40s. Percentiles use the nearest rank, and the target for both is at most 20s."""
     runs = [build_run(detection=float(n), recovery=None) for n in range(1, 41)]
     rows = calculate_by_name(days=1, runs=runs)
     assert rows["detection p50"].value == 20.0
@@ -146,34 +152,36 @@ def test_percentiles_are_values_that_were_measured() -> None:
 def test_inconclusive_hypotheses_are_not_counted() -> None:
     runs = [build_run(), build_run(), build_run("HYPOTHESIS_REJECTED"), build_run("EXPERIMENT_FAILED")]
     rows = calculate_by_name(days=1, runs=runs)
-    assert rows["hypotheses confirmed"].value == pytest.approx(100 * 2 / 3)
+    assert rows["hypotheses confirmed"].value == pytest.approx(100 * 2 / 3)  # the failed run tested no hypothesis
 
 
 def test_an_open_critical_ticket_fails() -> None:
+    """A held ticket stays open after its incident ends, and the target is zero."""
     histories = [(build_ticket(state=TicketState.HELD), build_history(("opened", 1.0), ("over", 2.0)))]
     rows = calculate_by_name(days=1, histories=histories)
     assert rows["open critical tickets"].result is KpiResult.FAIL
 
 
 def test_unwatched_time_does_not_count_as_free_of_incidents() -> None:
+    """One watched hour without incidents cannot show that the 24h target is met."""
     rows = calculate_by_name(days=1, watched=[build_watched_time(ended=HOUR_S)])
     assert rows["mean time between incidents"].result is KpiResult.NO_DATA
     assert list_outages([], DAY_S) == []
 
 
 def test_user_count_and_drill_kpis() -> None:
-    """Each user counts once per period, without a target. A drill passes based on its score."""
+    """A drill is a diagnosis exercise. An attempt passes with 60 points, and the target pass rate is 80%."""
     logins = [LoginHour(0.0, "ann"), LoginHour(HOUR_S, "ann"), LoginHour(HOUR_S, "bob"), LoginHour(DAY_S, "eve")]
     attempts = [
         build_attempt("ann", points=points, seconds=9.0, answer="kill", at_wall=HOUR_S) for points in (100, 100, 20)
     ]
     rows = map_by_name(count_people(since=0.0, until=DAY_S, logins=logins, attempts=attempts))
 
-    assert rows["people on this machine"].value == 2
-    assert rows["people on this machine"].result == KpiResult.COUNT
+    assert rows["people on this machine"].value == 2  # ann counts once, and eve is outside the period
+    assert rows["people on this machine"].result == KpiResult.COUNT  # has no target
     assert rows["drills passed"].value == pytest.approx(66.7, abs=0.1)
     assert rows["drills passed"].result is KpiResult.FAIL
-    assert rows["time to a first passed drill"].value == pytest.approx(9 / 60)
+    assert rows["time to a first passed drill"].value == pytest.approx(9 / 60)  # the 9s attempt, in minutes
 
 
 def test_drill_kpi_has_no_data_without_attempts() -> None:
@@ -182,6 +190,7 @@ def test_drill_kpi_has_no_data_without_attempts() -> None:
 
 
 async def test_a_login_is_counted_once_an_hour(tmp_path: Path) -> None:
+    """The audit log records the OS user, which is the same for all three actors."""
     async with open_database(tmp_path, repair=True) as db:
         for n in range(3):
             await append(db, f"pid {n}", "inject", {})

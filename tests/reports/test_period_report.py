@@ -23,8 +23,11 @@ DAY_S = 86400.0
 
 def build_run(day: int, status: str, rollback: str = "COMPLETE", why: str = "so it was") -> StoredRun:
     """Return a 60s run on the given day, with detection after 0.5 * day seconds and recovery after 10s."""
-    values = (f"r{day}", "N-1 | x", "n1.yaml", "Infrastructure", "db-failure", 1, status, rollback, why, "lab", "LIVE")
-    return StoredRun(*values, DAY_S * day, DAY_S * day + 60, 0.5 * day, 10.0, "/tmp/x", {})
+    return StoredRun(
+        id=f"r{day}", experiment="N-1 | x", source="n1.yaml", type="Infrastructure", scope="db-failure", max_targets=1,
+        status=status, rollback=rollback, why=why, project="lab", mode="LIVE", folder="/tmp/x", journal={},
+        began_wall=DAY_S * day, ended_wall=DAY_S * day + 60, detection_s=0.5 * day, recovery_s=10.0,
+    )  # fmt: skip
 
 
 def test_report_has_counts_findings_and_actions() -> None:
@@ -36,8 +39,9 @@ def test_report_has_counts_findings_and_actions() -> None:
     text = build_period_report(runs, ReportPeriod(DAY_S, 4 * DAY_S))
     assert "Experiments run: 3" in text
     assert "Hypotheses confirmed: 1" in text
-    assert "Vulnerabilities found: 2" in text
+    assert "Vulnerabilities found: 2" in text  # the rejected hypothesis and the incomplete rollback
     assert "Period: 1970-01-02 to 1970-01-05" in text
+    # Columns: experiment (escaped for Markdown), runs, confirmed, rejected, failed, detection (s), recovery (s).
     assert "| N-1 \\| x | 3 | 1 | 1 | 1 | 0.5 to 1.5 | 10.0 |" in text
     assert "**critical**: N-1 \\| x (r3): rollback PARTIAL: tikv1 &lt;did> not come back" in text
     assert "- [ ] N-1 \\| x: errors <= 1% did not hold: 7%" in text
@@ -48,7 +52,7 @@ def test_report_lists_incident_impact_cause_and_lessons() -> None:
     crash = UnplannedOutage(
         "tikv1",
         "exited",
-        began=90_000.0,
+        began=90_000.0,  # 1970-01-02 01:00 UTC
         ended=90_043.0,
         ticket="T1",
         lost=41_234.0,
@@ -62,13 +66,14 @@ def test_report_lists_incident_impact_cause_and_lessons() -> None:
     ]
     text = build_period_report([], ReportPeriod(DAY_S, 4 * DAY_S), [*slow, crash], previous_outages=[], demo_count=2)
 
+    # The totals are rounded from 43 + 2 * 300 seconds and 41,234 + 2 * 10 operations.
     assert "3 incidents, 11min total, about 41,300 missed operations. Previous period: no incidents." in text
     assert "- **kill of tikv1**: Fri 02 Jan 01:00 UTC, 43s, about 41,200 missed operations, ticket T1" in text
     assert "  - cause: it was &lt;b>killed" in text
     assert "  - lessons learned: raise it" in text
     assert text.index("kill of tikv1") < text.index("disk-slow of tikv2**: 2 times")
     assert "- [ ] tikv2 failed 2 times" in text
-    assert "- [ ] document the lessons learned from T2" in text
+    assert "- [ ] document the lessons learned from T2" in text  # unlike T1, it has no notes
     assert "2 demos excluded" in text
 
 
@@ -81,14 +86,16 @@ def test_empty_period_reports_zero_runs(
 
 
 @pytest.mark.parametrize(
-    "args", [("--from", "x", "--to", "2026-01-01"), ("--from", "2026-02-01", "--to", "2026-01-01")]
+    "args",
+    [("--from", "x", "--to", "2026-01-01"), ("--from", "2026-02-01", "--to", "2026-01-01")],
+    ids=["not a date", "reversed range"],
 )
 def test_invalid_dates_are_refused(args: tuple[str, ...]) -> None:
     assert run_cli(["report", *args]) == ExitCode.USAGE
 
 
 def test_report_has_time_to_acknowledge_and_resolve() -> None:
-    """An open incident has no duration yet."""
+    """An incident that lasts until the end of the period is still open, so it has no duration yet."""
     monday_noon, sunday_noon = (datetime(2026, 1, day, 12).astimezone().timestamp() for day in (5, 11))
     until = sunday_noon + 900
     outages = [
@@ -99,12 +106,14 @@ def test_report_has_time_to_acknowledge_and_resolve() -> None:
 
     assert "- Acknowledged: 1 of 2, after 45s" in text
     assert "- Ended: 1 of 2, after 10min (median; max 10min)" in text
-    assert "local time): 1" in text
+    assert "local time): 1" in text  # incidents outside working hours: the one on Sunday
 
 
 def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Both incidents begin on 1970-01-02 at 01:00 UTC, and get the tickets T1 and T2. `--to` includes that day."""
+
     async def store_incidents() -> None:
-        async with open_database(tmp_path / "state") as db:
+        async with open_database(tmp_path / "state") as db:  # an autouse fixture points the CLI at this directory
             for store in ("tikv1", "tikv2"):
                 snapshot = build_exit_incident(store, began_wall=90_000, now_wall=90_000, record="")
                 await tickets.record_incident(db, "ann", snapshot)
@@ -128,7 +137,9 @@ def test_report_flags_simulated_runs_and_low_coverage() -> None:
 
 
 @pytest.mark.parametrize(
-    ("has_terminal", "options", "is_mail"), [(True, (), False), (False, (), True), (True, ("--output", "-"), True)]
+    ("has_terminal", "options", "is_mail"),
+    [(True, (), False), (False, (), True), (True, ("--output", "-"), True)],
+    ids=["terminal", "pipe", "explicit output on a terminal"],
 )
 def test_weekly_report_is_text_on_terminal_and_email_on_pipe(
     has_terminal: bool,

@@ -49,9 +49,14 @@ INCIDENT_REPORT = IncidentReport(
 def test_postmortem_has_the_facts_and_names_no_person() -> None:
     text = build_postmortem(PostmortemCase(TICKET, HISTORY, INCIDENT_REPORT))
     for expected in (
-        "Missed operations: 12,345", "full outage of 12s", "| pd | never |", "PD never detected it",
-        "**memory** on tikv1, confidence 0.05", "against: OOMKilled is false", "What was the root cause?",
-    ):  # fmt: skip
+        "Missed operations: 12,345",  # a stall of 12.345s at 1,000 ops/s
+        "full outage of 12s",
+        "| pd | never |",  # PD is not in `detected`
+        "PD never detected it",
+        "**memory** on tikv1, confidence 0.05",
+        "against: OOMKilled is false",
+        "What was the root cause?",  # asked unless the ticket names an injection
+    ):
         assert expected in text, expected
     assert not {"ann@box", "bob@box"} & set(text.split())
     assert "<b>" not in text, "a note is untrusted text"
@@ -60,6 +65,7 @@ def test_postmortem_has_the_facts_and_names_no_person() -> None:
 
 
 def test_postmortem_names_the_injection_after_the_reveal() -> None:
+    """An injection can be kept secret from responders. Revealing it sets the ticket's `injection`."""
     text = build_postmortem(PostmortemCase(replace(TICKET, injection="kill on tikv1"), HISTORY, INCIDENT_REPORT))
     assert "Injected fault: kill on tikv1." in text
     assert "kill on tikv1: injected" in text
