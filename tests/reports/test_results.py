@@ -1,4 +1,8 @@
-"""Test that JUnit and HTML results cover every outcome and escape external text."""
+"""Test that JUnit and HTML results cover every outcome and escape external text.
+
+`run_experiment` kills tikv1 in a mock cluster. Its hypothesis is that at least 50% of the throughput remains, and the
+default `FakeWorld` loses 20%. Each test has its own empty state directory.
+"""
 
 from __future__ import annotations
 
@@ -73,32 +77,31 @@ def report_run(run: Run, folder: Path, without: tuple[str, ...] = ()) -> tuple[E
 
 
 @pytest.mark.parametrize(
-    ("world_options", "junit_tag", "status"),
+    ("world_options", "problem_tags", "status"),
     [
-        ({}, None, "Hypothesis confirmed"),
-        ({"loss": 1.0}, "failure", "Hypothesis rejected"),
-        ({"halt_at": 20.0}, "error", "Experiment failed"),
-        ({"refusal": Refusal("QUORUM", "a majority")}, "error", "Refused"),
-        ({"outcome": Outcome.PARTIAL}, "error", "rollback PARTIAL"),
+        pytest.param({}, [], "Hypothesis confirmed", id="most throughput remains"),
+        pytest.param({"loss": 1.0}, ["failure"], "Hypothesis rejected", id="all throughput lost"),
+        pytest.param({"halt_at": 20.0}, ["error"], "Experiment failed", id="kill switch at 20s"),
+        pytest.param({"refusal": Refusal("QUORUM", "a majority")}, ["error"], "Refused", id="injection refused"),
+        pytest.param({"outcome": Outcome.PARTIAL}, ["error"], "rollback PARTIAL", id="incomplete revert"),
     ],
 )
 def test_each_run_outcome_has_its_junit_element(
-    world_options: dict[str, Any], junit_tag: str | None, status: str, tmp_path: Path
+    world_options: dict[str, Any], problem_tags: list[str], status: str, tmp_path: Path
 ) -> None:
     run = asyncio.run(run_experiment(FakeWorld(**world_options)))
     root, page = report_run(run, tmp_path)
     (verdict,) = root.findall(".//testcase[@name='verdict']")
-    expected_tags = [junit_tag, "system-out"] if junit_tag else ["system-out"]
 
-    assert [child.tag for child in verdict] == expected_tags
+    assert [child.tag for child in verdict] == [*problem_tags, "system-out"]
     assert run.outage in verdict.findtext("system-out", "")
     for count, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error")):
         assert root.get(count) == str(len(root.findall(f".//{tag}")))
     assert any(status in text for text in page.texts)
-    assert not run.outage or run.outage in page.texts
+    assert not run.outage or run.outage in page.texts  # a sentence about the outage, if the run has one
 
 
-def test_markup_is_escaped_in_junit(tmp_path: Path) -> None:
+def test_markup_is_escaped_in_junit_and_html(tmp_path: Path) -> None:
     run = asyncio.run(run_experiment(FakeWorld()))
     text = f"\x1b[31m\x00\uffff{MARKUP}"
     run = replace(
@@ -111,9 +114,10 @@ def test_markup_is_escaped_in_junit(tmp_path: Path) -> None:
     )
     root, page = report_run(run, tmp_path)
 
-    assert root[0].get("name") == MARKUP
+    assert root[0].get("name") == MARKUP  # Only the control characters were removed.
+    # The criterion looks like the assignment of a secret, but must not be redacted.
     assert root.find(".//testcase[@name='logged_secrets = 0']") is not None
-    assert page.texts.count(MARKUP) == 5
+    assert page.texts.count(MARKUP) == 5  # title, hypothesis, why, mark and advice
     assert page.tags.isdisjoint({"script", "img", "link", "em"})
     assert "hunter2secret" not in "".join(page.texts)
 
@@ -122,7 +126,7 @@ def test_run_from_older_version_shows_no_outage_value(tmp_path: Path) -> None:
     run = asyncio.run(run_experiment(FakeWorld()))
     _, page = report_run(run, tmp_path, without=("outage", "outage_s", "timeline", "hypothesis", "unexpected", "how"))
     assert page.texts[page.texts.index("Longest outage") + 1] == "–"
-    assert "polyline" in page.tags
+    assert "polyline" in page.tags  # The throughput chart is still drawn.
 
 
 @pytest.mark.parametrize("command", ["run", "campaign run", "campaign resume", "report", "campaign report"])
@@ -153,6 +157,7 @@ def test_unwritable_path_fails_before_run(tmp_path: Path) -> None:
 
 
 async def test_stopped_campaign_reports_outage_and_skipped_runs(campaign_session: CampaignSession) -> None:
+    """The campaign plans tier-client, domain-n-1 and tier-storage. Each takes 60s, so a 120s budget allows two."""
     campaign_session.ends = {
         "tier-client": {"outage": "Nothing was served for 3 s", "outage_s": 3.0},
         "domain-n-1": {"outage": "Nothing was served for 10 s", "outage_s": 10.0},
@@ -164,7 +169,7 @@ async def test_stopped_campaign_reports_outage_and_skipped_runs(campaign_session
     results = Results("")
     results.add_campaign(record)
     root = fromstring(build_junit(results))
-    outage = "Nothing was served for 10 s (domain-n-1)"
+    outage = "Nothing was served for 10 s (domain-n-1)"  # the longest of the campaign
 
     assert [suite.get("name") for suite in root if suite.get("skipped") == "1"] == ["tier-storage"]
     assert "time budget" in root.findtext(".//failure", "")

@@ -1,4 +1,8 @@
-"""Test the comparison of two runs: the differences, which run is better, and what cannot be compared."""
+"""Test the comparison of two runs: the differences, which run is better, and what cannot be compared.
+
+`FakeWorld` serves 1,000 ops/s and loses the fraction `loss` during the fault. The experiment requires 50% to remain.
+A row's `better` says whether the second run is better, and is None if the values are equal or cannot be ranked.
+"""
 
 from __future__ import annotations
 
@@ -24,16 +28,15 @@ from tests.experiments.fake_world import FakeWorld, run_experiment
 
 
 async def store_two_runs(tmp_path: Path) -> tuple[Database, Run, Run]:
-    """Store a confirmed run and a rejected one."""
+    """Store a confirmed run at 100s, and a rejected one at 200s whose report file is missing."""
     confirmed, rejected = await run_experiment(FakeWorld(loss=0.2)), await run_experiment(FakeWorld(loss=0.9))
     rejected = replace(rejected, id="r2", began_wall=200.0, ended_wall=260.0)
     db = await Database.open(tmp_path / "console.db")
-    for n, one in enumerate((confirmed, rejected)):
-        folder = tmp_path / f"run{n}"
-        if n == 0:
-            folder.mkdir()
-            (folder / "report.md").write_text("# A report\n\x1b[31mred\x1b[0m\n")
-        await runs.add_run(db, one, str(folder), build_journal(one))
+    folder = tmp_path / "confirmed"
+    folder.mkdir()
+    (folder / "report.md").write_text("# A report\n\x1b[31mred\x1b[0m\n")
+    await runs.add_run(db, confirmed, str(folder), build_journal(confirmed))
+    await runs.add_run(db, rejected, str(tmp_path / "missing"), build_journal(rejected))
     return db, confirmed, rejected
 
 
@@ -43,7 +46,7 @@ async def store_series(home: Path, name: str, version: str, recoveries: list[flo
     db = await Database.open(home / "console.db")
     for number, recovery_s in enumerate(recoveries):
         versions = {"tikv0": version, "pd0": "8.5.5"}
-        repeats = f"{name}0" if number else ""
+        repeats = f"{name}0" if number else ""  # A repeat refers to the first run of its series.
         one = replace(run, id=f"{name}{number}", recovery_s=recovery_s, versions=versions, repeats=repeats)
         await runs.add_run(db, one, "", build_journal(one))
     await db.close()
@@ -51,7 +54,7 @@ async def store_series(home: Path, name: str, version: str, recoveries: list[flo
 
 async def test_single_runs_are_compared_by_outcome_only(tmp_path: Path) -> None:
     db, confirmed, rejected = await store_two_runs(tmp_path)
-    comparison = await Reports(db).compare(rejected.id, confirmed.id)
+    comparison = await Reports(db).compare(rejected.id, confirmed.id)  # The older run is put first.
     rows = {r.name: r for r in comparison.rows}
 
     assert rows["status"].first == "CONFIRMED"
@@ -93,7 +96,7 @@ def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
     assert "| versions | TiKV 8.5.5, PD 8.5.5 | TiKV 8.5.6, PD 8.5.5 | differs |" in text
     assert "| time to recover | 12s (10 to 14) | 15s (13 to 16) | within noise |" in text
     assert "| longest outage |" in text
-    assert "baseline" not in text
+    assert "baseline" not in text  # Secondary metrics are omitted unless they differ.
 
     code, text = compare("old0", "slow0")
     assert code == ExitCode.CHECK_FAILED
@@ -105,7 +108,7 @@ def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
     code, _ = compare("old0,old1", "slow0")  # too few runs to estimate noise
     assert code == ExitCode.NOT_RUN
 
-    code, _ = compare("old0", "old1")  # both belong to one series
+    code, _ = compare("old0", "old1")  # Two IDs of one series select single runs, which are too few as well.
     assert code == ExitCode.NOT_RUN
 
 
@@ -174,16 +177,18 @@ async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Pa
 
     text = "\n".join(await reports.read_report("r9"))
     assert "**INTERRUPTED**: the process was ended." in text
-    assert "- nothing" in text
+    assert "- nothing" in text  # the list of injected faults
     assert "Every night" in "\n".join(await reports.read_report("c1"))
     await db.close()
 
 
 def test_versions_list_each_binary() -> None:
+    """An older run has no roles. Its TiKV servers are those in `stores`, and the others are guessed by name."""
     facts = {"versions": {"pd0": "8.5.7", "tidb0": "8.5.4", "tikv0": "8.5.0"}, "stores": [{"store": "tikv0"}]}
     assert run_comparison._describe_versions(SimpleNamespace(facts=facts)) == "TiKV 8.5.0, TiDB 8.5.4, PD 8.5.7"
 
 
 def test_versions_use_the_recorded_roles() -> None:
+    """The role wins over a misleading name: here, tidb0 is a PD member."""
     facts = {"versions": {"tidb0": "8.5.7", "sql-a": "8.5.4"}, "roles": {"tidb0": "pd", "sql-a": "tidb"}}
     assert run_comparison._describe_versions(SimpleNamespace(facts=facts)) == "TiDB 8.5.4, PD 8.5.7"

@@ -21,6 +21,7 @@ KPIS = [Kpi("uptime <b>tikv0", value=99.2, unit="%", target="≥ 99.9%", result=
 
 
 def build_week() -> PeriodFigures:
+    """Return the first week of 1970, with one 10-minute incident and one missed target."""
     entries = [TicketEntry(2 * DAY_S, "ann", "opened", ""), TicketEntry(2 * DAY_S + 600, "ann", "over", "")]
     return PeriodFigures(
         since=0.0, until=7 * DAY_S, runs=[], histories=[(build_ticket(1), entries)], watched=[], kpis=KPIS
@@ -38,8 +39,8 @@ def test_email_has_text_html_and_its_plot() -> None:
     assert "<table>" in html_text
     assert "<b>tikv0" not in html_text
     (picture,) = (p for p in message.walk() if p.get_content_type() == "image/svg+xml")
-    assert picture["Content-ID"][1:-1] in html_text
-    ET.fromstring(picture.get_content())
+    assert picture["Content-ID"][1:-1] in html_text  # The HTML refers to the ID without its angle brackets.
+    ET.fromstring(picture.get_content())  # raises if the SVG is malformed
 
 
 def test_plain_text_table_has_aligned_columns() -> None:

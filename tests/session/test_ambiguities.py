@@ -1,4 +1,8 @@
-"""Test that persistently conflicting hypotheses trigger one automatic, read-only deciding test."""
+"""Test that persistently conflicting hypotheses trigger one automatic, read-only deciding test.
+
+A test is due once the same two hypotheses have competed for `MIN_AMBIGUITY_S` (3s). `probe` is the type of test, and
+is empty if only a person can run it. Data-plane mode (`blind`) must diagnose without querying Docker.
+"""
 
 from __future__ import annotations
 
@@ -62,6 +66,6 @@ def test_manual_or_ended_ambiguity_is_not_tested(incident: DiagnosedIncident) ->
 @pytest.mark.parametrize(("blind", "is_due"), [(True, False), (False, True)], ids=["data-plane mode", "normal mode"])
 def test_data_plane_mode_does_not_query_the_engine(blind: bool, is_due: bool) -> None:
     schedule = DecidingTestSchedule()
-    needs_engine = build_diagnosed_incident(probe="state")
+    needs_engine = build_diagnosed_incident(probe="state")  # inspects the container
     assert not claim_test(schedule, needs_engine, now=0, blind=blind)
     assert claim_test(schedule, needs_engine, now=MIN_AMBIGUITY_S, blind=blind) is is_due

@@ -40,7 +40,7 @@ async def test_missing_audit_log_gives_its_reason() -> None:
     reader = AuditReader(why_none="in a drill the audit log is shown after your answer")
     with pytest.raises(UnavailableError, match="in a drill the audit log is shown after your answer"):
         await reader.list_rows()
-    assert await reader.verify_chain() == ("", True)
+    assert await reader.verify_chain() == ("", True)  # no message, and not reported as tampered with
 
 
 async def test_kpi_has_series_over_window(tmp_path: Path) -> None:
@@ -54,6 +54,7 @@ async def test_kpi_has_series_over_window(tmp_path: Path) -> None:
     assert uptime.result == KpiResult.PASS
     assert uptime.course == (*(None,) * 11, 100.0, 100.0, 100.0)  # only the last 3 days were watched
 
+    # No simulated cluster was monitored, so only the counters of console usage have values.
     simulated = await KpiReader(db, "SIMULATED").list_kpis(days=14)
     assert [k.name for k in simulated if k.value is not None] == [
         "people on this machine",

@@ -14,6 +14,7 @@ from console.session.options import Options
 from console.session.replay.playback import ReplaySession
 
 RECORD = Path(__file__).parents[1] / "records" / "steady.jsonl.gz"
+# The public members of each capability's interface.
 LIVE_NAMES = {name for name in vars(Live) if not name.startswith("_")}
 TRANSPORT_NAMES = {name for name in vars(Transport) if not name.startswith("_")}
 DEMO_NAMES = {name for name in vars(Demo) if not name.startswith("_")}
@@ -34,6 +35,7 @@ async def test_live_session_has_operations_and_accepts_demo(tmp_path: Path) -> N
     session = await open_session(Options(sim=True, record=False, home=tmp_path))
     try:
         assert list_capabilities(session) == ["live"]
+        # Operations are reached only through a capability, such as `session.live`.
         assert not {name for name in LIVE_NAMES | TRANSPORT_NAMES | DEMO_NAMES if hasattr(session, name)}
 
         demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda _, __: None, auto=True))
@@ -44,6 +46,7 @@ async def test_live_session_has_operations_and_accepts_demo(tmp_path: Path) -> N
 
 
 async def test_pd_only_session_is_read_only(tmp_path: Path) -> None:
+    """With only a PD address, there is no container engine through which to inject faults."""
     session = await open_session(Options(pd=("http://127.0.0.1:9",), record=False, home=tmp_path))
     try:
         assert list_capabilities(session) == []

@@ -55,6 +55,7 @@ async def servers() -> AsyncIterator[dict[str, TestServer]]:
 
 
 def build_site(site: str, server: TestServer) -> list[InstanceFacts]:
+    """Return a site's containers. PD's responses identify pd1 and the store, and the client's command names its PD."""
     return [
         build_container(f"{site}-pd0", Role.PD, published={"2379/tcp": ("127.0.0.1", server.port)}),
         replace(build_container(f"{site}-pd1", Role.PD), running=False, state="exited"),
@@ -74,12 +75,12 @@ async def find_clusters(containers: list[InstanceFacts]) -> Any:
 
 async def test_each_cluster_has_its_members_stores_and_clients(servers: dict[str, TestServer]) -> None:
     clusters = await find_clusters(build_site("east", servers["east"]) + build_site("west", servers["west"]))
-    west = choose_cluster(clusters, "shop", "west-kv")
+    west = choose_cluster(clusters, project="shop", name="west-kv")  # Any component selects its cluster.
     assert west.components == {"west-pd0", "west-pd1", "west-kv", "west-load"}
     assert [m.service for m in west.members] == ["west-pd0", "west-pd1"]
 
     with pytest.raises(OpenError, match="has 2 clusters, east-pd0 and west-pd0; choose one with `--project shop --c"):
-        choose_cluster(clusters, "shop", "")
+        choose_cluster(clusters, project="shop", name="")
 
 
 async def test_members_with_one_id_are_one_cluster(servers: dict[str, TestServer]) -> None:
@@ -88,6 +89,7 @@ async def test_members_with_one_id_are_one_cluster(servers: dict[str, TestServer
 
 
 def test_another_process_sees_only_the_chosen_members(servers: dict[str, TestServer]) -> None:
+    """The choice is passed to other processes in the project name, as `PROJECT:PD_MEMBERS`."""
     containers = build_site("east", servers["east"]) + build_site("west", servers["west"])
     project = ComposeProject("shop:west-pd0,west-pd1", ())
     project.record_listing("", containers)

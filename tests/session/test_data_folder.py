@@ -1,4 +1,7 @@
-"""Test that the console follows no symlink out of its data or temporary directory."""
+"""Test that the console follows no symlink out of its data or temporary directory.
+
+An autouse fixture points `get_state_dir()`, the data directory, to a path in `tmp_path` that does not exist yet.
+"""
 
 from __future__ import annotations
 
@@ -42,10 +45,7 @@ def open_database_file() -> None:
     asyncio.run(Database.open_in(get_state_dir()))
 
 
-def run_backup() -> None:
-    raise OSError(run(["backup"]))
-
-
+# Each entry of the data directory, and a call that writes to it.
 WRITERS: dict[str, Callable[[], object]] = {
     "records": start_record,
     "console.log": start_log,
@@ -54,22 +54,23 @@ WRITERS: dict[str, Callable[[], object]] = {
     "console.db-shm": open_database_file,
     "watchdog.log": lambda: watchdog.spawn_watchdog(get_state_dir() / "console.db", "unix:///x", "x", "x"),
     "theme": lambda: save_theme("dark"),
-    "backups": run_backup,
+    "backups": lambda: run(["backup"]),
     "prompt-x-looks.json": lambda: save_tool_calls(get_state_dir(), "x", []),
 }
+DIRECTORIES = ("records", "backups")  # The other entries are files.
 
 
 @pytest.mark.parametrize("name", WRITERS)
-@pytest.mark.parametrize("target_exists", [True, False], ids=["leads somewhere", "dangles"])
+@pytest.mark.parametrize("target_exists", [True, False], ids=["existing target", "dangling link"])
 def test_symlinks_in_the_data_directory_are_not_followed(tmp_path: Path, name: str, target_exists: bool) -> None:
     outside = tmp_path / "outside"
-    if target_exists and name in ("records", "backups"):
+    if target_exists and name in DIRECTORIES:
         outside.mkdir()
     elif target_exists:
         outside.write_text("theirs")
     get_state_dir().mkdir()
     (get_state_dir() / name).symlink_to(outside)
-    with suppress(OSError, StorageError):  # every writer but that of the theme reports the error
+    with suppress(OSError, StorageError):  # A writer may fail, but must leave the link's target untouched.
         WRITERS[name]()
 
     assert outside.exists() == target_exists
@@ -80,7 +81,7 @@ def test_symlinks_in_the_data_directory_are_not_followed(tmp_path: Path, name: s
 
 
 def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A symlink in the temporary directory may point to another user's socket or directory."""
+    """The cleanup deletes `chaos-sim-*` directories with a stale socket, unless either of the two is a symlink."""
     with tempfile.TemporaryDirectory(dir="/tmp") as short:  # the path of a socket must be short
         temporary, foreign_directory = Path(short, "t"), Path(short, "theirs")
         monkeypatch.setattr(tempfile, "tempdir", str(temporary))

@@ -58,30 +58,39 @@ def create_policy(pipeline: FakePipeline, diagnoser: FakeDiagnoser) -> Diagnosis
 
 
 def poll_new_incident_ids(policy: DiagnosisPolicy, now: float) -> list[str]:
+    """Let the policy diagnose what is due, and return the incidents that it considered for the first time."""
     return [diagnosed.incident.id for diagnosed in policy.follow_incidents(now)]
 
 
 @pytest.fixture(autouse=True)
 def _no_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without an API key, every diagnosis is rule-based."""
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
+
+
+THREE_INCIDENTS = (
+    build_diagnosed_incident("i1", "tikv1"),
+    build_diagnosed_incident("i2", "tikv2"),
+    build_diagnosed_incident("i3", "pd0", ended=9.0),
+)
 
 
 @pytest.mark.parametrize(
     ("requested_id", "expected_ids"),
-    [("i1", ["i1"]), ("i3", ["i3"]), ("", ["i2"]), ("i9", [])],
+    [("i1", ["i1"]), ("i3", ["i3"]), ("", ["i2"])],
+    ids=["older incident requested", "ended incident requested", "none requested"],
 )
 def test_diagnose_defaults_to_newest_open_incident(requested_id: str, expected_ids: list[str]) -> None:
     diagnoser = FakeDiagnoser()
-    pipeline = FakePipeline(
-        build_diagnosed_incident("i1", "tikv1"),
-        build_diagnosed_incident("i2", "tikv2"),
-        build_diagnosed_incident("i3", "pd0", ended=9.0),
-    )
-    message = create_policy(pipeline, diagnoser).diagnose_now(requested_id)
-
+    create_policy(FakePipeline(*THREE_INCIDENTS), diagnoser).diagnose_now(requested_id)
     assert diagnoser.diagnosed_ids == expected_ids
-    if not expected_ids:
-        assert "unknown incident i9 (available: i1, i2, i3)" in message
+
+
+def test_unknown_incident_is_not_diagnosed() -> None:
+    diagnoser = FakeDiagnoser()
+    message = create_policy(FakePipeline(*THREE_INCIDENTS), diagnoser).diagnose_now("i9")
+    assert diagnoser.diagnosed_ids == []
+    assert "unknown incident i9 (available: i1, i2, i3)" in message
 
 
 def test_new_incident_does_not_interrupt_streaming_diagnosis() -> None:

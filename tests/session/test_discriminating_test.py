@@ -10,7 +10,7 @@ from console.model.cluster import Cluster, Store, StoreMetrics
 from console.model.diagnosis import Ambiguity
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
-from console.session.deciding_tests import run_deciding_test
+from console.session.deciding_tests import PORT_REQUESTS, run_deciding_test
 
 
 def build_ambiguity(probe: str) -> Ambiguity:
@@ -18,6 +18,7 @@ def build_ambiguity(probe: str) -> Ambiguity:
 
 
 async def inspect(name: str) -> ComponentDetails:
+    """Mock the engine: two log lines and three fields, of which the ID is irrelevant to a diagnosis."""
     return ComponentDetails(
         name, "", ("one", "two"), inspected=(("state", "running"), ("id", "x"), ("networks", "none"))
     )
@@ -38,22 +39,22 @@ async def test_state_and_log_come_from_the_engine() -> None:
 
 async def test_port_test_sends_a_request() -> None:
     with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
+        listener.bind(("127.0.0.1", 0))  # Without `listen()`, the port refuses connections.
         directory = ComponentAddresses()
         directory.status_urls["tikv1"] = f"http://127.0.0.1:{listener.getsockname()[1]}"
 
-        assert (await run_test("port", directory=directory)).count("ConnectError") == 4
+        assert (await run_test("port", directory=directory)).count("ConnectError") == PORT_REQUESTS
     assert "no known address for tikv1" in await run_test("port")
 
 
 async def test_metrics_test_uses_the_last_scrape() -> None:
     metrics = StoreMetrics(at=0.0, values={}, rates={"append_s": 0.5, "append_n": 10.0, "net_n/4": 10.0})
     cluster = Cluster(t=4.0, stores={"tikv1": Store("tikv1", metrics=metrics)})
-    assert "append 50.0ms" in await run_test("metrics", cluster)
+    assert "append 50.0ms" in await run_test("metrics", cluster)  # 0.5s for 10 Raft log appends
     assert "no metrics available" in await run_test("metrics")
 
 
-@pytest.mark.parametrize("probe", ["pd", "", "nonsense"])
+@pytest.mark.parametrize("probe", ["pd", "", "nonsense"], ids=["no PD data", "manual test", "unknown probe"])
 async def test_deciding_test_always_returns_one_line(probe: str) -> None:
     line = await run_test(probe)
     assert line.startswith("pause of tikv1 or partition of tikv1?")

@@ -22,6 +22,7 @@ NOBODY_UID = 65534
 
 @pytest.fixture
 def socket_path(monkeypatch):
+    """Make desktop-linux the current Docker context, and yield its socket path, on which nothing listens yet."""
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:
         os.chmod(directory, 0o755)
         monkeypatch.setenv("DOCKER_CONFIG", directory)
@@ -60,22 +61,35 @@ async def test_local_context_falls_back_and_says_why(tmp_path, fallback_reason):
     assert fallback_reason in why_simulated
 
 
-@pytest.mark.parametrize("named_by", ["DOCKER_CONTEXT", "DOCKER_HOST", "--live", "--project", "--engine", "TCP"])
-async def test_named_cluster_never_falls_back(tmp_path, monkeypatch, socket_path, fallback_reason, named_by):
-    variables = {"DOCKER_CONTEXT": "desktop-linux", "DOCKER_HOST": f"unix://{socket_path}"}
-    options = {"--live": {"sim": False}, "--project": {"project": "lab"}, "--engine": {"address": "a=desktop-linux"}}
-    if named_by in variables:
-        monkeypatch.setenv(named_by, variables[named_by])
+@pytest.mark.parametrize(
+    ("variables", "options"),
+    [
+        pytest.param({"DOCKER_CONTEXT": "desktop-linux"}, {}, id="DOCKER_CONTEXT"),
+        pytest.param({"DOCKER_HOST": "unix://{socket_path}"}, {}, id="DOCKER_HOST"),
+        pytest.param({}, {"sim": False}, id="--live"),
+        pytest.param({}, {"project": "lab"}, id="--project"),
+        pytest.param({}, {"address": "a=desktop-linux"}, id="--engine"),
+    ],
+)
+async def test_named_cluster_never_falls_back(tmp_path, monkeypatch, socket_path, fallback_reason, variables, options):
+    """The stopped engine "is unavailable", and the running one has "no project"."""
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value.format(socket_path=socket_path))
+    with pytest.raises(OpenError, match=r"is unavailable|no project"):
+        await open_session(Options(home=tmp_path, record=False, **options))
+
+
+async def test_tcp_context_never_falls_back(tmp_path, fallback_reason):
     with socket.socket() as closed_port:
         closed_port.bind(("127.0.0.1", 0))
-        if named_by == "TCP":
-            use_context("tunnel", f"tcp://127.0.0.1:{closed_port.getsockname()[1]}")
+        use_context("tunnel", f"tcp://127.0.0.1:{closed_port.getsockname()[1]}")
         with pytest.raises(OpenError, match=r"is unavailable|no project"):
-            await open_session(Options(home=tmp_path, record=False, **options.get(named_by, {})))
+            await open_session(Options(home=tmp_path, record=False))
 
 
 @pytest.mark.parametrize(("must_be_live", "error_type"), [(False, NoClusterError), (True, OpenError)])
 async def test_denied_socket_allows_the_fallback_unless_named(socket_path, must_be_live, error_type):
+    """`NoClusterError` is the subclass of `OpenError` that permits the fallback."""
     import console.platforms.docker.engine.sdk  # noqa: F401 (the unprivileged user may be unable to read the source)
 
     with socket.socket(socket.AF_UNIX) as server, contextlib.ExitStack() as stack:
@@ -90,5 +104,5 @@ async def test_denied_socket_allows_the_fallback_unless_named(socket_path, must_
             os.seteuid(NOBODY_UID)
             stack.callback(os.seteuid, 0)
         with pytest.raises(OpenError, match=r"permission denied.*`docker`") as failure:
-            await find_lab(LabSelector("", "", "", must_be_live, Settings()))
+            await find_lab(LabSelector(must_be_live=must_be_live, settings=Settings()))
     assert failure.type is error_type

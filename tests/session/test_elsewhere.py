@@ -90,13 +90,13 @@ async def session(tmp_path: Path) -> AsyncIterator[LocalSession]:
     operations = Operations(
         cast(SessionResources, components),
         tracker,
-        Diagnoser(lambda: NOW, lambda: None, lambda _: None),
-        None,
-        SimpleNamespace(listeners=[]),
-        Sinks(tracker, reported, RecordSink(recording)).emit,
-        lambda: None,
+        Diagnoser(clock=lambda: NOW, changed=lambda: None, ended=lambda _: None),
+        consistency=None,
+        builtin_load=SimpleNamespace(listeners=[]),
+        emit=Sinks(tracker, reported, RecordSink(recording)).emit,
+        changed=lambda: None,
     )
-    operations.list_faults()
+    operations.list_faults()  # also subscribes to the actor's changes
     yield LocalSession(operations, actor, Journal(other_db, LAB_ID), recording, reported, tracker)
     await own_db.close()
     await other_db.close()
@@ -120,7 +120,7 @@ async def test_foreign_injection_starts_the_timer_and_its_revert_stops_it(sessio
     record = session.tracker.records[-1]
     assert record is not None
     assert record.title == "kill tikv1"
-    assert record.before is True
+    assert record.before is True  # The fault is an hour old, and the session only 100s.
     assert record.running is True
 
     await session.other_journal.transition(injection, InjectionEvent.REVERT_BEGAN)
@@ -168,6 +168,7 @@ async def test_foreign_injection_and_its_revert_are_in_the_flight_record(session
     (begun,) = [e for e in session.reported.events if isinstance(e, RevertBegun)]
     assert begun.reason == "its console exited, so the watchdog reverts it"
     observations = session.list_recorded()
+    # The recording has one row for the start of each action, and one for its completion.
     assert sorted((o.src, o.kind) for o in observations) == [
         (LAB, k) for k in ("inject", "injected", "revert", "reverted")
     ]
@@ -229,6 +230,7 @@ async def test_injection_between_two_journal_reads_is_reported_once(
 
 
 async def test_stuck_injection_is_still_live(session: LocalSession) -> None:
+    """A revert after which the target does not recover is PARTIAL, and is not recorded as a revert."""
     injection = build_injection()
     await session.other_journal.begin(injection)
     await session.actor.refresh()

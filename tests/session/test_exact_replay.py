@@ -22,6 +22,7 @@ from console.session.resources import SessionResources
 pytestmark = pytest.mark.thorough
 
 KINDS = ("kill", "pause", "partition", "isolate-pd", "isolate-peers", "loss", "latency", "cpu", "disk-slow")
+# (fault type, target, duration in seconds)
 FAULTS = st.tuples(st.sampled_from(KINDS), st.sampled_from(["tikv0", "tikv2", "pd-leader"]), st.floats(1, 25))
 
 
@@ -32,6 +33,7 @@ def test_replay_finds_the_incidents_of_its_session(
 ) -> None:
     async def run_session(recording: Recording) -> object:
         async with open_virtual_session(seed, blind=blind) as session:
+            # The final kill guarantees at least one incident to compare.
             for kind, target, seconds in [*faults, ("kill", "tikv1", 5.0)]:
                 await asyncio.sleep(15)
                 await session.operations.inject(InjectionRequest(kind, target, allow_quorum_loss=True))
@@ -42,6 +44,7 @@ def test_replay_finds_the_incidents_of_its_session(
 
     with tempfile.TemporaryDirectory() as folder:
         recording = Recording(Path(folder), "lab", {}, megabytes=32)
+        # A virtual session normally has no recording.
         with mock.patch(
             "console.demo.tape.virtual_session.SessionResources", partial(SessionResources, recording=recording)
         ):

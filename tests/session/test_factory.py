@@ -12,6 +12,7 @@ from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError
 from console.model.view import Mode
 from console.platforms.docker import search
+from console.platforms.docker.engine import EngineEndpoint
 from console.platforms.docker.engine import find_endpoint as docker_endpoint
 from console.session import lab_opening
 from console.session.factory import open_session
@@ -25,11 +26,11 @@ def no_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A machine without any engine."""
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "no-docker"))
     monkeypatch.setattr(search, "_is_engine_listening", lambda endpoint: False)
-    monkeypatch.setattr(lab_opening, "list_platform_names", tuple)  # a real cluster on this machine would be mentioned
+    monkeypatch.setattr(lab_opening, "list_platform_names", tuple)  # no other platform either
 
 
 def build_options(tmp_path: Path, **overrides: object) -> Options:
-    return Options(home=tmp_path / "home", record=False, **overrides)  # type: ignore[arg-type] # the test's own words
+    return Options(home=tmp_path / "home", record=False, **overrides)  # type: ignore[arg-type] # arbitrary options
 
 
 @pytest.mark.usefixtures("no_engine")
@@ -45,6 +46,7 @@ async def test_session_falls_back_to_simulation_without_an_engine(tmp_path: Path
 
 @pytest.mark.usefixtures("no_engine")
 async def test_command_that_needs_a_cluster_gets_no_simulation(tmp_path: Path) -> None:
+    """`simulate=False` disables the fallback, whereas `sim=True` requests the simulator."""
     with pytest.raises(OpenError, match=r"no Docker engine found.*use --sim for a simulated cluster") as refused:
         await open_session(build_options(tmp_path, simulate=False))
     assert refused.value.code is ExitCode.UNREACHABLE
@@ -65,17 +67,16 @@ async def test_detached_command_keeps_no_recording_or_history(tmp_path: Path, de
     await session.close("over")
 
 
-@pytest.mark.parametrize("name", ["DOCKER_HOST", "argument"])
-async def test_unreachable_explicit_engine_is_an_error(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
-) -> None:
-    url = f"unix://{tmp_path}/nowhere.sock"
-    if name == "DOCKER_HOST":
-        monkeypatch.setenv(name, url)
-    overrides = {"address": url} if name == "argument" else {}
+async def test_unreachable_explicit_engine_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(OpenError, match=r"is unavailable: .*the engine socket does not exist") as refused:
-        await open_session(build_options(tmp_path, **overrides))
+        await open_session(build_options(tmp_path, address=f"unix://{tmp_path}/nowhere.sock"))
+    assert refused.value.code is ExitCode.UNREACHABLE
 
+
+async def test_unreachable_docker_host_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/nowhere.sock")
+    with pytest.raises(OpenError, match=r"is unavailable: .*the engine socket does not exist") as refused:
+        await open_session(build_options(tmp_path))
     assert refused.value.code is ExitCode.UNREACHABLE
 
 
@@ -88,8 +89,7 @@ async def test_unusable_engine_does_not_fall_back_to_simulation(
         server.bind(str(path))
         server.listen()
         server.settimeout(0.1)
-        endpoint = docker_endpoint(f"unix://{path}")
-        unnamed = type(endpoint)(endpoint.url, "default socket")
+        unnamed = EngineEndpoint(docker_endpoint(f"unix://{path}").url, "default socket")
         monkeypatch.setattr(search, "find_endpoints", lambda address=None: (unnamed,))
         monkeypatch.setattr(search, "FIND_TIMEOUT_S", 0.5)
         with pytest.raises(OpenError, match=r"default socket.*is unavailable: no response within 0.5s"):
@@ -97,6 +97,7 @@ async def test_unusable_engine_does_not_fall_back_to_simulation(
 
 
 async def test_served_simulation_is_marked_as_simulated(tmp_path: Path) -> None:
+    """The session connects as to a real engine, so the simulator is not embedded. Its only project is tikvlab."""
     server = SimServer(seed=2)
     try:
         session = await open_session(build_options(tmp_path, address=server.start().docker_host, read_only=True))

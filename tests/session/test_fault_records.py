@@ -2,6 +2,8 @@
 
 Times are seconds on the session clock. By default, injection x1 kills tikv1 at 10s, and incident i1 is on tikv1.
 A record's `lanes` hold the time at which each source detected the fault.
+Its `first_token` is when a model began to answer, and it is `running` while the fault is active or an incident is open.
+A finding with `fault=` is a cause that Docker or PD reported, as opposed to a symptom.
 """
 
 from __future__ import annotations
@@ -214,6 +216,7 @@ def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: b
 
 
 def test_a_fault_from_before_the_session_is_marked() -> None:
+    """A fault that predates the session is dated at 0s."""
     tracker = FaultTracker()
     tracker.take(Injected(t=0.0, began=0.0, injection=build_injection(), shown=build_injection(), elsewhere=True))
     update(tracker, [build_foreign_injection()], [build_incident(began=0.0, docker=0.3)])
@@ -242,12 +245,13 @@ def test_external_incident_after_revert_gets_new_record(was_detected: bool) -> N
     assert record.began == 60.0
     assert record.running is True
     assert record.reverted is None
-    assert record.first_token is None
-    assert record.diagnosed == 61.0
+    assert record.first_token is None  # Neither run streamed any text.
+    assert record.diagnosed == 61.0  # the first of the two
     assert tracker.latest_injected.title == "kill tikv1"
 
 
 def test_catch_up_snapshots_get_no_separate_record() -> None:
+    """A returning store needs Raft snapshots because of the kill, so they are its side effect."""
     tracker = FaultTracker()
     absence = build_incident(began=10.1, ended=25.0, docker=10.2)
     snapshots = Finding(
@@ -276,20 +280,22 @@ def test_a_confident_diagnosis_on_another_component_is_a_separate_failure() -> N
     assert [(record.injection, record.incident) for record in tracker.records] == [("x1", "i1"), ("", "i2")]
 
 
-@pytest.mark.parametrize(("id_", "began"), [("i1", 30.0), ("i2", 30.0)], ids=["same incident", "merged into another"])
-def test_external_fault_record_follows_revised_incident(id_: str, began: float) -> None:
+@pytest.mark.parametrize("id_", ["i1", "i2"], ids=["same incident", "merged into another"])
+def test_external_fault_record_follows_revised_incident(id_: str) -> None:
+    """Client symptoms first point to tikv0. Docker's finding then moves the incident to tikv1."""
     tracker = FaultTracker()
     update(tracker, [], [build_incident(began=30.5, component="tikv0", workload=31.0)])
     update(tracker, [], [build_incident(began=30.0, id_=id_, workload=31.0, docker=32.0)])
 
     record = tracker.records[-1]
     assert record.title == "kill tikv1"
-    assert record.began == began
+    assert record.began == 30.0
     assert record.running is True
     assert dict(record.lanes)["docker"] == 32.0
 
 
 def test_late_heartbeat_is_a_signal_but_not_pd_detection() -> None:
+    """The console infers a late heartbeat from PD's data. `pd_noticed` is when PD itself reports the store."""
     tracker = FaultTracker()
     incident = build_incident(began=10.1, docker=10.2)
     late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="text")
@@ -306,6 +312,7 @@ def test_late_heartbeat_is_a_signal_but_not_pd_detection() -> None:
 
 @pytest.mark.parametrize(("kind", "pd_sees"), [("kill", True), ("isolate-clients", False)])
 def test_pd_visibility_depends_on_fault_type(kind: str, pd_sees: bool) -> None:
+    """A store that is isolated only from its clients still sends heartbeats."""
     tracker = FaultTracker()
     update(tracker, [replace(build_injection(), kind=kind)], [])
     assert tracker.records[-1].pd_sees is pd_sees
@@ -322,10 +329,11 @@ def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
     injection = build_injection()
     assert build_view(injection, incident).find_cause("i1") == injection
     assert build_view(replace(injection, state=InjectionState.REVERTED), incident).find_cause("i1") is None
-    assert build_view(hide_injection(injection), incident).find_cause("i1") is None
+    assert build_view(hide_injection(injection), incident).find_cause("i1") is None  # a drill's secret fault
 
 
 def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> None:
+    """Duplicated packets since 10s do not explain the kill that Docker reports at 40s."""
     exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=40.0, seen=40.1, text="text", fault=FaultType.KILL)
     view = build_view(
         replace(build_injection(), kind="duplicate"), replace_findings(build_incident(began=40.0), exited)
@@ -353,8 +361,10 @@ def test_record_merges_incidents_and_prefers_known_cause() -> None:
     update(tracker, [build_injection()], [unknown_cause, known_cause], run, now=24.0)
     (record,) = tracker.records
     assert record.detected == 12.6
-    assert record.diagnosed == 24.0
+    assert record.diagnosed == 24.0  # the first update that knows the cause
     assert record.incident == "i2"
+
+    # The view shows the record's best diagnosis, although the current run is about i1.
     view = fakes.build_view(diagnosis=run, verdicts={"i1": unknown_cause.diagnosis, "i2": known_cause.diagnosis})
     assert apply_records(view, tracker.records).diagnosis.diagnosis.fault == "kill"
 
@@ -376,7 +386,7 @@ def test_a_slow_store_eviction_is_a_side_effect_of_the_earlier_fault_on_that_sto
     hang_record, kill_record = tracker.records
     assert build_outcome(hang_record).side_effects == ("slow-store eviction on tikv1",)
     assert build_outcome(kill_record).side_effects == ()
-    assert hang_record.healthy is None
+    assert hang_record.healthy is None  # The eviction has not ended.
 
 
 def test_an_uncertain_symptom_on_another_component_is_a_side_effect() -> None:
@@ -389,6 +399,7 @@ def test_an_uncertain_symptom_on_another_component_is_a_side_effect() -> None:
 
 
 def test_a_slow_revert_is_dated_when_it_took_effect() -> None:
+    """The revert call runs from 30s to 38s, but the incident shows that the store was back at 31s."""
     tracker = FaultTracker()
     tracker.take(RevertBegun(t=30.0, injections=[build_injection()], reason=""))
     tracker.take(
@@ -402,6 +413,7 @@ def test_a_slow_revert_is_dated_when_it_took_effect() -> None:
 
 
 def test_a_fault_is_not_healthy_before_its_revert() -> None:
+    """The symptoms end at 39.9s, before the revert begins, so they cannot date it."""
     tracker = FaultTracker()
     tracker.take(RevertBegun(t=49.0, injections=[build_injection()], reason=""))
     tracker.take(FaultRemoved(t=49.6, injection=build_injection()))
@@ -431,7 +443,7 @@ def test_the_timeline_is_bounded_and_clean() -> None:
     for n in range(MAX_EVENTS + 50):
         timeline.add_event(float(n), "x", "\x1b[31m[bold]text[/bold]\n")
     assert len(timeline.events) == MAX_EVENTS
-    assert timeline.events[0].text == "[bold]text[/bold] "
+    assert timeline.events[0].text == "[bold]text[/bold] "  # The escape code is removed, and the newline is a space.
 
     timeline.add_event(0.0, "x", "late")
     assert len(timeline.events) == MAX_EVENTS
@@ -489,6 +501,7 @@ def test_timeline_describes_source_failure(failure: str, expected: str) -> None:
 
 
 def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
+    """The second observation adds no event to the cluster state, whose latest event is still the one from 1s."""
     timeline = Timeline()
     cluster = Cluster(events=(EngineEvent(t=1.0, action="die", container="c", service="tikv1", exit_code=137),))
     for t in (1.0, 2.0):
@@ -497,6 +510,7 @@ def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
 
 
 def test_timeline_does_not_repeat_pd_prefix() -> None:
+    """PD's own report already names its source, so it is shown without a "PD:" prefix."""
     text = "PD reports tikv1 as Disconnected"
     disconnected = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", onset=10.0, seen=29.0, text=text)
     late = replace(disconnected, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")
@@ -517,6 +531,7 @@ def test_pd_is_not_expected_to_notice_a_tidb_server(service: str, pd_sees: bool)
     ids=["stall ended earlier", "stall ended later", "stall is ongoing"],
 )
 def test_end_of_errors_during_a_stall_is_no_recovery(stall_ended: int, is_ongoing: bool, is_listed: bool) -> None:
+    """The errors end at 16s. That is a recovery only if the stall is over by then."""
     stall = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, began=10, ended=stall_ended, is_ongoing=is_ongoing)
     errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, began=15, ended=16, errors=1)
     record = FaultRecord("pause tidb0", began=10, impact=ImpactSummary(Source.CLIENT, (stall, errors)))
@@ -528,6 +543,7 @@ def test_end_of_errors_during_a_stall_is_no_recovery(stall_ended: int, is_ongoin
 
 @pytest.mark.parametrize(("service", "role", "pd_sees"), [("sql-a", Role.TIDB, False), ("tidb0", Role.STORE, True)])
 def test_the_reported_role_outranks_the_name(service: str, role: Role, pd_sees: bool) -> None:
+    """PD tracks the health of stores but not of TiDB servers, whatever they are called."""
     tracker = FaultTracker()
     cluster = Cluster(t=100.0, instances={service: Instance(service, service, role)})
     tracker.update(

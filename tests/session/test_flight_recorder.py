@@ -67,7 +67,8 @@ def test_malformed_observation_does_not_stop_recording(tmp_path: Path, data: obj
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
     errors: list[str] = []
     recording.failed = errors.append
-    recording.write(Observation(1.0, "tikv\ud8000", "\udfffstatus", data))
+    surrogate = "\ud800"  # cannot be encoded as UTF-8, so it is dropped
+    recording.write(Observation(1.0, f"tikv{surrogate}0", "\udfffstatus", data))
     recording.write(Observation(2.0, "tikv1", "status", None))
     recording.close()
 
@@ -75,7 +76,11 @@ def test_malformed_observation_does_not_stop_recording(tmp_path: Path, data: obj
     assert [obs.src for obs in read_record(recording.path).observations] == ["tikv0", "tikv1"]
 
 
-@pytest.mark.parametrize("name", ["../../x", "a/b", "\ud800", "x" * 500, "\x1b]52;c;eA==\x07", "漢" * 100, ""])
+@pytest.mark.parametrize(
+    "name",
+    ["../../x", "a/b", "\ud800", "x" * 500, "\x1b]52;c;eA==\x07", "漢" * 100, ""],
+    ids=["parent directory", "slash", "surrogate", "too long", "terminal escape", "non-ASCII", "empty"],
+)
 def test_project_name_is_sanitized_in_file_name(tmp_path: Path, name: str) -> None:
     recording = Recording(tmp_path / "records", name, {"cluster": {"project": name}}, megabytes=1)
     recording.write(Observation(1.0, "tikv0", "status", None))

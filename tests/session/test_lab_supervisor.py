@@ -1,4 +1,9 @@
-"""Test the lab supervisor's lease, journal polling and fault expiry, with no delay between ticks."""
+"""Test the lab supervisor's lease, journal polling and fault expiry, with no delay between ticks.
+
+A lab is a cluster under test, and only the console that holds its lease may change it. The supervisor reloads the
+injection journal (`refresh`) on its first tick, on every fifth, and after an external write. A sweep removes fault
+resources that no active injection uses, and returns each one with its removal error, or "" if it was removed.
+"""
 
 from __future__ import annotations
 
@@ -42,19 +47,19 @@ def build_lab() -> Any:
 
 @dataclass
 class FakeActor:
-    """Records refreshes and reverts. `refresh` raises the error that `fail` returns, if any."""
+    """Records refreshes and reverts. `refresh` raises each of `refresh_errors` once."""
 
     live: tuple[Injection, ...] = ()
     policy: Policy = field(default_factory=lambda: Policy("tester", OWN_CONSOLE))
     refreshed: int = 0
-    fail: Callable[[], Exception | None] = lambda: None
+    refresh_errors: list[Exception] = field(default_factory=list)
     reverted: list[str] = field(default_factory=list)
     lab: Any = field(default_factory=build_lab)
 
     async def refresh(self) -> None:
         self.refreshed += 1
-        if (error := self.fail()) is not None:
-            raise error
+        if self.refresh_errors:
+            raise self.refresh_errors.pop()
 
     async def ensure_leftovers_watched(self) -> None:
         return
@@ -147,20 +152,21 @@ async def test_released_lease_is_free(db: Database) -> None:
     await supervisor.claim_lease()
     await supervisor.release_lease()
     assert await find_owner(db) is None
-    await supervisor.release_lease()
+    await supervisor.release_lease()  # A second release is harmless.
 
 
 async def test_unreleased_lease_expires(db: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     supervisor = create_supervisor(db, FakeActor())
     await supervisor.claim_lease()
     await db.close()
-    await supervisor.release_lease()
+    await supervisor.release_lease()  # fails silently on the closed database
+
     reopened = await Database.open_in(tmp_path)
     second = create_supervisor(reopened, FakeActor(policy=Policy("other", OTHER_CONSOLE)))
     try:
         with pytest.raises(LeaseHeldError, match=f"^this lab is locked by {OWN_CONSOLE}"):
             await second.claim_lease()
-        monkeypatch.setattr(leases, "read_boot_clock", lambda: 1e12)  # long after its end
+        monkeypatch.setattr(leases, "read_boot_clock", lambda: 1e12)  # long after the lease has expired
         await second.claim_lease()
 
         assert await find_owner(reopened) == OTHER_CONSOLE
@@ -198,7 +204,7 @@ async def test_read_only_console_reverts_nothing(db: Database) -> None:
 
     assert actor.reverted == []
     assert session.reported == []
-    assert actor.refreshed == 1
+    assert actor.refreshed == 1  # It still reads the journal.
 
 
 async def test_lost_lease_is_reported_as_conflict(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -209,7 +215,7 @@ async def test_lost_lease_is_reported_as_conflict(db: Database, monkeypatch: pyt
 
     # Another console takes over the lease.
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)
-    assert await acquire_lease(db, LAB_ID, CONSOLE_LEASE, OTHER_CONSOLE, seconds=60) is None
+    assert await acquire_lease(db, LAB_ID, CONSOLE_LEASE, OTHER_CONSOLE, seconds=60) is None  # no other holder
 
     await run_ticks(supervisor, session, monkeypatch, until=lambda: actor.refreshed > 2)
     assert actor.lease_conflict.startswith(f"this lab is locked by {OTHER_CONSOLE} (process {os.getpid()} ")
@@ -243,17 +249,18 @@ async def test_journal_is_reloaded_after_external_write(
     supervisor = create_supervisor(db, actor)
     other_connection = await Database.open_in(tmp_path)
 
-    async def run_five_ticks() -> None:
+    async def run_four_ticks() -> None:
+        """Stop before the fifth tick, which reloads unconditionally."""
         ticks = itertools.count(1)
         await run_ticks(supervisor, session, monkeypatch, until=lambda: next(ticks) >= 5)
 
-    await run_five_ticks()
+    await run_four_ticks()
     assert actor.refreshed == 1, "an unchanged journal is loaded only once"
 
     # Any write on another connection counts as a change.
     assert await acquire_lease(other_connection, LAB_ID, "watch", OTHER_CONSOLE, seconds=60) is None
 
-    await run_five_ticks()
+    await run_four_ticks()
     assert actor.refreshed == 2
     await other_connection.close()
 
@@ -277,8 +284,7 @@ async def test_due_reverts_do_not_block_supervisor_loop(db: Database, monkeypatc
 async def test_failed_tick_is_reported_and_loop_continues(
     db: Database, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
-    failures = [error]
-    actor = FakeActor(fail=lambda: failures.pop() if failures else None)
+    actor = FakeActor(refresh_errors=[error])
     session = FakeSession()
     await run_ticks(create_supervisor(db, actor), session, monkeypatch, until=lambda: actor.refreshed == 3)
     assert session.notes == [("warn", str(error))]
@@ -297,7 +303,7 @@ async def test_leftovers_without_a_journal_entry_are_reported(db: Database, monk
     await supervisor.claim_lease()
     await supervisor.sweep_leftovers(session)
 
-    assert sweep_calls == [({"mine"}, {"c" * 64})]
+    assert sweep_calls == [({"mine"}, {"c" * 64})]  # the active injection and its container ID
     assert session.notes == [
         (
             "warn",
@@ -334,7 +340,7 @@ async def test_periodic_sweep_removes_late_helpers(db: Database, monkeypatch: py
         found = next(sweep_results)
         if isinstance(found, Exception):
             raise found
-        await supervisor.release_lease()
+        await supervisor.release_lease()  # ends `keep_sweeping`
         return found
 
     monkeypatch.setattr(orphans, "sweep", sweep)

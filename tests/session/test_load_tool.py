@@ -27,6 +27,7 @@ from console.tikv.ycsb_output import parse_interval
 from tests.support.mariadb import run_mariadb
 
 pytestmark = pytest.mark.thorough
+# A throughput report in sysbench's format. A tool counts as started once it prints one.
 PRINT_REPORT = "echo '[ 1s ] thds: 1 tps: 7.00 qps: 7.00 err/s: 0.00 reconn/s: 0.00'"
 TIMEOUT_S = 120.0
 
@@ -93,11 +94,12 @@ async def test_sysbench_is_measured_and_restarted_after_losing_its_connection(tm
         (build_script("echo 12 ops; sleep 600"), "no recognized throughput report within 2s"),
         ("go-tpc -P {sql_port}", "go-tpc was not started: its command needs the SQL endpoint; pass --sql"),
     ],
+    ids=["not installed", "fatal error", "exits without a report", "runs without a report", "unfilled placeholder"],
 )
 async def test_startup_errors_are_reported_and_not_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, message: str
 ) -> None:
-    if "sleep" in command:
+    if "within 2s" in message:  # Shorten the timeout only where it must expire.
         monkeypatch.setattr(load_tool_controller, "FIRST_REPORT_TIMEOUT_S", 2.0)
     async with open_session(tmp_path, command) as session:
         assert message in await session.operations.set_load(on=True)
@@ -106,6 +108,7 @@ async def test_startup_errors_are_reported_and_not_retried(
 
 
 async def test_tool_that_continues_without_a_worker_is_restarted(tmp_path: Path) -> None:
+    """go-tpc prints this error when a worker exits, and then keeps running with less load."""
     script = f"{PRINT_REPORT}; echo 'execute run failed, err invalid connection'; {PRINT_REPORT}; sleep 600"
     async with open_session(tmp_path, build_script(script)) as session:
         await session.load_tool.start()
@@ -121,6 +124,7 @@ async def test_tool_that_continues_without_a_worker_is_restarted(tmp_path: Path)
 
 @pytest.mark.parametrize(("repeats", "event"), [(False, "sh finished; `y` starts it again"), (True, "sh restarted")])
 async def test_normal_end_is_final_unless_a_run_needs_load(tmp_path: Path, repeats: bool, event: str) -> None:
+    """With `repeats`, a tool that finishes is restarted, and the gap is recorded as downtime."""
     async with open_session(tmp_path, build_script(PRINT_REPORT)) as session:
         session.load_tool.repeats = repeats
         await session.load_tool.start()
@@ -129,6 +133,7 @@ async def test_normal_end_is_final_unless_a_run_needs_load(tmp_path: Path, repea
 
 
 async def test_placeholders_are_filled_and_the_session_ends_all_descendants(tmp_path: Path) -> None:
+    """The script starts a child in another process group, and writes the child's PID and its own inputs to a file."""
     script = f"setsid sleep 600 & echo $! {{pd}} {{sql}} $SQL_HOST {{sql_port}} > {tmp_path}/out; {PRINT_REPORT}; wait"
     async with open_session(tmp_path, build_script(script)) as session:
         session.resources.settings.sql.address = "[::1]:4001"
@@ -136,7 +141,7 @@ async def test_placeholders_are_filled_and_the_session_ends_all_descendants(tmp_
 
         pid, pd, sql, sql_host, sql_port = (tmp_path / "out").read_text().split()
         assert is_alive(int(pid))
-        assert pd.count("127.0.0.1:") == 3
+        assert pd.count("127.0.0.1:") == 3  # one address per PD member
         assert sql == "[::1]:4001"
         assert sql_host == "::1"
         assert sql_port == "4001"
@@ -146,6 +151,7 @@ async def test_placeholders_are_filled_and_the_session_ends_all_descendants(tmp_
 async def test_tool_is_not_given_the_endpoint_of_another_database(tmp_path: Path) -> None:
     with run_mariadb() as server:
         async with open_session(tmp_path, build_script(f"echo {{sql}} > {tmp_path}/out; {PRINT_REPORT}")) as session:
+            # Pose as a live cluster whose configured SQL endpoint is MariaDB.
             session.resources.mode = Mode.LIVE
             session.resources.settings.sql.address = server.address
             session.actor.lab.connect_simulated_sql = None
@@ -162,7 +168,7 @@ def run_experiment(home: Path, command: str) -> subprocess.Popen[str]:
 
 def test_tool_ends_when_the_console_is_killed(tmp_path: Path) -> None:
     with run_experiment(tmp_path, build_script(f"echo $$ > {tmp_path}/pid; {PRINT_REPORT}; exec sleep 600")) as console:
-        assert any(" load " in line for line in console.stdout)
+        assert any(" load " in line for line in console.stdout)  # blocks until the load has started
         pid = int((tmp_path / "pid").read_text())
         assert is_alive(pid)
         console.send_signal(signal.SIGKILL)
@@ -174,6 +180,7 @@ def test_tool_ends_when_the_console_is_killed(tmp_path: Path) -> None:
 
 
 def test_experiment_is_refused_if_its_tool_does_not_start(tmp_path: Path) -> None:
+    """`-p hunter2` looks like a password option, and the script echoes its value as `$1`."""
     with run_experiment(tmp_path, "sh -c 'echo denied: $1; exit 1' -p hunter2") as console:
         output = console.communicate(timeout=TIMEOUT_S)[0]
     assert console.returncode == ExitCode.REFUSED

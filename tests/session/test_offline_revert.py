@@ -1,6 +1,8 @@
 """Test reverts from another terminal: a failure in one lab, at any step, does not stop the others' reverts.
 
 The `labs` fixture has two mock labs, "first" and "second". Each has one active injection, whose ID is the lab's name.
+Reverting a whole lab also disarms it, which blocks injections until it is armed again. An autouse fixture puts the
+state directory and config.toml in `tmp_path`.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from typing import Any
 import pytest
 
 from console.faults import revert_procedure
-from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Refusal, Revert, Target
+from console.model.fault import Injection, InjectionEvent, Outcome, Refusal, Revert, Target
 from console.platforms.docker import commands as lab_commands
 from console.platforms.docker import platform as docker_platform
 from console.platforms.docker.engine import EngineError, find_endpoints
@@ -31,10 +33,11 @@ FIRST_LAB, SECOND_LAB = "e1/first", "e2/second"
 
 @dataclass
 class TwoLabs:
-    """Two labs with a fault each; the step named in `broken` fails for the first of them."""
+    """Records the reverted injections, the closed engine connections, and the settings that each lab was given."""
 
     db: Database
-    broken: str = ""
+    is_first_engine_down: bool = False
+    is_first_journal_full: bool = False
     reverted: list[str] = field(default_factory=list)
     closed: list[str] = field(default_factory=list)
     settings: list[Settings] = field(default_factory=list)
@@ -42,7 +45,7 @@ class TwoLabs:
     async def revert_many(
         self, lab: Any, journal: Journal, due: Sequence[Injection], reason: str
     ) -> tuple[Revert, ...]:
-        if lab.id == FIRST_LAB and self.broken == "revert":
+        if lab.id == FIRST_LAB and self.is_first_journal_full:
             raise StorageError("the journal's disk is full")
         results = []
         for injection in due:
@@ -68,7 +71,7 @@ async def labs(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TwoLabs]:
 
 
 def install_mocks(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Mock the engines and the revert procedure. Each step succeeds immediately unless `labs.broken` names it."""
+    """Mock the engines and the revert procedure. Each step succeeds unless a flag of `labs` makes it fail."""
 
     class Engine:
         def __init__(self, where: Any) -> None:
@@ -85,7 +88,7 @@ def install_mocks(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
             return self
 
         async def list_machines(self) -> None:
-            if "first" in self.engine.url and labs.broken == "engine":
+            if "first" in self.engine.url and labs.is_first_engine_down:
                 raise EngineError("connection refused")
 
         @staticmethod
@@ -105,27 +108,10 @@ def install_mocks(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(revert_procedure, "revert_many", labs.revert_many)
 
 
-def fail_for_first(
-    labs: TwoLabs, work: Callable[..., Any], get_lab_id: Callable[..., str], why: str
-) -> Callable[..., Any]:
-    """Wrap `work` so that it raises StorageError for the first lab."""
-
-    async def fail_or_work(*args: Any, **more: Any) -> Any:
-        if labs.broken and get_lab_id(*args) == FIRST_LAB:
-            raise StorageError(why)
-        return await work(*args, **more)
-
-    return fail_or_work
-
-
-async def map_states(labs: TwoLabs) -> dict[str, InjectionState]:
-    return {i.id: i.state for lab in (FIRST_LAB, SECOND_LAB) for i in await Journal(labs.db, lab).list_recent()}
-
-
 async def test_all_labs_are_reverted_and_disarmed(labs: TwoLabs) -> None:
     report = await revert_labs(injection=None)
     assert [result.injection for result in report.results] == ["first", "second"]
-    assert report == RevertReport(report.results, disarmed=["first", "second"])
+    assert report == RevertReport(report.results, disarmed=["first", "second"])  # All error lists are empty.
 
     for lab in (FIRST_LAB, SECOND_LAB):
         arming = await read_arming(labs.db, lab)
@@ -147,8 +133,8 @@ async def test_revert_can_select_one_project_or_injection(labs: TwoLabs) -> None
     assert already_reverted.results == []
 
 
-async def test_silent_engine_does_not_stop_other_reverts(labs: TwoLabs) -> None:
-    labs.broken = "engine"
+async def test_unreachable_engine_does_not_stop_other_reverts(labs: TwoLabs) -> None:
+    labs.is_first_engine_down = True
     report = await revert_labs(injection=None)
     assert labs.reverted == ["second"]
     (error,) = report.unreachable
@@ -184,8 +170,12 @@ async def test_unreadable_settings_do_not_prevent_the_revert(labs: TwoLabs, tmp_
 
 async def test_failed_disarm_does_not_prevent_the_revert(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     """The revert runs before the disarm."""
-    labs.broken = "disarm"
-    failing_disarm = fail_for_first(labs, set_disarmed, lambda db, lab, *_: str(lab), "read-only")
+
+    async def failing_disarm(db: Database, lab: str, **fields: Any) -> None:
+        if lab == FIRST_LAB:
+            raise StorageError("read-only")
+        await set_disarmed(db, lab, **fields)
+
     monkeypatch.setattr(offline_revert, "set_disarmed", failing_disarm)
     report = await revert_labs(injection=None)
 
@@ -195,10 +185,13 @@ async def test_failed_disarm_does_not_prevent_the_revert(labs: TwoLabs, monkeypa
 
 
 async def test_failed_audit_write_does_not_prevent_the_revert(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
-    labs.broken = "audit"
-    failing_append = fail_for_first(
-        labs, audit.append, lambda db, actor, action, details, *_: str(details["lab"]), "disk full"
-    )
+    real_append = audit.append
+
+    async def failing_append(db: Database, actor: str, action: str, data: dict[str, Any]) -> None:
+        if data["lab"] == FIRST_LAB:
+            raise StorageError("disk full")
+        await real_append(db, actor, action, data)
+
     monkeypatch.setattr(audit, "append", failing_append)
     report = await revert_labs(injection=None)
 
@@ -207,7 +200,7 @@ async def test_failed_audit_write_does_not_prevent_the_revert(labs: TwoLabs, mon
 
 
 async def test_journal_failure_does_not_stop_other_reverts(labs: TwoLabs) -> None:
-    labs.broken = "revert"
+    labs.is_first_journal_full = True
     report = await revert_labs(injection=None)
     assert labs.reverted == ["second"]
     assert report.failed == ["first: the journal's disk is full"]
@@ -215,6 +208,7 @@ async def test_journal_failure_does_not_stop_other_reverts(labs: TwoLabs) -> Non
 
 
 async def test_simulations_of_dead_consoles_are_closed_first(labs: TwoLabs) -> None:
+    """An embedded simulator dies with its console, so its injection is closed without contacting an engine."""
     lab = f"{EMBEDDED_PREFIX}abc/sim"
     await remember_lab(labs.db, lab, "unix:///gone.sock", "sim")
     await Journal(labs.db, lab).begin(Injection("sunk", lab, "kill", (), undo={"container": "c"}))
@@ -258,8 +252,8 @@ async def test_labs_with_same_name_are_distinguished(labs: TwoLabs) -> None:
 async def test_down_continues_after_a_failed_revert(
     labs: TwoLabs, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`down` reports the failure and goes on."""
-    labs.broken = "engine"
+    """`chaos-console down` first calls `_revert_all`, which must print errors instead of raising them."""
+    labs.is_first_engine_down = True
     await lab_commands._revert_all("first")
     assert "first: the engine at unix:///first.sock is unreachable" in capsys.readouterr().err
 
@@ -278,6 +272,7 @@ async def test_down_continues_after_a_failed_revert(
         lambda: list_injections(everything=False),
         lambda: arm_labs("because", project=None),
     ],
+    ids=["revert", "list", "arm"],
 )
 async def test_unopenable_database_is_an_error(operation: Callable[[], Any]) -> None:
     (get_state_dir() / DATABASE_FILE).mkdir(parents=True)

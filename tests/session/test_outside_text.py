@@ -16,6 +16,8 @@ from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 
+# Numbers that break `int()`, lone surrogates, terminal escapes, UI and prompt markup, secrets ("hunter2"), very long
+# and blank names, and a right-to-left override.
 HOSTILE_NAMES = (
     "pd1\u00b2", "pd" + "9" * 5000, "half \ud800", "\udcff", "\x1b]52;c;eA==\x07pd", "[/bold]", "</telemetry>",
     "DB_PASS=hunter2", "token-" * 500, "", " ", "a\nb", "http://u:hunter2@h", "\u202epd",
@@ -24,6 +26,7 @@ HOSTILE_NAMES = (
 
 @pytest.fixture
 async def session(tmp_path: Path) -> AsyncIterator[Session]:
+    """A session that is never started, so it sees only what the test feeds it."""
     opened = await open_session(Options(pd=("http://127.0.0.1:1",), home=tmp_path))
     yield opened
     await opened.close("over")

@@ -1,4 +1,7 @@
-"""Test read probes over real sockets: when they run, and that they neither write nor count as workload."""
+"""Test read probes over real sockets: when they run, and that they neither write nor count as workload.
+
+In each round, the console reads from the stores and requests a timestamp (TSO) from PD. The simulator has 3 stores.
+"""
 
 from __future__ import annotations
 
@@ -27,10 +30,11 @@ pytestmark = pytest.mark.thorough
 def is_read_stalled(cluster: Cluster) -> bool | None:
     """Return None if there is no recent probe round."""
     latest = cluster.reads.find_present_round(cluster.t)
-    return latest and latest.is_stall
+    return None if latest is None else latest.is_stall
 
 
 def is_tso_stalled(cluster: Cluster) -> bool | None:
+    """Return None if no recent round requested a timestamp."""
     latest = cluster.reads.find_present_round(cluster.t)
     return None if latest is None or latest.timestamp_waited_s is None else latest.is_timestamp_stall
 
@@ -44,6 +48,7 @@ async def wait_for_timestamp(session: Session) -> bool:
 
 
 async def wait_for_pause(session: Session, reason: str) -> bool:
+    """Wait until the read probes are suspended for this reason."""
     return await session.wait_until(lambda: session.view().cluster.reads.pause_reason == reason, TIMEOUT_S)
 
 
@@ -69,12 +74,13 @@ async def test_read_probes_run_by_default_and_detect_paused_store(tmp_path: Path
 @pytest.mark.parametrize(
     ("options", "reason"),
     [({"read_only": True}, NOT_ALLOWED), ({"settings": Settings(observe=ObserveSettings(reads="off"))}, TURNED_OFF)],
+    ids=["read-only session", "disabled in the settings"],
 )
 async def test_read_probes_are_opt_in_where_faults_are_not_allowed(tmp_path: Path, options: dict, reason: str) -> None:
     with SimServer(speed=4.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path, **options)) as session:
             assert await wait_for_pause(session, reason)
-            # No read has woken a region.
+            # Reads wake hibernated regions, which is why they are opt-in. None has been woken.
             assert server.call(lambda world: {region.awake_until for region in world.raft.regions.values()}) == {0.0}
             assert session.set_own_reads(is_wanted=True) == "read probes on"
             assert await wait_for_healthy_round(session)
@@ -99,6 +105,7 @@ async def test_tso_stalls_until_paused_pd_leader_is_replaced(tmp_path: Path) -> 
 
             await pause_instance(session, session.view().cluster.leader)
             assert await session.wait_until(lambda: bool(is_tso_stalled(session.view().cluster)), TIMEOUT_S)
+            # The old leader stays paused, so the next timestamp comes from its successor.
             assert await wait_for_timestamp(session)
 
 

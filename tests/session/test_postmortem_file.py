@@ -15,13 +15,14 @@ from tests.storage.builders import EXIT_SIGHTING
 
 @pytest.fixture
 async def db(tmp_path: Path) -> AsyncIterator[Database]:
+    """A database with one ticket, T1, whose recording does not exist. Ticket IDs are case-insensitive."""
     db = await Database.open_in(tmp_path)
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     yield db
     await db.close()
 
 
-async def test_key_writes_the_postmortem_and_the_ticket_has_its_path(db: Database, tmp_path: Path) -> None:
+async def test_postmortem_action_writes_the_file_and_the_ticket_has_its_path(db: Database, tmp_path: Path) -> None:
     message, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
     (path,) = (tmp_path / "postmortems").iterdir()
     assert message == "drafted post-mortem for T1; see the last ticket entry for the path"
@@ -32,7 +33,7 @@ async def test_key_writes_the_postmortem_and_the_ticket_has_its_path(db: Databas
     assert last.what == "postmortem"
     assert last.text == str(path)
 
-    draft = (await draft_postmortem(db, "T1"))[1]
+    _, draft = await draft_postmortem(db, "T1")
     body, _, _ = draft.partition("## Sources")
     assert "postmortem" not in body, "a new draft must not list the previous one as an event"
 

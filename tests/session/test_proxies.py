@@ -53,14 +53,15 @@ async def test_denied_engine_path_is_named(cluster, tmp_path, path):
 @pytest.mark.parametrize("command", ["unpause", "remove"], ids=["own client", "SDK"])
 @pytest.mark.parametrize("status", [200, 302, 403, 404, 502])
 async def test_proxy_page_is_neither_success_nor_a_missing_container(cluster, command, status):
+    """The proxy's 200 or 404 says nothing about the container. `remove` uses the Docker SDK, and `unpause` does not."""
     async with serve_proxy(cluster.docker_host, {"/containers/": status}) as url:
         engine = Engine(EngineEndpoint(url, "a test"), deadline_s=60)
         with pytest.raises(EngineError, match=f"HTTP {status}") as failure:
             await getattr(engine, command)("abc")
         await engine.close()
     assert not failure.value.missing
-    assert failure.value.retryable is (status == 502)
-    assert "<" not in str(failure.value)
+    assert failure.value.retryable is (status == 502)  # Only a bad gateway may be temporary.
+    assert "<" not in str(failure.value)  # no HTML tags
 
 
 def format_errors(session):
@@ -80,7 +81,7 @@ async def test_denied_pd_path_is_named_and_works_under_a_prefix_once_allowed(clu
         try:
             await session.start()
             assert await session.wait_until(lambda: f"/pd/api/v1/{endpoint} (HTTP 403)" in format_errors(session), 60)
-            assert get_reach(session, endpoint) is not Reach.ERROR
+            assert get_reach(session, endpoint) is not Reach.ERROR  # A denial by the proxy is not a PD failure.
             assert "<" not in format_errors(session)
 
             rules.clear()  # The proxy now allows the path.

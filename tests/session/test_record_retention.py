@@ -1,4 +1,7 @@
-"""Test recording retention by count, age and size. Open or referenced recordings are kept."""
+"""Test recording retention by count, age and size. Open or referenced recordings are kept.
+
+By default, recordings are kept for 30 days. `keep` counts the recording that is about to start, so `keep=2` leaves one.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +48,15 @@ def list_records(folder: Path) -> list[str]:
         (RecordSettings(days=100, keep=2), ["20260104", "20260104.1"]),
         (RecordSettings(days=100, total_megabytes=2), ["20260104", "20260104.1"]),
     ],
-    ids=["age", "none", "number", "size"],
+    ids=["older than 30 days", "no limit reached", "count limit", "size limit"],
 )
 def test_oldest_recordings_are_removed_with_all_parts(
     tmp_path: Path, settings: RecordSettings, remaining: list[str]
 ) -> None:
+    """20260104.1 is the second part of 20260104. Together they take 1.8 MB."""
     ages = {"20260101": 60.0, "20260102": 40, "20260103": 20, "20260104": 10, "20260104.1": 9}
     write_records(tmp_path, ages, size=900_000)
-    remove_old_records(tmp_path, settings, ())
+    remove_old_records(tmp_path, settings, needed=())
     assert list_records(tmp_path) == remaining
 
 
@@ -67,7 +71,7 @@ def test_open_or_referenced_recording_is_kept(tmp_path: Path) -> None:
 
     recording.close()
     set_age(recording.path, 60 * DAY_S)
-    remove_old_records(tmp_path, RecordSettings(), ())
+    remove_old_records(tmp_path, RecordSettings(), needed=())
     assert list_records(tmp_path) == []
 
 
@@ -105,12 +109,13 @@ def write_record(folder: Path, name: str, count: int, age_s: float) -> Path:
 
 
 def test_finished_recordings_are_compressed_and_open_by_old_name(tmp_path: Path) -> None:
+    """A recording is finished if no process has locked it and it has not changed for 600s."""
     ended = write_record(tmp_path, "a", count=200, age_s=900)
     locked = write_record(tmp_path, "b", count=200, age_s=900)
     fresh = write_record(tmp_path, "c", count=200, age_s=0)
     before = [list(read_record(part).observations) for part in list_parts(ended)]
     lock = lock_record(locked)
-    (tmp_path / ".a.jsonl.part").write_bytes(b"x" * 9000)  # of a process that was killed
+    (tmp_path / ".a.jsonl.part").write_bytes(b"x" * 9000)  # left by an interrupted compression
 
     compress_ended_records(tmp_path)
     os.close(lock)
@@ -129,11 +134,12 @@ def test_finished_recordings_are_compressed_and_open_by_old_name(tmp_path: Path)
 
 
 def test_open_recording_compresses_full_parts_and_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Compress synchronously instead of in a background thread.
     monkeypatch.setattr(flight_recorder, "_start_thread", lambda work, _delay_s=0: work())
     recording = flight_recorder.Recording(tmp_path, "lab", {}, megabytes=1)
     for t in range(300):  # 1.2 MB, which fills one part
         recording.write(Observation(float(t), "ycsb", "line", "x" * 4000), cleaned=True)
-    remove_old_records(tmp_path, RecordSettings(keep=1), ())
+    remove_old_records(tmp_path, RecordSettings(keep=1), needed=())
 
     assert [path.suffix for path in list_parts(recording.path)] == [".gz", ".jsonl"]
     recording.close()

@@ -87,6 +87,7 @@ async def test_pd_password_is_never_shown_or_written(url: str, tmp_path: Path) -
     session = await open_session(Options(pd=(url,), home=home))
     await session.start()
 
+    # Wait for PD's operator list, which contains the password.
     assert await session.wait_until(lambda: bool(session.view().cluster.operators), 20), session.view().cluster.sources
     view = session.view()
     assert view.cluster.get_probe("pd0", "ping").reach.value == "ok", "the probe has the credentials too"
@@ -96,7 +97,7 @@ async def test_pd_password_is_never_shown_or_written(url: str, tmp_path: Path) -
     await session.close("over")
     assert not [text for text in shown if PASSWORD in text or ENCODED_PASSWORD in text]
     assert list_leaking_files(home) == []
-    assert list((home / "records").glob("*.jsonl"))
+    assert list((home / "records").glob("*.jsonl")), "the leak check must have covered a recording"
 
 
 @pytest.mark.parametrize("args", [["status"], ["status", "--json"], ["incidents"]])

@@ -1,4 +1,8 @@
-"""Test external service health checks: up, down or not configured, and the time of the last change."""
+"""Test external service health checks: up, down or not configured, and the time of the last change.
+
+A service is up if it responds with a status below 500, even an error such as 401 or 405.
+`LocalHttp` returns its positional responses in order, and then `baseline`.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +26,11 @@ async def check_services(settings: Settings, home: Path, **environ: str) -> dict
 async def test_unconfigured_services_are_absent_without_an_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(
-        ServiceChecks, "_build_local_service", lambda _, name, at, __, ___: service_checks._CheckedService(name, at)
-    )
+    def build_without_guessing(_self: ServiceChecks, name: str, configured_url: str, _port: int, _path: str) -> object:
+        """Do not try the default port on localhost, where this machine may run a real service."""
+        return service_checks._CheckedService(name, configured_url)
+
+    monkeypatch.setattr(ServiceChecks, "_build_local_service", build_without_guessing)
     services = await check_services(Settings(), tmp_path)
     assert {s.standing for s in services.values()} == {ServiceState.ABSENT}
     assert len(services) == 11  # every supported service
@@ -43,7 +49,7 @@ async def test_configured_services_are_checked(tmp_path: Path) -> None:
             services=ServiceSettings(prometheus=up, grafana=down, loki="http://127.0.0.1:1"),
             discord=DiscordSettings("1", "a" * 64, "2", api=up),
             github=GitHubSettings("ann/shop", api=down),
-            alerts=[AlertRoute("board", "env:MAIL"), AlertRoute("gone", "env:NOWHERE")],
+            alerts=[AlertRoute("board", "env:MAIL"), AlertRoute("gone", "env:NOWHERE")],  # NOWHERE is unset.
         )
         services = await check_services(settings, tmp_path, MAIL=mail, ANTHROPIC_API_KEY="k", ANTHROPIC_BASE_URL=up)
     states = {name: services[name].standing.value for name in services}
@@ -53,11 +59,12 @@ async def test_configured_services_are_checked(tmp_path: Path) -> None:
     assert states["PagerDuty"] == states["Slack"] == "not configured"
     assert "returned HTTP 502" in services["Grafana"].detail
     sent_headers = {name.lower() for request in unauthorized.asked for name in request.headers}
-    assert "x-api-key" not in sent_headers
+    assert "x-api-key" not in sent_headers  # A health check must not send the API key.
 
 
 @pytest.mark.thorough
 async def test_service_state_time_outlives_a_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each `check_services` call acts as a new session. The time of the last change is kept in services.json."""
     began = time.time()
     server = LocalHttp(LocalResponse(200), LocalResponse(200), LocalResponse(500))
     with serve_http(server) as url:

@@ -86,12 +86,12 @@ def test_log_has_a_line_for_each_action(logged: pytest.LogCaptureFixture) -> Non
         Injected(t=1.0, began=0.9, injection=KILL_INJECTION, shown=KILL_INJECTION),
         Refused(1.0, "kill", "tikv2", Refusal("BLAST_RADIUS", "one is enough")),
         RevertBegun(t=2.0, injections=[KILL_INJECTION], reason="duration expired"),
-        RevertBegun(t=2.0, injections=[], reason="quit"),
-        FaultRemoved(t=2.0, injection=KILL_INJECTION),
+        RevertBegun(t=2.0, injections=[], reason="quit"),  # not logged: nothing to revert
+        FaultRemoved(t=2.0, injection=KILL_INJECTION),  # not logged: `Reverted` has the result
         Reverted(3.0, KILL_REVERT),
         DiagnosisDone(t=3.0, run=run),
         RunEnded(t=4.0, run=ended),
-        NOTE_EVENT,
+        NOTE_EVENT,  # not logged: only informational
         replace(NOTE_EVENT, tone="bad"),
     ]
     for event in events:
@@ -110,10 +110,11 @@ def test_log_has_a_line_for_each_action(logged: pytest.LogCaptureFixture) -> Non
 
 
 def test_record_has_each_action_with_its_time(tmp_path: Path) -> None:
-    """Only a replay uses these rows; detection drops their source."""
+    """An injection and a revert each get a row for their start and their end. Notes and `Reverted` results get none."""
     recording = Recording(tmp_path, "lab", {"started_at": "x"}, megabytes=1)
     sink = RecordSink(recording)
     for event in (
+        # A fault is secret if the user is shown something other than what was injected.
         Injected(t=10.4, began=10.0, injection=LATENCY_INJECTION, shown=KILL_INJECTION),
         NOTE_EVENT,
         RevertBegun(t=20.0, injections=[LATENCY_INJECTION, KILL_INJECTION], reason="quit"),
@@ -136,6 +137,7 @@ def test_record_has_each_action_with_its_time(tmp_path: Path) -> None:
 
 
 def build_incident(*seen: Vantage, ended: float | None = None) -> Incident:
+    """Build an incident with one finding from each source in `seen`, or from the probe by default."""
     findings = tuple(
         Finding(v, Symptom.REFUSED, "tikv1", onset=1.0, seen=1.0, text="text") for v in seen or (Vantage.PROBE,)
     )

@@ -1,4 +1,7 @@
-"""Test detecting a client that stays idle after the cluster has recovered."""
+"""Test detecting a client that stays idle after the cluster has recovered.
+
+A client is stuck if it stays below 20% of its throughput from before the fault.
+"""
 
 from __future__ import annotations
 
@@ -47,6 +50,7 @@ def test_a_workload_that_is_not_running_is_never_restarted(generator: str) -> No
 
 
 def test_a_client_that_has_caught_up_with_its_target_is_not_stuck() -> None:
+    """A rate-limited client exceeds its target while catching up, so its long-term average caps the baseline."""
     cluster = build_cluster(ops_after=150)
     counters = replace(cluster.workload.counters, takes_s=1000.0, count=150_000)  # a long-term average of 150 ops/s
     cluster = replace(cluster, workload=replace(cluster.workload, counters=counters))
@@ -60,7 +64,9 @@ def test_a_client_that_has_caught_up_with_its_target_is_not_stuck() -> None:
         (ClientErrorKind.NO_CONNECTION, FAULT_ENDED, False),
         (ClientErrorKind.DEADLINE, 99.0, False),
     ],
+    ids=["1s ago", "40s ago", "timeout instead of connection error"],
 )
 def test_only_recent_client_error_indicates_lost_connection(kind: ClientErrorKind, at: float, lacks: bool) -> None:
-    load = Workload(complaints={("tikv0", kind): ClientErrorBurst(at, FAULT_BEGAN, kind, "tikv0:20160")})
+    burst = ClientErrorBurst(at=at, first=FAULT_BEGAN, kind=kind, address="tikv0:20160")
+    load = Workload(complaints={("tikv0", kind): burst})
     assert lacks_connection(Cluster(t=100.0, workload=load)) is lacks

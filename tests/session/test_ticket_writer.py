@@ -1,7 +1,10 @@
 """Test which incidents become tickets, and what is added to a ticket later.
 
 `build_diagnosed_incident` returns a confirmed kill of tikv1 that begins at 100s and ends at `over`.
+It is critical, and has two findings: "refuses connections" from the probe, and an exit from Docker. Its diagnosis is
+"it was killed" with 90% confidence, and advises "start it".
 `session` is a ticket writer on an empty database at 110s. Its `update_tickets` runs one pass and returns all tickets.
+Unix time is session time plus `WALL_OFFSET`, so 110s is 1970-01-01 02:48:30 UTC.
 """
 
 from __future__ import annotations
@@ -118,6 +121,14 @@ def replace_incident(diagnosed: DiagnosedIncident, **fields: Any) -> DiagnosedIn
         (build_finding(Symptom.HEARTBEAT_LATE), build_finding(Symptom.PD_LOST, is_strong=False), "pd-lost"),
         (build_finding(Symptom.REFUSED, is_left_over=True), build_finding(Symptom.FAR), "far"),
     ],
+    ids=[
+        "a reported cause beats a symptom",
+        "the exit beats the shutdown before it",
+        "a CPU limit is stored as throttled",
+        "a delay is stored as slow",
+        "a lost PD connection is more specific than a late heartbeat",
+        "a leftover finding is ignored",
+    ],
 )
 def test_ticket_cause_uses_stored_symptom_names(first: Finding, second: Finding, symptom: str) -> None:
     assert identify_cause(
@@ -127,6 +138,7 @@ def test_ticket_cause_uses_stored_symptom_names(first: Finding, second: Finding,
 
 @pytest.mark.parametrize("is_fatal", [True, False])
 async def test_a_memory_limit_counts_as_downtime_if_it_kills(session: TicketSession, is_fatal: bool) -> None:
+    """While a lowered limit is the only symptom, the ticket waits, because the process may still be OOM-killed."""
     limit = build_finding(Symptom.MEMORY_LIMITED, fault=FaultType.MEMORY)
     oom_exit = build_finding(Symptom.EXITED, fault=FaultType.MEMORY)
     session.incidents = [replace_incident(build_diagnosed_incident(), findings=(limit,))]
@@ -223,6 +235,7 @@ async def test_minor_incident_gets_no_ticket(session: TicketSession) -> None:
 async def test_incident_confirmed_without_event_gets_ticket(
     session: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """No event wakes the writer, so it must poll. The test times out if no ticket appears."""
     monkeypatch.setattr(ticket_writer, "BEAT_S", 0.01)
     session.incidents = [build_diagnosed_incident(is_confirmed=False)]
     task = asyncio.create_task(session.writer.run())
@@ -284,6 +297,7 @@ def test_incidents_that_share_a_fault_keep_their_own_times() -> None:
 
 @pytest.mark.parametrize("fault_starts", [(99.5, 103.0), (103.0,)], ids=["two faults", "an older incident"])
 def test_incident_with_another_cause_keeps_its_own_times(fault_starts: tuple[float, ...]) -> None:
+    """An incident takes a fault's times only if it has just that fault, and did not open (at 100s) before it."""
     diagnosed = build_diagnosed_incident(over=105.0)
     shown = (RecordedIncident(diagnosed.incident, diagnosed.diagnosis),)
     records = [FaultRecord("kill tikv1", began, (KILL_INJECTION,), shown, reverted=120.0) for began in fault_starts]
@@ -302,6 +316,7 @@ async def test_reworded_narrative_keeps_a_model_diagnosis(session: TicketSession
 
 
 async def test_ticket_names_the_injection_only_after_the_reveal(session: TicketSession) -> None:
+    """The fault is revealed by its revert, so that a ticket cannot give away a drill."""
     session.incidents = [build_diagnosed_incident()]
     (ticket,) = await session.update_tickets(
         Injected(t=100.0, began=99.9, injection=KILL_INJECTION, shown=KILL_INJECTION)
@@ -319,7 +334,7 @@ async def test_diagnosis_and_run_that_precede_ticket_are_linked(session: TicketS
     session.now = 100.5
     session.incidents = [build_diagnosed_incident()]
 
-    assert await session.update_tickets(DiagnosisDone(t=100.6, run=run)) == (), "it has no diagnosis yet"
+    assert await session.update_tickets(DiagnosisDone(t=100.6, run=run)) == (), "a ticket waits 1.5s for all sources"
 
     session.now = 110.0
     (ticket,) = await session.update_tickets(RunEnded(t=110.0, run=ended))
@@ -329,6 +344,7 @@ async def test_diagnosis_and_run_that_precede_ticket_are_linked(session: TicketS
 
 
 async def test_unrequested_rule_diagnosis_is_not_stored_as_requested(session: TicketSession) -> None:
+    """Only a model's or a requested diagnosis moves a ticket to DIAGNOSED."""
     session.incidents = [build_diagnosed_incident()]
     run = DiagnosisRun(
         "i1", "rules", DiagnosisStatus.DONE, started=100.5, diagnosis=build_diagnosed_incident().diagnosis
@@ -341,7 +357,7 @@ async def test_open_tickets_of_a_dead_console_end_on_a_healthy_cluster(session: 
     session.incidents = [build_diagnosed_incident()]
     await session.update_tickets()
 
-    next_console = TicketSession(session.db, now=1000.0)
+    next_console = TicketSession(session.db, now=1000.0)  # has seen no incident for 1,000s
     (ticket,) = await next_console.update_tickets()
 
     assert ticket.is_open is False
@@ -420,4 +436,4 @@ async def test_diagnosis_gets_earlier_tickets_without_their_injections(session: 
     )
     text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), history).text
     assert "EARLIER INCIDENTS LIKE IT" in text
-    assert "x1" not in text
+    assert KILL_INJECTION.id not in text

@@ -20,12 +20,14 @@ def test_kill_is_one_line_followed_by_its_effects() -> None:
     assert view.active
     assert reported[0] == "tikv1 exited with code 137"
     assert sorted(reported[1:3]) == ["clients stalled", "diagnosed: kill on tikv1"]
+    # The rest are PD's reactions and the recovery of the clients.
     assert {text.split()[0] for text in reported[3:]} == {"PD", "PD:", "clients"}, reported
     assert max(map(len, reported)) <= 46, "each line must fit beside the faults pane at 120 columns"
 
 
 @pytest.mark.thorough
 def test_long_injection_is_listed_once_from_its_start() -> None:
+    """A crash loop takes several kills to inject. It still gets one line, which states its maximum duration."""
     views = play(4, "crash-loop tikv1", 30)
     for view in (view for view in views if view.latest_record is not None):
         assert sum(event.text.startswith("crash-loop on tikv1") for event in view.timeline) == 1
@@ -42,12 +44,17 @@ def test_brief_recovery_does_not_duplicate_stall_event() -> None:
 @pytest.mark.thorough
 def test_losing_the_pd_leader_is_one_event_and_explains_why_rawkv_continues() -> None:
     views = play("kill pd-leader", 20, "revert", 10)
+
+    # The failover must not also be reported as "source pd unavailable".
     assert not [event.text for view in views for event in view.timeline if event.text.startswith("source ")]
-    assert "RawKV requests do not need TSO. RawKV clients are unaffected" in views[18].diagnosis.text
+    late_in_fault = views[18]
+    assert "RawKV requests do not need TSO. RawKV clients are unaffected" in late_in_fault.diagnosis.text
+    # While the killed member is down, the diagnosis never calls it the leader.
     assert not any("is the current PD leader" in view.diagnosis.text for view in views[:22] if view.diagnosis)
 
 
 @pytest.mark.thorough
 def test_late_detection_of_client_impact_is_noted_at_its_onset() -> None:
+    """The impact of packet loss takes seconds to confirm. Its line is dated at the onset and states the delay."""
     texts = [event.text for event in play("loss tikv0", 20)[-1].timeline if event.text.startswith("clients")]
     assert re.fullmatch(r"clients \w+ \(detected \ds later\)", texts[0])

@@ -16,11 +16,11 @@ from console.storage.watch_news import UnsentAlert, read_unsent_alerts, write_un
 async def test_unsent_alert_is_shown_until_it_ends(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     events: list[SessionEvent] = []
-    is_drill_active = True
+    drill = SimpleNamespace(is_active=True)
     components: Any = SimpleNamespace(
         database=SimpleNamespace(path=tmp_path / "console.db"), clock=SimpleNamespace(now=lambda: 7.0), embedded=False
     )
-    feed = UnsentAlertFeed(cast(SessionResources, components), "lab", events.append, lambda: is_drill_active)
+    feed = UnsentAlertFeed(cast(SessionResources, components), "lab", events.append, has_secret=lambda: drill.is_active)
 
     # Another lab's alert is ignored.
     write_unsent_alerts(tmp_path, "another lab", [UnsentAlert("x", "y", time.time())])
@@ -36,13 +36,14 @@ async def test_unsent_alert_is_shown_until_it_ends(tmp_path: Path) -> None:
     assert events == []
 
     # After the drill, it is reported once.
-    is_drill_active = False
+    drill.is_active = False
     for _ in range(2):
         await feed.report_news()
     text = "alert not sent for kill of tikv1: oncall: error 404"
     assert feed.message == text
     assert events == [Noted(7.0, "alerts", text, "bad")]
 
+    # `watch` has no undelivered alerts left.
     write_unsent_alerts(tmp_path, "lab", [])
     await feed.report_news()
     assert feed.message == ""
@@ -50,7 +51,7 @@ async def test_unsent_alert_is_shown_until_it_ends(tmp_path: Path) -> None:
 
 def test_old_or_damaged_unsent_alert_file_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
-    write_unsent_alerts(tmp_path, "lab", [UnsentAlert("old", "", time.time() - 86400)])
+    write_unsent_alerts(tmp_path, "lab", [UnsentAlert("old", "", time.time() - 86400)])  # Alerts expire after 6h.
     assert read_unsent_alerts(tmp_path, "lab") == ()
 
     (file,) = (tmp_path / "outbox").iterdir()

@@ -1,4 +1,8 @@
-"""Test how a diagnosis is scored once the fault is revealed."""
+"""Test how a diagnosis is scored once the fault is revealed.
+
+By default, the fault is a pause of tikv1 at 5s. Some fault types are correctly diagnosed as another type with the same
+symptoms, which `find_answer_word` returns: corrupt packets are dropped, so they show as loss.
+"""
 
 from __future__ import annotations
 
@@ -53,6 +57,7 @@ def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
         ),
         (build_diagnosis("loss"), "kill", "type ✗ component ✓", "kill on tikv1; not diagnosed correctly"),
     ],
+    ids=["exact", "same symptoms", "wrong type"],
 )
 def test_score_formats_marks_and_description(diagnosis, kind, marks, description) -> None:
     score = score_diagnosis(diagnosis, [build_injection(kind)], INJECTED_AT)
@@ -84,11 +89,10 @@ def score_injection(injection: Injection, diagnosed: list[DiagnosedIncident]) ->
     return describe_result(tracker.latest_injected)
 
 
-def test_every_revert_reports_detection_and_diagnosis() -> None:
-    line, tone = score_injection(
-        build_injection(),
-        [build_diagnosed_incident("kill", "tikv2"), build_diagnosed_incident("pause")],
-    )
+def test_result_uses_the_incident_on_the_target() -> None:
+    unrelated = build_diagnosed_incident("kill", "tikv2")
+    on_target = build_diagnosed_incident("pause", "tikv1", seen=INJECTED_AT + 1.5)
+    line, tone = score_injection(build_injection("pause"), [unrelated, on_target])
     assert line == "detected in 1.5s, correctly diagnosed"
     assert tone == "good"
 
@@ -101,6 +105,7 @@ def test_misdiagnosis_is_a_warning() -> None:
 @pytest.mark.parametrize(
     "others",
     [[], [build_diagnosed_incident("kill", "tikv2")], [build_diagnosed_incident("pause", began=1.0, seen=2.0)]],
+    ids=["no incident", "incident on another store", "incident before the injection"],
 )
 def test_missed_fault_is_reported(others: list[DiagnosedIncident]) -> None:
     line, tone = score_injection(build_injection(), others)
@@ -111,6 +116,7 @@ def test_missed_fault_is_reported(others: list[DiagnosedIncident]) -> None:
 
 
 def test_fault_injected_through_one_member_is_scored_for_pd() -> None:
+    """Stopping the schedulers through pd1 affects all of PD, so "pd" is the correct component."""
     stopped = replace(
         build_injection("scheduling-stopped"), targets=(Target("pd1", "c1", "lab-pd1-1", "2026-11-20T12:00:00Z"),)
     )
@@ -125,16 +131,17 @@ def test_fault_injected_through_one_member_is_scored_for_pd() -> None:
     assert line.startswith("missed")
 
 
-@pytest.mark.parametrize(("seen", "result"), [(INJECTED_AT + 1.5, "detected in 1.5s"), (3.9, "missed")])
+@pytest.mark.parametrize(("seen", "result"), [(INJECTED_AT + 1.5, "detected in 1.5s"), (INJECTED_AT - 1.1, "missed")])
 def test_onset_may_precede_injection_but_detection_may_not(seen: float, result: str) -> None:
-    incident = build_diagnosed_incident("pause", began=3.2, seen=seen)
+    """An onset is an estimate and may be 3s early. A detection may be only 1s early, to allow for clock skew."""
+    incident = build_diagnosed_incident("pause", began=INJECTED_AT - 1.8, seen=seen)
     line, _ = score_injection(build_injection(), [incident])
     assert line.startswith(result)
 
 
 @pytest.mark.thorough
 def test_overlapping_faults_score_diagnosis_against_its_own_fault() -> None:
-    """The diagnosis pane shows the more severe pause, while the timer follows the newer CPU limit."""
+    """The current diagnosis is about the pause, which is more severe than the newer CPU limit."""
 
     async def reveal_pause() -> str:
         async with open_virtual_session(seed=2, limit=2) as session:

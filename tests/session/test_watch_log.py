@@ -1,10 +1,14 @@
-"""Test that only time with working monitoring counts as watched."""
+"""Test that only time with working monitoring counts as watched.
+
+`build_cluster()` is a healthy cluster with PD response times. An empty `Cluster()` means that nothing was observed.
+"""
 
 from __future__ import annotations
 
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
+from unittest import mock
 
 from console.model.cluster import Cluster, Workload
 from console.model.view import Mode
@@ -20,12 +24,11 @@ from tests.ui.parts import build_cluster
 async def test_watched_period_ends_when_monitoring_stops(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     pipeline = SimpleNamespace(cluster=build_cluster())
-    now = 1000.0
-    clock = SimpleNamespace(wall=lambda: now)
+    clock = SimpleNamespace(wall=mock.Mock(return_value=1000.0))
     resources = SimpleNamespace(db=db, database=db, clock=clock, mode=Mode.LIVE, pipeline=pipeline)
     watch_log = WatchLog(cast(SessionResources, resources), "lab")
     for at, is_monitored in ((1060.0, True), (1120.0, True), (1180.0, False), (1240.0, True), (1300.0, True)):
-        now = at
+        clock.wall.return_value = at
         pipeline.cluster = build_cluster() if is_monitored else Cluster()
         await watch_log.write_entry()
     periods = await list_watched_times(db, since=0.0, until=9999.0, modes=["LIVE"])
@@ -55,6 +58,7 @@ async def test_last_minute_of_client_traffic_is_aggregated(tmp_path: Path) -> No
         # 300 operations at 2ms and 100 at 6ms, in the minute that contains 6030s.
         ClientMinute("lab", minute=100, answer_ms=3.0, operations=400, failed=5)
     ]
+    # Each entry also stores the slowest PD response time.
     assert [(a.lab, a.service) for a in await list_answer_times(db, since=0.0, until=9999.0, mode="LIVE")] == [
         ("lab", "PD")
     ]

@@ -1,4 +1,8 @@
-"""Test that monitoring does not prevent a server from shutting down gracefully."""
+"""Test that monitoring does not prevent a server from shutting down gracefully.
+
+After SIGTERM, PD waits for connections that have not sent a request yet. The first test shows that the simulator does
+so too, and the second that the console holds no such connection.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from tests.sim.wires import wait_until
 
 from .read_probe_session import run_session
 
-GRACE_S = 20
+GRACE_S = 20  # simulated seconds; far longer than a normal shutdown
 
 
 def stop_member(server: SimServer) -> None:

@@ -2,6 +2,7 @@
 
 Times vary by seed, so the tests compare the mean of several seeds. A flight is one simulated run. Signal times
 are seconds after the injection (`in:`) or after the revert (`back:`).
+A signal is the first occurrence of an event; "client complains" is an error in go-ycsb's log.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from .flights import Signals, SimFlight, read_signals, sort_signals
 
 SEEDS = range(1, 7)
 
-# flight, signal, tolerance in seconds of (mean of simulated) - recorded
+# (flight, signal, maximum seconds between the recorded time and the simulated mean)
 TOLERANCES = [
     ("kill_store_leader", "in:docker kill", 0.3),
     ("kill_store_leader", "in:docker die", 0.3),
@@ -139,6 +140,7 @@ FLIGHTS = {
     "pause_store_leader": Flight("tikv1", _pause, _unpause, fault_s=45, recovery_s=40),
     "partition_store_leader": Flight("tikv1", _disconnect, _reconnect, fault_s=50, recovery_s=45),
     "kill_pd_leader": Flight("pd leader", _kill, _start, fault_s=30, recovery_s=30),
+    # Long enough to see transactions resume before the revert.
     "lose_pd_leader": Flight("pd leader", _kill, _start, fault_s=45, recovery_s=5),
     "pause_pd_leader": Flight("pd leader", _pause, _unpause, fault_s=30, recovery_s=15),
     "stop_store": Flight("tikv1", _stop, _start, fault_s=40, recovery_s=20),
@@ -153,6 +155,7 @@ def simulate_all_seeds(name: str, mode: str = "raw") -> list[Signals]:
     key = (name, mode)
     if key not in _signal_cache:
         target, inject, revert, fault_s, recovery_s = FLIGHTS[name]
+        # As in the recordings: an unthrottled workload and Compose v1 container names.
         specs = [ClusterSpec(seed=s, target=None, separator="_", mode=mode) for s in SEEDS]  # type: ignore[arg-type]
         _signal_cache[key] = [SimFlight(spec, target, inject, revert, fault_s, recovery_s).out for spec in specs]
     return _signal_cache[key]
@@ -193,7 +196,7 @@ def test_pd_notices_in_ten_to_twenty_seconds(flight: str) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("flight", ["kill_store_leader", "pause_store_leader", "partition_store_leader"])
 def test_clients_recover_with_the_new_leaders(flight: str) -> None:
-    """Clients recover 11-21 s after the loss (docs/facts/tikv.md 2.2), and not only with the store as in the records.
+    """Clients recover 11-21s after the loss (docs/facts/tikv.md 2.2), without waiting for the store to return.
 
     One more second is allowed, because the interval that shows it ends up to a second later.
     """
@@ -249,14 +252,14 @@ def test_a_stopped_store_loses_its_leaders_before_it_dies() -> None:
 
 @pytest.mark.thorough
 def test_a_restarted_store_is_never_disconnected() -> None:
-    """The restart is short enough (docs/facts/tikv.md 5.1 row 2)."""
+    """The store is back before its last heartbeat is 20s old (docs/facts/tikv.md 5.1 row 2)."""
     for signals in simulate_all_seeds("restart_store"):
         assert "in:PD disconnected" not in signals
         assert "in:workload at zero" not in signals
 
 
 def test_reverted_stores_are_up_again() -> None:
-    """TiKV sends a heartbeat at startup. The mock in the recordings waited a full interval (+10.8s, +7.4s)."""
+    """TiKV sends a heartbeat at startup. The recordings are no reference here, because their mock stores did not."""
     _check_signal("kill_store_leader", "back:PD up", earliest_s=2.0, latest_s=5.0)
     _check_signal("pause_store_leader", "back:PD up", earliest_s=0.0, latest_s=1.0)
     _check_signal("partition_store_leader", "back:PD up", earliest_s=0.0, latest_s=5.0)

@@ -1,4 +1,7 @@
-"""Test the simulated engine with the real docker command line."""
+"""Test the simulated engine with the real docker command line.
+
+`sim` serves Engine API 1.41 with the Compose project tikvlab, whose network is tikvlab_chaos.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,7 @@ def test_read_only_commands_work(sim: SimServer) -> None:
     assert "pingcap/tikv" in run_docker(sim, "images")
     assert "/tikv-server" in run_docker(sim, "top", STORE_CONTAINER)
     assert STORE_CONTAINER in run_docker(sim, "stats", "--no-stream")
-    assert "TOTAL" in run_docker(sim, "logs", "--tail", "3", "tikvlab-ycsb-1")
+    assert "TOTAL" in run_docker(sim, "logs", "--tail", "3", "tikvlab-ycsb-1")  # go-ycsb's summary line
 
 
 @pytest.mark.thorough
@@ -84,7 +87,7 @@ def test_network_commands_disconnect_and_connect(sim: SimServer) -> None:
 
 @pytest.mark.thorough
 def test_exec_and_run_carry_output_and_exit_codes(sim: SimServer) -> None:
-    """The upgraded connection carries output and exit codes."""
+    """As in Docker, a missing binary gives exit code 126 for `exec` and 127 for `run`."""
     assert run_docker(sim, "exec", STORE_CONTAINER, "echo", "hi") == "hi\n"
     run_docker(sim, "exec", STORE_CONTAINER, "sh", "-c", "exit 3", code=3)
     assert "executable file not found" in run_docker(sim, "exec", STORE_CONTAINER, "nosuch", code=126)
@@ -93,6 +96,7 @@ def test_exec_and_run_carry_output_and_exit_codes(sim: SimServer) -> None:
     assert run_docker(sim, "run", "--rm", *store_network, "busybox:1", "echo", "x") == "x\n"
     assert "executable file not found" in run_docker(sim, "run", "--rm", "busybox:1", "nosuch", code=127)
 
+    # A detached container with the options of a fault helper can be started and removed.
     run_docker(sim, "run", "-d", "--name", "hx", "--cap-add", "NET_ADMIN", *store_network, "busybox:1", "sleep", "600")
     run_docker(sim, "rm", "-f", "hx")
 
@@ -110,9 +114,9 @@ def test_events_and_logs_are_followed(sim: SimServer) -> None:
         text=True,
     )
     try:
-        wait_until(lambda: sim.call(lambda w: len(w.engine.bus.listeners)) > 0, "the listener")
+        wait_until(lambda: sim.call(lambda w: len(w.engine.bus.listeners)) > 0, "`docker events` to subscribe")
         assert logs.stdout
-        assert " - Takes(s): " in logs.stdout.readline()
+        assert " - Takes(s): " in logs.stdout.readline()  # go-ycsb's next report
 
         run_docker(sim, "kill", STORE_CONTAINER)
         assert events.stdout

@@ -1,4 +1,8 @@
-"""Test the streams of the simulated Docker Engine API: events, logs, statistics."""
+"""Test the streams of the simulated Docker Engine API: events, logs, statistics.
+
+`sim` runs the Compose project tikvlab at 10x speed, and `engine` is a Docker SDK client for it. Its go-ycsb container
+logs a few lines every simulated second. Killing a container emits three events: kill, die and a network disconnect.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +103,7 @@ def test_events_support_filters_since_and_until(sim: SimServer) -> None:
     assert list_past_events(label=["com.docker.compose.service=tikv2"]) == ["kill", "die"]
 
     with create_engine_client(sim) as http:
-        assert http.get("/events", params={"since": "abc"}).status_code == 500
+        assert http.get("/events", params={"since": "abc"}).status_code == 500  # as in Docker, not 400
 
 
 @pytest.mark.thorough
@@ -126,7 +130,7 @@ def test_logs_support_tail_since_and_timestamps(engine: Any, sim: SimServer) -> 
     assert len(timestamp) == len("2026-11-20T14:35:10.757753186Z")
 
     recent = load.logs(since=int(_read_wall_time(sim)) - 3).decode().splitlines()
-    assert 0 < len(recent) < 40
+    assert 0 < len(recent) < 40  # only the last few seconds of the log
 
     with create_engine_client(sim) as http:
         no_stream = http.get("/containers/tikvlab-ycsb-1/logs")
@@ -146,7 +150,7 @@ def test_logs_are_followed_to_the_end_of_the_container(engine: Any) -> None:
     load.pause()
     count = len(lines)
     time.sleep(0.3)
-    assert len(lines) <= count + 1
+    assert len(lines) <= count + 1  # One line may have been in transit.
 
     load.unpause()
     wait_until(lambda: len(lines) > count + 3, "more lines")
@@ -163,7 +167,7 @@ def test_statistics_are_shaped_as_cgroup_v1(engine: Any, sim: SimServer) -> None
     sample = store.stats(stream=False)
     assert list(sample) == STATS_KEYS
     assert sample["cpu_stats"]["cpu_usage"]["total_usage"] > sample["precpu_stats"]["cpu_usage"]["total_usage"] > 0
-    assert sample["memory_stats"]["limit"] == 1 << 30  # 1 GiB
+    assert sample["memory_stats"]["limit"] == 1 << 30  # 1 GiB, the default for a simulated store
     assert sample["memory_stats"]["usage"] > sample["memory_stats"]["stats"]["rss"] > 100 << 20  # 100 MiB
     assert sample["networks"]["eth0"]["rx_bytes"] > 0
 
@@ -180,7 +184,7 @@ def test_statistics_are_shaped_as_cgroup_v1(engine: Any, sim: SimServer) -> None
 
 
 def test_throttling_is_counted(engine: Any) -> None:
-    """Periods and time are counted under a quota that is too small."""
+    """4% of a core is less than the store needs for the default workload."""
     store = engine.containers.get("tikvlab-tikv0-1")
     store.update(cpu_quota=4_000, cpu_period=100_000)
 

@@ -1,4 +1,8 @@
-"""Test the simulated Docker Engine API with plain HTTP and with the Python SDK that the console uses."""
+"""Test the simulated Docker Engine API with plain HTTP and with the Python SDK that the console uses.
+
+`sim` runs the Compose project tikvlab on the network tikvlab_chaos, and `engine` is an SDK client for it.
+Expected status codes, messages and key orders are those of a real Docker engine.
+"""
 
 from __future__ import annotations
 
@@ -126,16 +130,16 @@ def test_list_and_inspect_match_docker_format(sim: SimServer) -> None:
     labels = inspected["Config"]["Labels"]
     assert labels["com.docker.compose.service"] == "tikv0"
     assert labels["com.docker.compose.project"] == "tikvlab"
-    assert labels["chaos-console.allow"] == "true"
+    assert labels["chaos-console.allow"] == "true"  # permits fault injection
 
     assert list(inspected["State"]) == STATE_KEYS
-    assert inspected["State"]["FinishedAt"] == "0001-01-01T00:00:00Z"
+    assert inspected["State"]["FinishedAt"] == "0001-01-01T00:00:00Z"  # Go's zero time: it has never exited.
 
     network = inspected["NetworkSettings"]["Networks"]["tikvlab_chaos"]
     assert "tikv0" in network["Aliases"]
     published = inspected["NetworkSettings"]["Ports"]["20180/tcp"][0]
     assert sim.addresses.status["tikv0"] == f"http://{published['HostIp']}:{published['HostPort']}"
-    if sim.addresses.direct:
+    if sim.addresses.direct:  # Containers have their own loopback addresses only on Linux.
         assert network["IPAddress"] == sim.addresses.direct["tikv0"]
 
 
@@ -146,7 +150,7 @@ def test_list_and_inspect_match_docker_format(sim: SimServer) -> None:
         ({"label": ["com.docker.compose.service=tikv0"]}, 1),
         ({"label": {"chaos-console.allow": True}}, CONTAINER_COUNT),
         ({"label": ["chaos-console.allow=false"]}, 0),
-        ({"name": ["tikv"]}, CONTAINER_COUNT),
+        ({"name": ["tikv"]}, CONTAINER_COUNT),  # matches the project prefix "tikvlab"
         ({"name": ["tikv0"]}, 1),
         ({"name": ["^/tikvlab-pd"]}, 3),
         ({"status": ["running"]}, CONTAINER_COUNT),
@@ -156,7 +160,7 @@ def test_list_and_inspect_match_docker_format(sim: SimServer) -> None:
     ],
 )
 def test_lists_are_filtered(sim: SimServer, filters: dict[str, Any], count: int) -> None:
-    """Filters are label, name, status and network, in both notations."""
+    """A filter's values can be a list, or a map with the values as keys."""
     with create_engine_client(sim) as http:
         assert len(http.get("/containers/json", params={"filters": json.dumps(filters)}).json()) == count
 
@@ -311,7 +315,7 @@ def test_helper_runs_in_the_target_namespace_and_is_removed(engine: Any) -> None
     assert helper.status == "running"
     assert helper.attrs["HostConfig"]["NetworkMode"] == f"container:{target.id}"
     assert helper.attrs["HostConfig"]["CapAdd"] == ["NET_ADMIN"]
-    assert helper.attrs["NetworkSettings"]["Networks"] == {}
+    assert helper.attrs["NetworkSettings"]["Networks"] == {}  # It uses the target's interfaces.
 
     code, output = helper.exec_run(["echo", "inside"])
     assert code == 0
@@ -319,7 +323,7 @@ def test_helper_runs_in_the_target_namespace_and_is_removed(engine: Any) -> None
     code, output = helper.exec_run(["sh", "-c", "exit 7"])
     assert code == 7
     code, output = helper.exec_run(["nosuch"])
-    assert code == 126
+    assert code == 126  # Docker's exit code for a failed exec
     assert b"executable file not found" in output
 
     helper.stop(timeout=0)

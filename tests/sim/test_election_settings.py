@@ -18,13 +18,14 @@ TUNED_PD = PdSettings(tick_s=0.1, election_s=1.0, lease_s=2.0)
 
 
 def has_tuned_settings(cluster: Cluster) -> bool:
+    """Return whether the console has read the non-default settings from PD and from all three stores."""
     return list(read_raft_settings(cluster).values()) == [TUNED_RAFT] * 3 and read_pd_settings(cluster) == TUNED_PD
 
 
 def test_settings_are_read_in_virtual_time() -> None:
     async def observe() -> Cluster:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(raft=TUNED_RAFT, pd=TUNED_PD)) as session:
-            await asyncio.sleep(12)
+            await asyncio.sleep(12)  # long enough for every server's config to be polled
             return session.cluster
 
     assert has_tuned_settings(run_in_virtual_time(observe()))
@@ -42,6 +43,7 @@ async def test_settings_are_read_from_an_embedded_simulator(tmp_path: Path) -> N
 
 
 def test_missing_or_malformed_pd_settings_are_not_guessed() -> None:
+    """`reduce_election` parses PD's /config response, and needs the lease and both intervals."""
     assert reduce_election({"lease": 5}) == {}
     with pytest.raises(ValueError, match="invalid duration"):
         reduce_election({"lease": 5, "tick-interval": "soon", "election-interval": "3s"})

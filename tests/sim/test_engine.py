@@ -1,4 +1,8 @@
-"""Test the simulated engine's calls: states, exit codes, and the order of events of a real engine 20.10.24."""
+"""Test the simulated engine's calls: states, exit codes, and the order of events of a real engine 20.10.24.
+
+`simulate_world` returns a healthy cluster, and `finish_call` advances simulated time until a call returns.
+In `list_actions`, the number after "kill" is the signal, and the one after "die" is the exit code.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ TIKV1_STORE_ID = 4
 
 
 def test_kill_emits_kill_die_and_disconnect() -> None:
-    """The exit code is 137, and the container loses its name and address and is not restarted."""
+    """The container also loses its IP address and DNS name."""
     world = simulate_world()
     events = record_events(world)
     store = world.find_container("tikv1")
@@ -170,9 +174,9 @@ def test_disconnect_of_a_stopped_container_emits_one_event() -> None:
     [
         ({"memory": 5 * MIB}, 400, "Minimum memory limit allowed is 6MB"),
         ({"memory": 300 * MIB, "memory_swap": 200 * MIB}, 400, "Minimum memoryswap limit"),
-        ({"memory": 8 * GIB}, 409, "update the memoryswap at the same time"),
-        ({"cpu_quota": 500}, 400, "CPU cfs quota can not be less than 1ms"),
-        ({"nano_cpus": 99_000_000_000}, 400, "Range of CPUs is from 0.01"),
+        ({"memory": 8 * GIB}, 409, "update the memoryswap at the same time"),  # above the current 2 GiB swap limit
+        ({"cpu_quota": 500}, 400, "CPU cfs quota can not be less than 1ms"),  # in microseconds
+        ({"nano_cpus": 99_000_000_000}, 400, "Range of CPUs is from 0.01"),  # 99 cores on a 4-core host
         ({"nano_cpus": 500_000_000, "cpu_quota": 50_000}, 400, "cannot both be set"),
         ({"restart_policy": "sometimes"}, 400, "invalid restart policy"),
     ],
@@ -210,7 +214,7 @@ def test_restart_policy_restarts_crashed_process() -> None:
 
 
 def test_on_failure_policy_stops_at_max_retries() -> None:
-    """RestartCount stays at the maximum."""
+    """The first two crashes are followed by a restart. After the third, the container stays down."""
     world = simulate_world()
     store = world.find_container("tikv1")
     finish_call(world, world.calls.update(store, {"restart_policy": "on-failure", "restart_max": 2}))
@@ -239,6 +243,7 @@ def test_container_is_found_by_name_id_or_prefix() -> None:
 
 @pytest.mark.parametrize(("text", "number"), [("", 9), ("9", 9), ("KILL", 9), ("SIGTERM", 15), ("usr1", 10)])
 def test_parse_signal(text: str, number: int) -> None:
+    """As with `docker kill`, the default is SIGKILL."""
     assert parse_signal(text) == number
 
 

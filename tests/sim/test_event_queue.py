@@ -1,4 +1,7 @@
-"""Test simulated time and lazily updated counters."""
+"""Test simulated time and lazily updated counters.
+
+`advance` takes an absolute time, and runs all events that are due by then.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Test simulated network connectivity: networks, DNS names and per-namespace rules."""
+"""Test simulated network connectivity: networks, DNS names and per-namespace rules.
+
+`ConnectionState` is what another container sees: GONE (container not running), SILENT (connected, no response),
+LOST (packets dropped), NO_NETWORK (no interface) or NO_NAME (DNS failure).
+`PortState` is what the host sees: FROZEN (accepts, no response), RESET (accepts, then closes) or HOLE (connect times
+out). A published port differs from the container's direct address, because Docker's proxy accepts the connection first.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +40,17 @@ def test_all_links_work_in_a_healthy_cluster() -> None:
     assert _check_connection(world, "tikv0", "pd1", 9999) is ConnectionState.REFUSED  # Nothing listens here.
 
 
+FAULTS = {
+    "kill": lambda world, store: finish_call(world, world.calls.kill(store)),
+    "pause": lambda world, store: finish_call(world, world.calls.pause(store)),
+    "disconnect": lambda world, store: finish_call(
+        world, world.network_calls.disconnect(world.find_network("tikvlab_chaos"), store)
+    ),
+    "drop": lambda _world, store: store.netns.add(Rule("in", "drop")),
+    "reject": lambda _world, store: store.netns.add(Rule("in", "reject")),
+}
+
+
 @pytest.mark.parametrize(
     ("fault", "from_client", "published", "direct"),
     [
@@ -49,16 +66,8 @@ def test_connection_states_match_measurements(
 ) -> None:
     """Results match docs/facts/diagnosis.md 3.2, except that a killed container's address refuses immediately."""
     world = simulate_world(seconds=1)
-    store = world.find_container("tikv1")
 
-    if fault == "kill":
-        finish_call(world, world.calls.kill(store))
-    elif fault == "pause":
-        finish_call(world, world.calls.pause(store))
-    elif fault == "disconnect":
-        finish_call(world, world.network_calls.disconnect(world.find_network("tikvlab_chaos"), store))
-    else:
-        store.netns.add(Rule("in", "drop" if fault == "drop" else "reject"))
+    FAULTS[fault](world, world.find_container("tikv1"))
 
     assert _check_connection(world, "ycsb", "tikv1") is from_client
     assert _find_status_port_state(world, "tikv1", published=True) is published
@@ -144,5 +153,5 @@ def test_rules_combine_along_path() -> None:
     assert path.up
     assert path.delay == pytest.approx(0.03)
     assert path.loss == pytest.approx(0.6)  # 1 - 0.5 * 0.8
-    assert path.rate_in == 500.0
+    assert path.rate_in == 500.0  # Directions are the client's, so the store's outbound limit is inbound here.
     assert path.rate_out == float("inf")

@@ -1,6 +1,9 @@
 """Test the commands, markers and output of the `chx` fault helper in the simulated kernel.
 
 `chx hold ID SECONDS FAULT ARGS` applies a fault, waits, and reverts it. `show ID` and `undo ID` take the same ID.
+The faults are: `drop DIRECTION IPS`, `dns`, `loss DIRECTION PERCENT`, `rate KBIT`, `netem ARGS`, `flap ON_S OFF_S`,
+`delay MS JITTER_MS REORDER_PERCENT`, `fill FILE MIB`, `burn WORKERS` and `write CGROUP_FILE ON_VALUE OFF_VALUE`.
+`marks` lists the IDs of all applied faults, and `sweep` reverts them. A helper mounts its target's volume at /fill.
 """
 
 from __future__ import annotations
@@ -51,7 +54,7 @@ def _check_connection(world: World, source: str, destination: str) -> Connection
 
 
 def test_drop_rule_is_applied_shown_and_undone() -> None:
-    """The rule has a mark, so that exactly this rule can be removed."""
+    """The ID is in the name of the iptables chain (-I for inbound) and in a comment, so only this rule is removed."""
     world = simulate_world(seconds=5)
     address = world.find_container("tikv0").address
 
@@ -75,20 +78,28 @@ def test_drop_rule_is_applied_shown_and_undone() -> None:
     assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
 
 
+def wait_for_expiry(world: World, _helper: SimContainer) -> None:
+    advance(world, 21)  # The fault lasts 20s.
+    assert read_log(world, HELPER_NAME) == ["applied", "undone"]
+
+
 @pytest.mark.parametrize(
-    ("ending", "exit_code", "is_reverted"), [("time", 0, True), ("term", 0, True), ("kill", 137, False)]
+    ("end_helper", "exit_code", "is_reverted"),
+    [
+        pytest.param(wait_for_expiry, 0, True, id="expiry"),
+        pytest.param(lambda world, helper: finish_call(world, world.calls.stop(helper)), 0, True, id="SIGTERM"),
+        pytest.param(lambda world, helper: finish_call(world, world.calls.kill(helper)), 137, False, id="SIGKILL"),
+    ],
 )
-def test_helper_reverts_on_exit_unless_killed(ending: str, exit_code: int, is_reverted: bool) -> None:
+def test_helper_reverts_on_exit_unless_killed(
+    end_helper: Callable[..., object], exit_code: int, is_reverted: bool
+) -> None:
     """Rules are removed on expiry or SIGTERM. After SIGKILL, they remain until a sweep."""
     world = simulate_world(seconds=5)
     helper = start_helper(world, "tikv1", "hold", "abc123", "20", "drop", "both", "all")
     assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.LOST
 
-    if ending == "time":
-        advance(world, 21)
-        assert read_log(world, HELPER_NAME) == ["applied", "undone"]
-    else:
-        finish_call(world, world.calls.stop(helper) if ending == "term" else world.calls.kill(helper))
+    end_helper(world, helper)
     is_connected = _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
     assert helper.exit_code == exit_code
     assert is_connected == is_reverted
@@ -114,7 +125,7 @@ def test_helper_reverts_on_exit_unless_killed(ending: str, exit_code: int, is_re
     ids=["loss", "rate limit", "netem delay", "queue delay", "reorder", "corrupt", "duplicate"],
 )
 def test_traffic_shaping_reduces_throughput(arguments: tuple[str, ...], min_ratio: float, max_ratio: float) -> None:
-    """Throughput returns to baseline after the undo."""
+    """An unthrottled workload uses one region, led by tikv0. The ratios bound its throughput relative to baseline."""
     world = simulate_world(seconds=30, target=None, noise=0.0, regions=1)
     before = measure_ops(world, start=10, end=30)
 
@@ -149,7 +160,7 @@ def test_flapping_alternates_partition_and_recovery() -> None:
         advance(world, 1)
         connected.append(_check_connection(world, "tikv0", "tikv1") is ConnectionState.OK)
     transitions = sum(a != b for a, b in itertools.pairwise(connected))
-    assert 8 <= transitions <= 13
+    assert 8 <= transitions <= 13  # about 58s / 5s
 
     advance(world, 5)
     assert _check_connection(world, "tikv0", "tikv1") is ConnectionState.OK
@@ -160,7 +171,7 @@ def test_dns_fault_takes_effect_at_the_next_dial() -> None:
     world = simulate_world(seconds=30)
     start_helper(world, "ycsb", "hold", "abc123", "300", "dns")
     advance(world, 10)
-    assert min(list_op_counts(world, since=31)) > 1000
+    assert min(list_op_counts(world, since=31)) > 1000  # Every second stays busy; the workload sends 3,000 ops/s.
 
     finish_call(world, world.calls.restart(world.find_container("tikv1")))
     advance(world, 8)
@@ -282,7 +293,7 @@ def test_helper_answers_the_queries_of_disk_faults() -> None:
     target = world.find_container("tikv1")
     file = f"/cgroup/blkio/docker/{target.id}/blkio.throttle.write_bps_device"
 
-    # Query the free space, cgroup version and block device.
+    # Query the free space, cgroup version and block device (its throttle file, device number and "off" value).
     free_mib = int(run_in_helper(world, query_helper, "free", "/fill")[0])
     assert free_mib == world.stores[TIKV1_STORE_ID].disk.available // MIB
     assert run_in_helper(world, query_helper, "cgroup") == ["io ok v1"]

@@ -1,4 +1,8 @@
-"""Test the simulator's invariants and determinism under arbitrary actions."""
+"""Test the simulator's invariants and determinism under arbitrary actions.
+
+The default cluster has 3 PD members, 3 stores and a workload whose `target` is 3,000 ops/s (None is unthrottled).
+`list_op_counts` returns the completed operations of each second.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +52,7 @@ WORLD_ACTIONS: dict[str, Callable[[World, str], object]] = {
     "resign": lambda world, _service: world.pd.elections.transfer_leadership(),
     "evict": lambda world, _service: world.pd.schedule.evict_leaders(TIKV1_STORE_ID),
 }
+# Lists of (action, service, seconds to wait afterward).
 ACTION_LISTS = st.lists(
     st.tuples(st.sampled_from(sorted(WORLD_ACTIONS)), st.sampled_from(SERVICES), st.floats(0.0, 15.0)), max_size=14
 )
@@ -65,7 +70,7 @@ def apply_actions(
 
 
 def read_counters(world: World) -> None:
-    """Read the counters three times."""
+    """Update the lazy counters, as an observer's read does. This must not affect the simulation."""
     for _ in range(3):
         world.update_counters()
 
@@ -78,6 +83,7 @@ def check_invariants(world: World) -> None:
         assert region.healthy == (region.id not in world.raft.unhealthy)
         assert region.reported_leader == 0 or region.reported_leader in region.peers
 
+    # The cached leader counts match the regions, both in Raft and as last reported to PD.
     leaders = [region.leader for region in world.raft.regions.values()]
     reported_leaders = [region.reported_leader for region in world.raft.regions.values()]
     for store in world.stores:
@@ -92,14 +98,13 @@ def check_invariants(world: World) -> None:
 
     pd_leader = world.pd.serving_leader
     assert pd_leader is None or pd_leader.container.running
-    assert 0 <= world.routes.unusable_share <= 1.000001
+    assert 0 <= world.routes.unusable_share <= 1.000001  # a fraction, with room for rounding
     for count in list_op_counts(world)[-3:]:
-        assert count <= 40_000
+        assert count <= 40_000  # a sanity limit, far above the cluster's capacity
 
 
 def revert_all(world: World) -> None:
-    """Revert everything."""
-    advance(world, 8)
+    advance(world, 8)  # Let pending calls, such as a stop with its 5s grace period, finish.
     world.pd.schedule.stop_eviction(TIKV1_STORE_ID)
     for name in SERVICES:
         container = world.find_container(name)
@@ -108,7 +113,7 @@ def revert_all(world: World) -> None:
             with contextlib.suppress(EngineRefusalError):
                 WORLD_ACTIONS[action](world, name)
             advance(world, 0.5)
-        world.calls.update(container, {"cpu_quota": -1})
+        world.calls.update(container, {"cpu_quota": -1})  # unlimited
     advance(world, 1)
 
 
@@ -150,7 +155,7 @@ def test_same_seed_and_actions_give_the_same_world(actions: list[tuple[str, str,
         apply_actions(world, actions, read_counters if with_reads else lambda _: None)
         advance(world, 20)
         events = [f"{e.at_ns} {e.kind} {e.action} {dict(e.attributes)}" for e in world.engine.bus.list_past_events()]
-        # a read splits sums of floats, so that only the last digit of a rate may differ
+        # Reads change the rounding of float sums, so rates and latencies are not compared.
         text = [re.sub(r"(OPS|Avg\(us\)|\d+th\(us\)): [\d.]+", "", line.text) for line in world.load.container.log]
         return events + text
 
@@ -195,4 +200,4 @@ def test_clusters_of_other_sizes_work(members: int, stores: int, regions: int) -
     world.advance(40)
     check_invariants(world)
     assert get_store_states(world) == {"Up"}
-    assert min(list_op_counts(world)[5:]) > 1500
+    assert min(list_op_counts(world)[5:]) > 1500  # over half the target, after a 5s warm-up

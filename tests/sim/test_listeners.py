@@ -1,4 +1,10 @@
-"""Test how ports behave under each fault, as a prober on the host sees them (docs/facts/diagnosis.md 3.2)."""
+"""Test how ports behave under each fault, as a prober on the host sees them (docs/facts/diagnosis.md 3.2).
+
+`probe_port` sends an HTTP request on a new connection. It returns "ok", "refused", "unreachable" (connect timed out),
+"silent" (connected, no response) or "closed" (connected, then closed). A published port differs from the container's
+direct address, because Docker's proxy accepts the connection first.
+`call_engine` runs a Docker command, where "cut" is `network disconnect` and "join" is `network connect`.
+"""
 
 from __future__ import annotations
 
@@ -29,40 +35,51 @@ def _find_addresses(sim: SimServer) -> tuple[tuple[str, int], tuple[str, int]]:
     return split_url(sim.addresses.status["tikv1"]), (sim.addresses.direct["tikv1"], STATUS_PORT)
 
 
-def _set_rule(sim: SimServer, rule: Rule | None) -> None:
-    sim.call(lambda w: w.find_container("tikv1").netns.add(rule) if rule else w.find_container("tikv1").netns.clear())
+def _probe_both(sim: SimServer) -> list[str]:
+    return [probe_port(*address) for address in _find_addresses(sim)]
+
+
+def _add_rule(sim: SimServer, rule: Rule) -> None:
+    sim.call(lambda world: world.find_container("tikv1").netns.add(rule))
 
 
 @linux_only
 @pytest.mark.parametrize(
-    ("fault", "published", "direct"),
+    ("fault", "revert", "published", "direct"),
     [
-        ("kill", "refused", "refused"),
-        ("stop", "refused", "refused"),
-        ("pause", "silent", "silent"),
-        ("cut", "refused", "unreachable"),
-        ("drop", "silent", "unreachable"),
-        ("reject", "closed", "refused"),
+        ("kill", "start", "refused", "refused"),
+        ("stop", "start", "refused", "refused"),
+        ("pause", "unpause", "silent", "silent"),
+        ("cut", "join", "refused", "unreachable"),
     ],
 )
 def test_each_fault_affects_both_addresses_and_is_reverted(
-    sim: SimServer, fault: str, published: str, direct: str
+    sim: SimServer, fault: str, revert: str, published: str, direct: str
 ) -> None:
     """New connections behave as measured, except that a killed container's own address refuses here."""
-    addresses = _find_addresses(sim)
-    assert [probe_port(*address) for address in addresses] == ["ok", "ok"]
+    assert _probe_both(sim) == ["ok", "ok"]
 
-    if fault in ("drop", "reject"):
-        _set_rule(sim, Rule("in", "drop" if fault == "drop" else "reject"))
-    else:
-        call_engine(sim, fault, "tikv1")
-    assert [probe_port(*address) for address in addresses] == [published, direct]
+    call_engine(sim, fault, "tikv1")
+    assert _probe_both(sim) == [published, direct]
 
-    if fault in ("drop", "reject"):
-        _set_rule(sim, None)
-    else:
-        call_engine(sim, {"kill": "start", "stop": "start", "pause": "unpause", "cut": "join"}[fault], "tikv1")
-    wait_until(lambda: [probe_port(*address) for address in addresses] == ["ok", "ok"], "recovery")
+    call_engine(sim, revert, "tikv1")
+    wait_until(lambda: _probe_both(sim) == ["ok", "ok"], "recovery")
+
+
+@linux_only
+@pytest.mark.parametrize(
+    ("rule", "published", "direct"),
+    [(Rule("in", "drop"), "silent", "unreachable"), (Rule("in", "reject"), "closed", "refused")],
+    ids=["drop", "reject"],
+)
+def test_firewall_rule_affects_both_addresses(sim: SimServer, rule: Rule, published: str, direct: str) -> None:
+    assert _probe_both(sim) == ["ok", "ok"]
+
+    _add_rule(sim, rule)
+    assert _probe_both(sim) == [published, direct]
+
+    sim.call(lambda world: world.find_container("tikv1").netns.clear())
+    wait_until(lambda: _probe_both(sim) == ["ok", "ok"], "recovery")
 
 
 @linux_only
@@ -78,7 +95,7 @@ def test_idle_connections_distinguish_kill_from_partition(
     call_engine(sim, fault, "tikv1")
     outcomes = []
     for connection, expected in zip(connections, (published, direct), strict=True):
-        connection.settimeout(5.0 if expected == "ended" else 0.4)
+        connection.settimeout(5.0 if expected == "ended" else 0.4)  # A held connection uses up its whole timeout.
         try:
             outcomes.append("ended" if connection.recv(10) == b"" else "data")
         except TimeoutError:
@@ -139,7 +156,7 @@ def test_booting_store_does_not_answer_yet(sim: SimServer) -> None:
 
 def test_shaped_link_delays_responses(sim: SimServer) -> None:
     """At 10x speed, a simulated 2s delay takes at least 0.2s."""
-    _set_rule(sim, Rule("out", "delay", delay_s=2.0))
+    _add_rule(sim, Rule("out", "delay", delay_s=2.0))
     began = time.monotonic()
     assert probe_port(*split_url(sim.addresses.status["tikv1"]), wait=10) == "ok"
     assert time.monotonic() - began >= 0.2
@@ -152,7 +169,7 @@ def test_shaped_link_delays_responses(sim: SimServer) -> None:
     ids=["same user", "another user", "another user who disconnects early"],
 )
 async def test_another_user_cannot_send_commands(user: int, waits_for_reply: bool, is_accepted: bool) -> None:
-    """It cannot avoid the check of its user by closing the connection early."""
+    """The listener accepts only its own user (root here). A client cannot evade the check by disconnecting early."""
     received: list[bytes] = []
 
     class CommandProtocol(asyncio.Protocol):
@@ -166,11 +183,12 @@ async def test_another_user_cannot_send_commands(user: int, waits_for_reply: boo
     listener = PortListener(CommandProtocol, "127.0.0.1")
     listener.set_state(PortState.OPEN)
     client_script = f"""import os, socket, contextlib
-'a'.encode('idna')  # loaded while it may be
+'a'.encode('idna')  # Import the codec now, because the other user may be unable to read Python's files.
 os.setuid({user})
 with socket.create_connection(('127.0.0.1', {listener.port}), 5) as orders, contextlib.suppress(ConnectionError):
     orders.sendall(b'kill')
-    {waits_for_reply} and orders.recv(1)
+    if {waits_for_reply}:
+        orders.recv(1)
 """
 
     # If the client does not wait, the call blocks, so that the loop accepts only after the other process has ended.

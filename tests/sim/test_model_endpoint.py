@@ -82,7 +82,7 @@ async def test_thinking_comes_before_the_text(model_sim: SimServer) -> None:
 
 @pytest.mark.parametrize(("scenario", "reason"), [("max-tokens", "max_tokens"), ("refusal", "refusal")])
 async def test_early_stop_sets_stop_reason(model_sim: SimServer, scenario: str, reason: str) -> None:
-    """The SDK raises no exception."""
+    """The SDK raises no exception, although the JSON is incomplete."""
     texts, message = await _ask_model(model_sim, scenario)
     assert message.stop_reason == reason
     with pytest.raises(json.JSONDecodeError):
@@ -90,7 +90,7 @@ async def test_early_stop_sets_stop_reason(model_sim: SimServer, scenario: str, 
 
 
 async def test_truncated_stream_has_no_stop_reason(model_sim: SimServer) -> None:
-    """The SDK raises no exception."""
+    """In the "cut" scenario, the response ends cleanly in mid-text, so the SDK raises no exception."""
     texts, message = await _ask_model(model_sim, "cut")
     assert texts
     assert message.stop_reason is None
@@ -105,12 +105,12 @@ async def test_error_event_in_mid_stream_raises_a_status_error(model_sim: SimSer
 
 @pytest.mark.parametrize("scenario", ["reset", "stall", "hang"])
 async def test_broken_or_silent_connection_raises(model_sim: SimServer, scenario: str) -> None:
-    """The SDK raises some error, and the server notes that the client hung up."""
+    """The server resets the stream, stalls in the middle of it, or hangs before responding."""
     import anthropic
 
     with pytest.raises((anthropic.APIError, httpx2.HTTPError)):
         await _ask_model(model_sim, scenario, wait_s=1.0)
-    if scenario != "reset":
+    if scenario != "reset":  # With a silent server, it is the client that times out and hangs up.
         wait_until(lambda: model_sim.model.requests[-1].hung_up, "the hang-up")
 
 
@@ -134,7 +134,7 @@ async def test_refusal_before_the_stream_raises_its_error_type(
 
 @pytest.mark.thorough
 async def test_queued_scenarios_run_in_order(model_sim: SimServer) -> None:
-    """Each request gets the next scenario, then the default; requests are kept."""
+    """A request that names no known scenario gets the next queued one, or "good" once the queue is empty."""
     import anthropic
 
     model_sim.model.queue_scenarios(["429", "529"])
@@ -176,7 +176,7 @@ def test_non_streaming_token_count_and_invalid_requests(model_sim: SimServer) ->
     "schema", [None, {}, {"type": "boolean"}, {"type": "integer"}, {"enum": ["a", "b"]}, ANSWER_SCHEMA]
 )
 def test_any_schema_can_be_filled(schema: Any) -> None:
-    """Filling never raises."""
+    """`fill_schema` invents the mock model's answer from a JSON schema and a prompt, here "b"."""
     assert fill_schema(schema, "b") is not None
 
 

@@ -1,4 +1,8 @@
-"""Test the simulated PD: its leader, its view of the stores, and its scheduling."""
+"""Test the simulated PD: its leader, its view of the stores, and its scheduling.
+
+`simulate_world` returns a healthy cluster of 3 PD members, 3 stores and 12 regions. All times are simulated seconds.
+A member's `leader` is the one that it believes in, and `serving_leader` is the one that actually serves requests.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,7 @@ def _list_followers(world: World) -> list[str]:
 # -- elections -------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("call", "earliest_s", "latest_s"), [("kill", 3.2, 3.7), ("pause", 3.6, 4.1)])
+@pytest.mark.parametrize(("call", "earliest_s", "latest_s"), [("kill", 2.9, 4.0), ("pause", 3.3, 4.4)])
 def test_etcd_election_precedes_pd_election(call: str, earliest_s: float, latest_s: float) -> None:
     """The raft term changes after 3.3 s (killed) or 3.9 s (frozen); the PD leader some eight seconds later."""
     world = simulate_world()
@@ -44,10 +48,10 @@ def test_etcd_election_precedes_pd_election(call: str, earliest_s: float, latest
     term = world.pd.elections.term
 
     finish_call(world, getattr(world.calls, call)(world.find_container(old_leader)))
-    fault_at = world.now - 0.25
+    fault_at = world.now - 0.25  # An estimate: the fault takes effect before the call returns.
     while world.pd.elections.term == term:
         advance(world, 0.05)
-    assert earliest_s - 0.3 <= world.now - fault_at <= latest_s + 0.3
+    assert earliest_s <= world.now - fault_at <= latest_s
 
     # etcd has a new term, but the survivors still name the old PD leader.
     survivors = [member for name, member in world.pd.members.items() if name != old_leader]
@@ -74,7 +78,7 @@ def test_unpaused_leader_learns_of_its_successor() -> None:
 
 
 def test_a_short_pause_changes_nothing() -> None:
-    """After two seconds leader and term are the same."""
+    """A 2s pause is shorter than etcd's election timeout."""
     world = simulate_world()
     old_leader = _get_leader(world)
     term = world.pd.elections.term
@@ -172,7 +176,7 @@ def test_heartbeats_are_staggered_and_ten_seconds_apart() -> None:
 
 
 def test_small_down_time_makes_healthy_stores_flap() -> None:
-    """With max-store-down-time 5 s they are Up and Down, never Disconnected (docs/facts/tikv.md 5.3 row 44)."""
+    """Heartbeats are 10s apart: over 5s for Down, but under 20s for Disconnected (docs/facts/tikv.md 5.3 row 44)."""
     world = simulate_world(seconds=30)
     world.pd.config.update_values({"schedule.max-store-down-time": "5s"})
     states = set()
@@ -197,7 +201,7 @@ def test_a_dead_store_is_down_only_after_thirty_minutes() -> None:
     advance(world, 1200)  # just past 30 minutes
     assert get_store_state(world, TIKV1_STORE_ID) == "Down"
     assert not world.pd.stores.find_regions("miss-peer")
-    assert world.pd.repair.unplaced_count > 0
+    assert world.pd.repair.unplaced_count > 0  # PD tried to replace the peers, but has no spare store.
 
 
 # -- scheduling ------------------------------------------------------------------------------------------------------
@@ -244,7 +248,7 @@ def test_scheduling_can_be_stopped(setting: dict[str, object]) -> None:
 def test_temporary_limit_delays_eviction_until_it_expires() -> None:
     world = simulate_world(seconds=30)
     world.pd.config.update_temporarily({"schedule.leader-schedule-limit": 0}, seconds=60, now=world.now)
-    assert world.pd.config.parts["schedule"]["leader-schedule-limit"] == 4  # The stored value is unchanged.
+    assert world.pd.config.parts["schedule"]["leader-schedule-limit"] == 4  # The stored default is unchanged.
 
     world.pd.schedule.evict_leaders(TIKV1_STORE_ID)
 
@@ -258,6 +262,7 @@ def test_scheduler_pause_delays_eviction_until_it_expires() -> None:
     world = simulate_world(seconds=30)
     world.pd.schedule.pause_scheduler("all", seconds=60)
 
+    # The eviction adds a new scheduler, which the earlier pause does not cover.
     world.pd.schedule.evict_leaders(TIKV1_STORE_ID)
     world.pd.schedule.pause_scheduler("evict-leader-scheduler", seconds=60)
 
@@ -285,7 +290,7 @@ def test_a_slow_disk_is_scored_reported_and_evicted() -> None:
 
     node.set_disk(delay_s=0.0)
     advance(world, 400)
-    assert node.slow_score.value == 1
+    assert node.slow_score.value == 1  # the score of a healthy store
 
 
 @pytest.mark.thorough

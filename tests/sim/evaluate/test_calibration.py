@@ -1,4 +1,7 @@
-"""Test that Platt scaling corrects miscalibrated confidences and preserves calibrated ones."""
+"""Test that Platt scaling corrects miscalibrated confidences and preserves calibrated ones.
+
+`Platt` maps p to sigmoid(slope * logit(p) + intercept), so slope 1 and intercept 0 change nothing.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +33,7 @@ def test_fit_recovers_slope_and_intercept(true_curve: Platt) -> None:
 
 @pytest.mark.thorough
 def test_held_out_correction_helps_only_miscalibrated_answers() -> None:
+    """The Brier score is the mean squared error of the confidences. `cross_validate` returns it after the scaling."""
     overconfident = build_answers(Platt(slope=0.3, intercept=-0.5))
     calibrated = build_answers(Platt(slope=1.0, intercept=0.0))
     assert cross_validate(overconfident) < calculate_brier(overconfident) - 0.01
@@ -38,6 +42,7 @@ def test_held_out_correction_helps_only_miscalibrated_answers() -> None:
 
 @pytest.mark.parametrize("is_correct", [True, False])
 def test_fit_handles_all_correct_or_all_wrong_results(is_correct: bool) -> None:
+    """A confidence of 90% stays high if every answer was correct, and is lowered if none was."""
     line = fit_line([(p / 20, is_correct) for p in range(1, 20)])
     assert (line(0.9) > 0.8) is is_correct
 

@@ -1,9 +1,14 @@
-"""Test evaluation cases, scores and reports, using synthetic results and a few simulated runs."""
+"""Test evaluation cases, scores and reports, using synthetic results and a few simulated runs.
+
+A flight is one simulated run of a case. A control is a case that must raise no alarm. In data-plane mode, the diagnosis
+cannot see Docker's commands. `*_top1` says whether the top hypothesis has the correct fault type, component or both.
+"""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
+from typing import Any
 
 import pytest
 from hypothesis import given
@@ -23,20 +28,28 @@ from console.sim.evaluate.score import (
 from console.sim.scenarios import load_scenarios
 
 ALL_SCENARIOS = load_scenarios()
+# Kills one store, so "kill" is the correct diagnosis. `load="target"` is the default rate of 3,000 ops/s.
 CRASH_CASE = build_case(ALL_SCENARIOS["store-crash"], severity="full", load="target", seed=11)
 
 
+def build_store_case(name: str, act: str, **fields: Any) -> EvalCase:
+    """Build a case that applies `act` to one store. `faults` and `component` give the correct diagnosis."""
+    return EvalCase(name, act, target="store", severity="full", load="target", **fields)
+
+
 def build_flight(case: EvalCase, *incidents: FlightIncident, target: str = "tikv1") -> FlightResult:
-    return FlightResult(
-        case, target, {"data-plane": ModeResult(incidents, incidents[0].ranked if incidents else ())}, {}, 120.0
-    )
+    result = ModeResult(incidents, live_ranked=incidents[0].ranked if incidents else ())
+    return FlightResult(case, target, {"data-plane": result}, baselines={}, simulated_s=120.0)
 
 
 def build_incident(
     fault: str, component: str, *, opened: float, confidence: float = 0.9, severity: str = "critical"
 ) -> FlightIncident:
     """Build an incident that opens `opened` seconds after the injection."""
-    return FlightIncident(opened, opened - 0.1, None, {"probe": opened}, severity, ((fault, component, confidence),))
+    ranked = ((fault, component, confidence),)
+    return FlightIncident(
+        opened, began=opened - 0.1, ended=None, detected={"probe": opened}, severity=severity, ranked=ranked
+    )
 
 
 def test_at_least_two_fifths_of_the_cases_are_controls() -> None:
@@ -97,8 +110,9 @@ def test_missed_fault_has_infinite_detection_time_and_sums_are_right() -> None:
 
     summary = summarize_flights(rows)
 
-    assert summary["recall"] == 0.5
-    assert summary["precision"] == 0.5
+    assert summary["recall"] == 0.5  # 1 of 2 faults was detected.
+    assert summary["precision"] == 0.5  # 1 of 2 alarms was real.
+    # The missed fault makes both percentiles infinite, which is reported as None.
     assert summary["time_to_detect_s"]["crash"] == {"n": 2, "median": None, "p95": None, "missed": 1}
     assert summary["brier"] == pytest.approx(0.04)  # (1 - 0.8) ** 2
     assert summary["false_alarms_in_controls"] == 1
@@ -115,10 +129,12 @@ def test_wilson_interval_contains_observed_proportion(successes: int, failures: 
 
 @given(st.integers(0, 60))
 def test_poisson_bound_lies_above_the_count(n: int) -> None:
+    """The 95% upper bound is within four standard deviations of the count, plus a margin for small counts."""
     assert n < calculate_poisson_bound(n) < n + 4 + 4 * n**0.5
 
 
 def test_poisson_bound_of_zero_events_is_three() -> None:
+    """This is the "rule of three": -ln(0.05) is about 3."""
     assert calculate_poisson_bound(0) == pytest.approx(3.0, abs=0.01)
 
 
@@ -134,7 +150,7 @@ def test_flight_is_deterministic() -> None:
 @pytest.mark.thorough
 def test_sham_fault_raises_no_incident() -> None:
     """A sham fault installs harmless rules and serves as a control."""
-    sham = run_flight(EvalCase("sham", "sham", "store", "full", "target", seed=4, lasts_s=20.0, control=True))
+    sham = run_flight(build_store_case("sham", act="sham", seed=4, lasts_s=20.0, control=True))
     assert all(view.incidents == () for view in sham.results_by_mode.values())
 
 
@@ -143,14 +159,14 @@ def test_sham_fault_raises_no_incident() -> None:
 def test_direct_probe_distinguishes_a_partition_from_a_pause(staged: str, fault: str) -> None:
     """Both accept connections at the published port and never answer (docs/facts/diagnosis.md 3.2)."""
     reported = run_flight(
-        EvalCase(staged, staged, "store", "full", "target", seed=6, lasts_s=12.0, component="target", faults=(fault,))
+        build_store_case(staged, act=staged, seed=6, lasts_s=12.0, component="target", faults=(fault,))
     )
     assert score_flight(reported, "data-plane").right
 
 
 @pytest.mark.thorough
 def test_flight_error_identifies_its_case() -> None:
-    broken = EvalCase("odd", "no such act", "store", "full", "target", seed=1, lasts_s=10.0)
+    broken = build_store_case("odd", act="no such act", seed=1, lasts_s=10.0)
     with pytest.raises(harness.FlightError, match="odd full target seed 1"):
         harness.run_flights([broken], processes=1)
 
@@ -167,7 +183,7 @@ def test_report_is_rendered_and_thresholds_are_checked() -> None:
     json.dumps(result)  # must be serializable
     page = eval_report.render_markdown(result)
     assert "## data-plane" in page
-    assert "chance" in page
+    assert "chance" in page  # the random-guess baseline
     assert eval_report.list_violations(result) == []
 
     result["modes"]["data-plane"]["both_top1"] = 0.1

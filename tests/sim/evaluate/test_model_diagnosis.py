@@ -1,4 +1,7 @@
-"""Test the evaluation of model diagnoses: requests, scoring and failure counts."""
+"""Test the evaluation of model diagnoses: requests, scoring and failure counts.
+
+A flight is one simulated run. `SimServer` also serves a mock model, which takes its answer from the prompt.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +33,7 @@ def test_evaluation_does_not_start_without_a_key(
     shown = capsys.readouterr()
     assert "ANTHROPIC_API_KEY is not set" in shown.err
     assert "flights" not in shown.err
+    assert " runs; last " not in shown.err  # no progress line, so no simulation ran
 
 
 @pytest.mark.thorough
@@ -48,7 +52,7 @@ async def test_model_diagnoses_only_flights_with_incidents(monkeypatch: pytest.M
     assert usage.failures == 0
     assert usage.tokens_in > 0
     reported = score_flight(diagnosed[0], model_diagnosis.MODEL_MODE)
-    assert reported.component_top1
+    assert reported.component_top1  # The top hypothesis names the crashed store.
     assert diagnosed[1].results_by_mode[model_diagnosis.MODEL_MODE].incidents == ()
 
 
@@ -57,7 +61,7 @@ async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pyt
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     crash = run_flight(build_case(load_scenarios()["store-crash"], severity="full", load="target", seed=21))
     messages: list[str] = []
-    settings = ModelSettings(base_url="http://127.0.0.1:9", whole_s=5.0)
+    settings = ModelSettings(base_url="http://127.0.0.1:9", whole_s=5.0)  # Nothing listens on port 9.
 
     diagnosed, usage = await model_diagnosis.diagnose_flights([crash], settings, FAULTS, messages.append)
 

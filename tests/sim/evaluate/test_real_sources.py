@@ -1,4 +1,7 @@
-"""Test that the simulated observer and the real sources produce matching observations and diagnoses."""
+"""Test that the simulated observer and the real sources produce matching observations and diagnoses.
+
+Both watch the same simulator: `SimObserver` reads its state directly, and a real session polls it over sockets.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ TARGET = "tikv1"
 DEADLINE_S = 120
 MIN_OBSERVED_S = 20  # by then every endpoint has been polled
 KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
-ROUND_FIELDS_OF_A_STALL = {"stalled", "waited_s"}  # only a round with an open read has them
+ROUND_FIELDS_OF_A_STALL = {"stalled", "waited_s"}  # only in a round of read probes with an unanswered read
 UNCOMPARED_KINDS = ("tcp", REGION_LIST_KIND)  # the list of regions is for the map, and no detector reads it
 Shapes = dict[tuple[str, str], set[str]]
 
@@ -36,17 +39,19 @@ def list_shapes(stream: Iterable[Observation]) -> Shapes:
     shapes: Shapes = defaultdict(set)
     for obs in stream:
         data = obs.data[0] if isinstance(obs.data, list) and obs.data else obs.data
-        if (
-            obs.src not in (CONSOLE, LAB)
-            and isinstance(data, dict)
-            and "error" not in data
-            and obs.kind not in UNCOMPARED_KINDS
-        ):
-            kind = "stats" if obs.kind.startswith("stats/") else obs.kind
-            fields = set() if kind == "metrics" else set(data) - KERNEL_FIELDS  # series appear with their first event
-            if obs.kind == "round":
-                fields -= ROUND_FIELDS_OF_A_STALL
-            shapes[obs.src.rstrip("0123456789"), kind] |= fields
+        is_from_cluster = obs.src not in (CONSOLE, LAB)
+        is_successful = isinstance(data, dict) and "error" not in data
+        if not is_from_cluster or not is_successful or obs.kind in UNCOMPARED_KINDS:
+            continue
+
+        source_type = obs.src.rstrip("0123456789")  # "tikv" for tikv1
+        kind = "stats" if obs.kind.startswith("stats/") else obs.kind
+        fields = set(data) - KERNEL_FIELDS
+        if kind == "metrics":
+            fields = set()  # A series exists only after its first event, so the names depend on timing.
+        elif kind == "round":
+            fields -= ROUND_FIELDS_OF_A_STALL
+        shapes[source_type, kind] |= fields
     return dict(shapes)
 
 

@@ -60,14 +60,15 @@ def test_points_are_won_for_component_and_kind() -> None:
 
 
 def test_false_incident_costs_by_its_confidence() -> None:
+    """It costs 1 point above 70% confidence, 0.5 otherwise, and nothing if it is only informational."""
     correct = build_incident("kill", "tikv1")
-    assert score_incidents(correct, build_incident("pause", "pd0", began=50.0)) == 0.0
+    assert score_incidents(correct, build_incident("pause", "pd0", began=50.0, confidence=0.9)) == 0.0
     assert score_incidents(correct, build_incident("pause", "pd0", began=50.0, confidence=0.5)) == 0.5
     assert score_incidents(correct, build_incident("pause", "pd0", began=50.0, severity="info")) == 1.0
 
 
 def test_tolerated_incident_costs_nothing() -> None:
-    tolerated = ExpectedFault((), "pd0", began=45.0, until=55.0)
+    tolerated = ExpectedFault((), "pd0", began=45.0, until=55.0)  # any fault type
     incidents = [build_incident("kill", "tikv1"), build_incident("pause", "pd0", began=50.0)]
     assert score_incidents(*incidents, may=(tolerated,)) == 1.0
 
@@ -88,6 +89,7 @@ def test_fault_free_recording_scores_only_without_incidents() -> None:
         '["a.jsonl"]\nmust = [{ component = "tikv1", from = "soon", until = 3 }]',
         '"a.jsonl" = 3',
     ],
+    ids=["invalid TOML", "missing keys", "fault is a string", "unknown list", "time is a string", "not a table"],
 )
 def test_invalid_expectation_is_one_line_error_with_file_name(tmp_path: Path, text: str) -> None:
     (tmp_path / "expected.toml").write_text(text)
@@ -103,6 +105,7 @@ def test_incident_matches_at_most_one_fault() -> None:
 
 @pytest.mark.parametrize("fault", ["rolling-restart", "planned"])
 def test_rolling_restart_is_matched_by_last_incident(fault: str) -> None:
+    """Each store has its own incident. The last one covers both targets only if it lists the earlier restart."""
     rolling = ExpectedFault((fault,), "tikv0,tikv1", began=10.0, until=40.0)
     first = build_incident("restart", "tikv0")
     linked = build_incident("restart", "tikv1", began=30.0, restarted_before=["tikv0"])
@@ -124,13 +127,15 @@ def test_score_lists_excluded_faults() -> None:
         expectation = build_expectation(table, injections, duration_s)
         return summarize_records([score_record("one", duration_s, expectation, [])])["left_out"]
 
+    # Without a table in expected.toml, every injection is scored unless it is usually invisible.
     assert count_left_out(None) == {"usually invisible": 1}
 
+    # This table requires the kill, excuses the loss, and omits the CPU stress.
     table = RecordExpectation((EXPECTED_KILL,), (ExpectedFault(("loss",), "pd0", began=90, until=99, why="too late"),))
     assert count_left_out(table) == {"too late": 1, "injected, and not in expected.toml": 1}
 
 
-# The points that a record loses, host-aware and without the engine's view, in which some faults have no source
+# The points that a recording loses in (host-aware, data-plane) mode. Some faults are invisible without Docker's data
 # (docs/internals/evaluation.md). A better result fails too, so that this table stays at the measured values.
 LOST_POINTS = {
     "bandwidth_store_leader": (0, 0.4),
@@ -158,8 +163,8 @@ def test_record_is_diagnosed_correctly(name: str, capsys: pytest.CaptureFixture[
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
 
     reported = json.loads(capsys.readouterr().out)
-    assert [reported[mode]["false"] for mode in reported] == [0, 0], reported
-    marks_by_mode = [summary["records"][0]["marks"] for summary in reported.values()]
+    assert [reported[mode]["false"] for mode in reported] == [0, 0], reported  # false incidents in the two modes
+    marks_by_mode = [summary["records"][0]["marks"] for summary in reported.values()]  # one mark per fault
     lost = tuple(sum(1 - mark["points"] for mark in marks) for marks in marks_by_mode)
     assert lost == pytest.approx(LOST_POINTS.get(name, (0, 0))), reported
     assert not any("expected.toml" in why for why in reported["host-aware"]["left_out"])

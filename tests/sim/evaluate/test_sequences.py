@@ -1,4 +1,7 @@
-"""Test the diagnosis of faults in quick succession, using seeded random sequences in the simulator."""
+"""Test the diagnosis of faults in quick succession, using seeded random sequences in the simulator.
+
+Docker or PD reports an explicit fault, whereas a gray one must be inferred from its symptoms.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ def test_explicit_faults_are_diagnosed_without_false_incidents(seed: int) -> Non
     result = run_sequence(seed)
     assert result.correct[FaultClass.EXPLICIT] == result.injected[FaultClass.EXPLICIT], result.mistakes
     assert result.unexplained_count == 0, result.mistakes
-    assert result.revised_count == 0, result.mistakes
+    assert result.revised_count == 0, result.mistakes  # No confident diagnosis changed later.
 
 
 def test_plans_cover_short_gaps_overlaps_repeats_and_crashes() -> None:
@@ -55,4 +58,5 @@ def test_report_lists_exclusions_and_missed_thresholds() -> None:
     page = render_markdown(result)
     assert "| injected faults excluded | 5 (5: no client impact), 1 of them diagnosed |" in page
     assert "- seed 7: pause tikv0 from 9 to 30s: no incident" in page
+    # `stated_right` is the accuracy for explicit faults: 3 of 4, where all are required.
     assert list_violations(result) == ["sequences: stated_right is 0.75, below 1.00"]

@@ -1,4 +1,7 @@
-"""Test the simulated observer's observation types, fields, rates and order, and that it has no side effects."""
+"""Test the simulated observer's observation types, fields, rates and order, and that it has no side effects.
+
+The observer reads a simulated cluster (3 PD members, 3 stores, go-ycsb) directly, and emits what real sources would.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,7 @@ def test_observations_are_emitted_at_source_poll_rates() -> None:
     assert gaps_s[-1] == 1.0  # In a healthy cluster, probes alternate between the published port and the address.
 
     count = count_kinds(observations)
-    assert abs(count["ping"] - count["status"]) <= 6
+    assert abs(count["ping"] - count["status"]) <= 6  # PD members ("ping") are probed as often as stores ("status").
     assert 7 * 3 <= count["stores"] <= 9 * 3  # 3 PD members, polled every 2s at first and later every 4s
     pd_kinds = {"leader", "etcd", "members", "health", "check", "regions", "operators", "schedulers", "config"}
     assert pd_kinds <= set(count)
@@ -62,11 +65,12 @@ def test_observations_are_ordered_and_build_cluster_state() -> None:
         assert store.pd is not None
         assert store.pd.state == "Up"
         assert store.metrics is not None
-    assert len(cluster.workload.intervals) > 8
+    assert len(cluster.workload.intervals) > 8  # about one go-ycsb report per second
 
 
 @pytest.mark.thorough
 def test_recorder_mode_omits_extra_kinds_rtt_and_duplicates() -> None:
+    """The "recorder" style polls fewer endpoints. Except for log lines and statistics, it emits only changes."""
     observations = observe_world(seconds=20, style="recorder").observations
     assert not {"ping", "tick", "source", "metrics", "tcp", "leader"} & set(count_kinds(observations))
 
@@ -113,6 +117,7 @@ def test_probe_results_for_kill_pause_and_disconnect() -> None:
     assert list_outcomes(observations, "tikv0", "status", since) == {Reach.REFUSED}
     assert list_outcomes(observations, "tikv1", "status", since) == {Reach.SILENT}
     assert list_outcomes(observations, "tikv2", "status", since) == {Reach.REFUSED}  # Its published port is gone.
+    # A "tcp" observation reports a closed idle connection. A paused process keeps its connections open.
     closed = {obs.src for obs in observations if obs.kind == "tcp"}
     assert closed == {"tikv0", "tikv2"}
 
@@ -126,10 +131,11 @@ def test_stalled_observer_receives_everything_late() -> None:
     during = [obs for obs in observations if began < obs.t < began + 3.0]
     assert during == []
     lags = [obs.data["lag_ms"] for obs in observations if obs.kind == "tick" and obs.t >= began + 3.0]
-    assert max(lags) > 2000
+    assert max(lags) > 2000  # A tick that was due in the stall's first second is over 2s late.
 
 
 def test_data_plane_keeps_only_allowed_observations() -> None:
+    """Data-plane mode may see whether a container is running, but not its resource statistics."""
     observations = observe_world(seconds=6).observations
 
     reduced = [reduce_to_data_plane(obs) for obs in observations]

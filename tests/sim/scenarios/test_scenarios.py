@@ -1,4 +1,8 @@
-"""Test the scenario catalog: completeness, consistency with fault types and diagnoses, and validation."""
+"""Test the scenario catalog: completeness, consistency with fault types and diagnoses, and validation.
+
+A scenario file describes one of 40 failure modes: how the simulator causes it (`stage`), what each source shows
+(`signature`), and the correct diagnosis (`answer`). It is `not_checkable` if a simulated run cannot score it.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ def test_scenario_has_all_required_fields(scenario: Scenario) -> None:
     assert scenario.look_alikes
     assert scenario.action
     assert all(kind in FAULTS for kind in scenario.kinds)
-    assert not scenario.stage.act or scenario.stage.act in {*ACT_BY_NAME, "stall"}
+    assert not scenario.stage.act or scenario.stage.act in {*ACT_BY_NAME, "stall"}  # "stall" acts on the observer.
     assert all(word in load_signatures() for word in scenario.answer.faults if word != "none")
     if scenario.where == "live":
         assert scenario.kinds, "a live scenario needs a fault type"
@@ -37,8 +41,8 @@ def test_scenario_has_all_required_fields(scenario: Scenario) -> None:
 
 def test_uncheckable_scenario_gives_its_reason() -> None:
     uncheckable = [s for s in ALL_SCENARIOS.values() if s.not_checkable]
-    assert 0 < len(uncheckable) < 9
-    assert all(len(s.not_checkable) > 20 for s in uncheckable)
+    assert 0 < len(uncheckable) < 9  # at most a fifth of the catalog
+    assert all(len(s.not_checkable) > 20 for s in uncheckable)  # a sentence, not a placeholder
 
 
 def write_scenario(tmp_path: Path, text: str) -> Path:
@@ -55,7 +59,7 @@ def write_scenario(tmp_path: Path, text: str) -> Path:
         ("lasts_s = 40", "lasts_s = 4000", "lasts_s must be a number from 1 to 600"),
         ('faults = ["kill"]', 'faults = ["murder"]', "faults contains 'murder'"),
         ('act = "crash"\n', "", "act is missing"),
-        ("[answer]", "[unread]", "[answer] is missing"),
+        ("[answer]", "[unread]", "answer is missing"),
         ('probe = "', 'oracle = "', "'oracle' is not one of"),
         ("number = 1", "number = true", "number must be a number"),
         ("control = false", "control = 0", "control must be true or false"),
@@ -67,13 +71,14 @@ def test_invalid_scenario_is_one_line_error(tmp_path: Path, before: str, after: 
     assert before in EXAMPLE_TEXT
     with pytest.raises(ScenarioError) as caught:
         read_scenario(write_scenario(tmp_path, EXAMPLE_TEXT.replace(before, after, 1)))
-    message = str(caught.value).replace("[answer]: answer is missing", "[answer] is missing")
-    assert expected.replace("[answer] is missing", "answer is missing") in message
+    message = str(caught.value)
+    assert expected in message
     assert "one.toml" in message
     assert "\n" not in message
 
 
 def test_duplicate_ids_and_unknown_look_alikes_are_refused(tmp_path: Path) -> None:
+    """The example names other scenarios as its look-alikes, and this directory has none of them."""
     (tmp_path / "a.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
     with pytest.raises(ScenarioError, match="look_alikes names"):
         load_scenarios(tmp_path)
@@ -89,18 +94,18 @@ def test_catalogue_list_show_and_unknown_id(capsys: pytest.CaptureFixture[str]) 
     assert all(s.id in listed for s in ALL_SCENARIOS.values())
 
     assert run(["catalogue", "show", "12"]) == ExitCode.OK
-    assert "store-loss" in capsys.readouterr().out
+    assert "store-loss" in capsys.readouterr().out  # from 12-store-loss.toml
 
     assert run(["catalogue", "show", "store-crahs"]) == ExitCode.USAGE
     assert "did you mean 'store-crash'" in capsys.readouterr().err
 
 
 def test_every_mode_can_be_checked() -> None:
-    """Each is checked by a flight of the evaluation or by a special check."""
+    """`CHECKED_APART` lists the scenarios that have a dedicated check instead of a scored run."""
     assert {s.id for s in ALL_SCENARIOS.values() if s.not_checkable} == CHECKED_APART
 
 
 @pytest.mark.thorough
 def test_a_scenario_run_is_checked(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["catalogue", "run", "pd-follower-crash"]) == ExitCode.OK
-    assert "1 defended" in capsys.readouterr().out
+    assert "1 defended" in capsys.readouterr().out  # "Defended" means that the check passed.
