@@ -1,4 +1,8 @@
-"""Test that `app test` and rehearsals report crashes, and keep their findings after an interrupt."""
+"""Test that `app test` and rehearsals report crashes, and keep their findings after an interrupt.
+
+The exit code reports a failed revert (ROLLBACK, 4) first, then an interrupt, then a failed check.
+`break_server_start` makes the revert of a kill fail.
+"""
 
 from __future__ import annotations
 
@@ -72,16 +76,20 @@ def test_interrupt_keeps_failed_revert(run_app_test, monkeypatch) -> None:
 
 
 def test_interrupt_keeps_missed_deadline(run_app_test) -> None:
+    """`sim:stuck` has no PD timeout, so it still hangs on the paused member long after PD has failed over."""
     report, _ = run_app_test(after_injection(interrupt_s=35), "pd-leader-pause", url="sim:stuck")
     assert report["result"] == "FAIL"
     assert report["exit_code"] == ExitCode.INTERRUPTED
 
 
 def test_interrupt_keeps_data_damage(run_app_test, monkeypatch) -> None:
-    attempts = [VerifyAttempt(), *[VerifyAttempt("exit code 1", ("lost",))] * 20]
+    intact = VerifyAttempt()
+    damaged = VerifyAttempt(error="exit code 1", output=("lost",))
+    attempts = [intact, *[damaged] * 20]  # Only the verification before the fault passes.
     monkeypatch.setattr(VerifyCommand, "run", AsyncMock(side_effect=attempts))
 
     async def interrupt_on_damage(session: Session, interrupt) -> None:
+        """Press Ctrl+C while the failed verification is being recorded."""
         record_action = session.actor.record_action
 
         async def record_slowly(action: str, **fields: object) -> None:
@@ -104,17 +112,23 @@ def test_interrupt_after_passed_fault_is_inconclusive(run_app_test) -> None:
     faults = "store-kill,pd-leader-transfer,rolling-restart"
     report, junit = run_app_test(after_injection(number=2, interrupt_s=3), faults)
     assert report["result"] == "INCONCLUSIVE"
+    # finished, interrupted, never started
     assert [row["result"] for row in report["faults"]] == ["PASS", "ERROR", "SKIP"]
+    # The interrupted fault must not claim that it caused no outage.
     assert junit.find("testsuite[@name='pd-leader-transfer']//property[@name='outage_s'][@value='0.0']") is None
 
 
 @pytest.mark.parametrize(
-    ("interrupt_s", "can_revert", "code"),
-    [(None, True, ExitCode.CHECK_FAILED), (5, True, ExitCode.INTERRUPTED), (5, False, ExitCode.ROLLBACK)],
+    ("interrupt_s", "can_revert", "code", "outcome"),
+    [
+        pytest.param(None, True, ExitCode.CHECK_FAILED, "COMPLETE", id="crash"),
+        pytest.param(5, True, ExitCode.INTERRUPTED, "COMPLETE", id="crash and interrupt"),
+        pytest.param(5, False, ExitCode.ROLLBACK, "FAILED", id="crash, interrupt and failed revert"),
+    ],
 )
-def test_rehearsal_keeps_crash_and_revert(monkeypatch, capsys, interrupt_s, can_revert: bool, code: int) -> None:
+def test_rehearsal_keeps_crash_and_revert(monkeypatch, capsys, interrupt_s, can_revert, code, outcome) -> None:
     use_virtual_time(monkeypatch, rehearse, after_injection(crash="pd2", interrupt_s=interrupt_s))
-    monkeypatch.setattr(WorldLab, "take_snapshot", AsyncMock(return_value={}))
+    monkeypatch.setattr(WorldLab, "take_snapshot", AsyncMock(return_value={}))  # The idempotency check sees no change.
     if not can_revert:
         break_server_start(monkeypatch)
 
@@ -122,5 +136,5 @@ def test_rehearsal_keeps_crash_and_revert(monkeypatch, capsys, interrupt_s, can_
 
     (step,) = json.loads(capsys.readouterr().out)
     assert exit_code == code
-    assert step["outcome"] == ("COMPLETE" if can_revert else "FAILED")
+    assert step["outcome"] == outcome
     assert "no-crashes" in [check["name"] for check in step["checks"] if check["status"] == "fail"]

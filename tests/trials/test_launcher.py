@@ -53,6 +53,7 @@ async def start_test(session, *scenarios, task=Task.CLUSTER_TEST):
 
 
 async def wait_for_result(session):
+    """Return the finished test's checklist, and assert that no fault or consistency check is still active."""
     await session.wait_until(lambda: not session.live.launcher.checklist.is_running, TIMEOUT_S)
     assert not session.actor.live
     assert not session.consistency.is_running
@@ -63,13 +64,13 @@ def test_result_matches_the_dashboard_and_is_stored(run_in_session):
     async def script(session):
         await start_test(session, "store-kill")
         plan = await session.live.launcher.plan(Task.DEMO)
-        assert plan.problem == TEST_RUNNING
+        assert plan.problem == TEST_RUNNING, "no other task can start meanwhile"
 
         checklist = await wait_for_result(session)
         (row,) = checklist.rows
         assert checklist.verdict == "PASS"
         assert len(session.actor.injections) == 1
-        assert row.outage == f"{row.chart.periods[0].seconds:.0f}s"
+        assert row.outage == f"{row.chart.periods[0].seconds:.0f}s"  # The table and its chart agree.
         assert await session.lookups.reports.list_tests() == (checklist,)
 
     run_in_session(script)
@@ -83,11 +84,12 @@ def test_kill_switch_stops_the_test_and_keeps_its_results(run_in_session):
 
         await session.live.revert_all("kill switch")
         checklist = await wait_for_result(session)
+        # The second scenario was cut short.
         assert [row.verdict for row in checklist.rows] == ["PASS", "INCONCLUSIVE", "SKIP"]
         assert ("Stopped", "the kill switch was used") in checklist.notes
 
         plan = await session.live.launcher.plan(Task.CLUSTER_TEST)
-        assert "press A" in plan.problem
+        assert "press A" in plan.problem  # The kill switch disarms the console, and A re-arms it.
 
     run_in_session(script)
 
@@ -120,10 +122,12 @@ def test_quitting_reverts_and_saves_the_test(run_in_session, tmp_path):
 
 
 def test_result_is_saved_if_the_session_closes_as_the_workload_stops(run_in_session, tmp_path, monkeypatch):
-    async def cancel_supervisor(_workload):
+    """Cancel the task, as closing the session does, just when it restores the dashboard's workload."""
+
+    async def cancel_current_task(_workload):
         asyncio.current_task().cancel()
 
-    monkeypatch.setattr(SessionWorkload, "restore", cancel_supervisor)
+    monkeypatch.setattr(SessionWorkload, "restore", cancel_current_task)
 
     async def script(session):
         await start_test(session, "store-kill")
@@ -144,7 +148,8 @@ def test_running_workload_is_replaced_during_the_test(run_in_session):
         assert session.builtin_load.state.workload == session.settings.load.workload != "c"
 
         checklist = await wait_for_result(session)
-        assert checklist.verdict == "FAIL"  # The usual workload would time out and pass.
+        # The test's workload hangs on the paused TiDB server. The dashboard's workload would time out and pass.
+        assert checklist.verdict == "FAIL"
         assert session.builtin_load.is_running
         assert session.builtin_load.state.workload == "c"
 
@@ -164,6 +169,8 @@ def test_fault_since_the_plan_prevents_the_start(run_in_session):
 
 @pytest.mark.parametrize(("url", "verdict"), [("sim:healthy", "PASS"), ("sim:stuck", "FAIL")])
 def test_app_test_judges_the_app_of_the_session(run_in_session, url, verdict):
+    """`sim:stuck` has no PD timeout, so it hangs on the paused member. `sim:healthy` times out and fails over."""
+
     async def script(session):
         await start_test(session, "pd-leader-pause", task=Task.APP_TEST)
         checklist = await wait_for_result(session)
@@ -173,6 +180,8 @@ def test_app_test_judges_the_app_of_the_session(run_in_session, url, verdict):
 
 
 def test_commands_of_a_simulated_session_stay_on_the_simulator(run_in_session):
+    """The shell command of each task has `--sim`, or the URL of a simulated app, which implies it."""
+
     async def script(session):
         for task in Task:
             plan = await session.live.launcher.plan(task)
@@ -184,6 +193,7 @@ def test_commands_of_a_simulated_session_stay_on_the_simulator(run_in_session):
 @pytest.mark.parametrize("seed", range(2))
 def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
     rng = random.Random(seed)
+    # These include the keys that start a task, fault, workload or check. Repeated keys are drawn more often.
     keys = [*"nfFyCeRAazv3jk", "enter", "enter", "escape", "escape", "escape", "space", "tab", "right"]
 
     async def script(session):
@@ -193,7 +203,7 @@ def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
             while not any(row.phase == "rejoining" for row in session.view().checklist.rows):
                 ui.app.post_message(Key(rng.choice(keys), None))
                 await asyncio.sleep(0.4)
-            assert not ui.app.error_places
+            assert not ui.app.error_places, "the UI caught an exception"
         checklist = await wait_for_result(session)
         assert checklist.verdict == "PASS"
         assert len(session.actor.injections) == 1
@@ -202,12 +212,12 @@ def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
 
 
 def test_app_test_does_not_start_on_damaged_data(run_in_session, monkeypatch):
-    verify = AsyncMock(return_value=VerifyAttempt())
+    verify = AsyncMock(return_value=VerifyAttempt(error=""))
     monkeypatch.setattr(VerifyCommand, "run", verify)
 
     async def script(session):
         await session.application.wait_until_ready()
-        verify.return_value = VerifyAttempt("exit code 1")
+        verify.return_value = VerifyAttempt(error="exit code 1")
 
         await start_test(session, "store-kill", task=Task.APP_TEST)
         checklist = await wait_for_result(session)

@@ -28,6 +28,7 @@ from tests.support.unhurried import relax_deadlines
 
 
 def build_experiment() -> Experiment:
+    """Return two steps: a store kill, and a third-party action that a rehearsal lists but does not run."""
     data = build_short_experiment("domain-n-1", duration=30, baseline_s=6)
     data["method"].append({"type": "action", "name": "theirs", "provider": {"type": "process", "path": "true"}})
     experiment = check_experiment(parse_document(yaml.safe_dump(data).encode(), "n1.yaml"))
@@ -51,6 +52,7 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
         await session.start()
         assert await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 20)
         assert session.resources.actor is not None
+        # Verify reverts faster, because this test runs in real time.
         session.resources.actor._scheduler._pace = RevertPace(stable_s=0.4, poll_s=0.05)
         rehearsal = Rehearsal(RunHarness(session, tmp_path), build_experiment(), record_step)
 
@@ -93,6 +95,7 @@ async def run_rehearsal(rehearsal: Rehearsal, hold_s: float) -> list[RehearsedSt
 
 
 async def _check_complete(rehearsal: Rehearsal, reported: list[tuple[str, str]]) -> None:
+    """Check that the kill is reverted twice without side effects, and that the third-party step has no outcome."""
     steps = await run_rehearsal(rehearsal, hold_s=2)
     del reported[:-4]  # drop the lines of refused attempts
     assert [(step.outcome, step.refusal) for step in steps] == [(Outcome.COMPLETE, None), (None, None)], steps
@@ -102,7 +105,7 @@ async def _check_complete(rehearsal: Rehearsal, reported: list[tuple[str, str]])
 
 
 async def _check_not_idempotent(session: Session, rehearsal: Rehearsal, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Check that a revert which restarts every container is found out."""
+    """Check that a revert which restarts even a running container fails the rehearsal."""
     kill = type(KINDS["kill"])
 
     async def restart(self: object, lab: DockerLab, undo: Undo) -> None:
@@ -115,16 +118,23 @@ async def _check_not_idempotent(session: Session, rehearsal: Rehearsal, monkeypa
     assert steps[0].message.startswith("the second revert changed tikv")
 
 
+def build_step(**result) -> RehearsedStep:
+    return RehearsedStep(step="a", what="", **result)
+
+
 @pytest.mark.parametrize(
     ("steps", "code"),
     [
-        ([], ExitCode.OK),
-        ([RehearsedStep("a", "", outcome=Outcome.COMPLETE), RehearsedStep("b", "")], ExitCode.OK),
-        ([RehearsedStep("a", "", refusal=Refusal("QUORUM", "x"))], ExitCode.REFUSED),
-        ([RehearsedStep("a", "", refusal=Refusal("NOT_APPLIED", "x"))], ExitCode.NOT_RUN),
-        (
-            [RehearsedStep("a", "", refusal=Refusal("QUORUM", "x")), RehearsedStep("b", "", outcome=Outcome.PARTIAL)],
+        pytest.param([], ExitCode.OK, id="no steps"),
+        pytest.param(
+            [build_step(outcome=Outcome.COMPLETE), build_step()], ExitCode.OK, id="a step that is not run is no failure"
+        ),
+        pytest.param([build_step(refusal=Refusal("QUORUM", "x"))], ExitCode.REFUSED, id="refused by the guard"),
+        pytest.param([build_step(refusal=Refusal("NOT_APPLIED", "x"))], ExitCode.NOT_RUN, id="injection failed"),
+        pytest.param(
+            [build_step(refusal=Refusal("QUORUM", "x")), build_step(outcome=Outcome.PARTIAL)],
             ExitCode.ROLLBACK,
+            id="incomplete revert outranks a refusal",
         ),
     ],
 )

@@ -42,10 +42,11 @@ STEP_KEYS = "step what targets undo said outcome refused"
         ("sim:healthy", "store-kill", ExitCode.ROLLBACK, "INCONCLUSIVE", ("ERROR", "not judged", "FAILED"), ["error"]),
         ("sim:healthy", "tidb-kill", ExitCode.REFUSED, "INCONCLUSIVE", ("SKIP", "not played", "COMPLETE"), ["skipped"]),
     ],
+    ids=["app survives", "app without a PD timeout hangs", "revert fails", "cluster has no TiDB to kill"],
 )
 def test_app_test_output(tmp_path: Path, monkeypatch, capsys, *, url, fault, code, overall, values, junit_tags) -> None:
     use_virtual_time(monkeypatch, app)
-    break_server_start(monkeypatch)
+    break_server_start(monkeypatch)  # This affects only store-kill, whose revert has to start the server.
     junit = tmp_path / "junit.xml"
 
     exit_code = run(["app", "test", "--sim", "--url", url, "--only", fault, "--json", "--junit", str(junit)])
@@ -65,18 +66,23 @@ def test_app_test_output(tmp_path: Path, monkeypatch, capsys, *, url, fault, cod
     assert verdict.get("name") == "verdict"
     assert [child.tag for child in verdict if child.tag != "system-out"] == junit_tags
 
+    # A fault that ran adds a JUnit case per criterion. Otherwise, one case reports why nothing ran.
     names = ["app_lag <= 10 s", "verify_failures = 0"] if row["run"] else ["runs to completion"]
     assert [case.get("name") for case in others] == names
 
 
 @pytest.mark.parametrize(
-    ("options", "code", "outcome"),
-    [([], ExitCode.OK, "COMPLETE"), ([], ExitCode.ROLLBACK, "FAILED"), (["--dry"], ExitCode.OK, None)],
+    ("options", "can_revert", "code", "outcome"),
+    [
+        pytest.param([], True, ExitCode.OK, "COMPLETE", id="reverted"),
+        pytest.param([], False, ExitCode.ROLLBACK, "FAILED", id="revert fails"),
+        pytest.param(["--dry"], True, ExitCode.OK, None, id="dry run reverts nothing"),
+    ],
 )
-def test_rehearsal_output(monkeypatch, capsys, options: list[str], code: int, outcome: str | None) -> None:
+def test_rehearsal_output(monkeypatch, capsys, options, can_revert, code, outcome) -> None:
     use_virtual_time(monkeypatch, rehearse)
-    monkeypatch.setattr(WorldLab, "take_snapshot", AsyncMock(return_value={}))
-    if outcome == "FAILED":
+    monkeypatch.setattr(WorldLab, "take_snapshot", AsyncMock(return_value={}))  # The idempotency check sees no change.
+    if not can_revert:
         break_server_start(monkeypatch)
 
     exit_code = run(["experiment", "rehearse", "domain-n-1", "--sim", "--json", *options])
@@ -87,4 +93,4 @@ def test_rehearsal_output(monkeypatch, capsys, options: list[str], code: int, ou
     assert exit_code == code
     assert step["outcome"] == outcome
     assert step["refused"] is None
-    assert len(step["targets"]) == 1
+    assert len(step["targets"]) == 1  # domain-n-1 kills one store.

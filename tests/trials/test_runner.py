@@ -1,4 +1,8 @@
-"""Test the trial lifecycle on the simulator, in virtual time."""
+"""Test the trial lifecycle on the simulator, in virtual time.
+
+A trial's status is "fail" after a crash or an unverified revert. Otherwise it is "unknown" if the trial was cut short.
+`break_server_start` makes the revert of a kill fail.
+"""
 
 from __future__ import annotations
 
@@ -78,6 +82,8 @@ def run_trial(*targets: str, cluster: ClusterSpec | None = None, **actions: Call
 
 
 def interrupt_after(*delays_s: float) -> Callable[[KillTrial], None]:
+    """Return a phase callback that cancels the trial, as Ctrl+C does, once for each delay."""
+
     def schedule(trial: KillTrial) -> None:
         for delay_s in delays_s:
             asyncio.get_running_loop().call_later(delay_s, trial.task.cancel)
@@ -87,6 +93,7 @@ def interrupt_after(*delays_s: float) -> Callable[[KillTrial], None]:
 
 @pytest.fixture
 def slow_kill(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a kill take 1s, so that an interrupt after 0.5s arrives during the inject phase."""
     kill = _WorldControl.kill
 
     async def kill_slowly(control, instance) -> None:
@@ -117,7 +124,7 @@ def test_interrupt_reverts_and_collects_in_every_phase(phase: Phase) -> None:
     assert trial.servers_down == []
     assert trial.has_collected is True
 
-    expected_reverts = [] if phase is Phase.PREPARE else [Outcome.COMPLETE]
+    expected_reverts = [] if phase is Phase.PREPARE else [Outcome.COMPLETE]  # PREPARE injects nothing.
     assert [revert.outcome for revert in trial.evidence.reverts] == expected_reverts
 
 
@@ -132,13 +139,14 @@ def test_interrupt_keeps_failed_revert(monkeypatch: pytest.MonkeyPatch, phase: P
 
 
 def test_second_interrupt_leaves_revert_unverified() -> None:
+    """The first interrupt starts the revert, and the second one cuts it short."""
     trial = run_trial("tikv0", hold=interrupt_after(1, 1.1))
     assert trial.task.cancelled()
     assert trial.status == "fail"
     assert trial.evidence.describe_rollback() == "tikv0: not verified"
 
 
-@pytest.mark.parametrize("delays_s", [(4,), (4, 4.1)])
+@pytest.mark.parametrize("delays_s", [(4,), (4, 4.1)], ids=["one interrupt", "two interrupts"])
 def test_interrupts_keep_crash(delays_s: tuple[float, ...]) -> None:
     def crash_and_interrupt(trial: KillTrial) -> None:
         crash_server(trial.session, "pd2")
@@ -183,22 +191,29 @@ def test_partly_applied_fault_is_reverted(monkeypatch: pytest.MonkeyPatch) -> No
     assert trial.evidence.refusal.code == "NOT_APPLIED", trial.evidence.gap
     assert trial.status == "unknown"
     assert trial.servers_down == []
-    assert len(trial.evidence.reverts) == 3
+    assert len(trial.evidence.reverts) == 3  # Zone a has two stores and a PD member.
 
 
-@pytest.mark.parametrize("targets", [(), ("tikv9",)])
+@pytest.mark.parametrize("targets", [(), ("tikv9",)], ids=["no target", "unknown target"])
 def test_trial_without_injection_does_not_pass(targets: tuple[str, ...]) -> None:
     trial = run_trial(*targets)
     assert trial.status == "unknown"
     assert trial.evidence.fault is None
 
 
-@pytest.mark.parametrize("error", [InconclusiveError("no traffic"), BrokenPipeError()])
-def test_error_during_fault_still_reverts(error: Exception) -> None:
+BROKEN_PIPE = BrokenPipeError()
+
+
+@pytest.mark.parametrize(
+    ("error", "propagated"),
+    [(InconclusiveError("no traffic"), None), (BROKEN_PIPE, BROKEN_PIPE)],
+    ids=["expected error is handled", "unexpected error propagates"],
+)
+def test_error_during_fault_still_reverts(error: Exception, propagated: Exception | None) -> None:
     def fail(_: KillTrial) -> None:
         raise error
 
     trial = run_trial("tikv0", hold=fail)
     assert trial.status == "unknown"
     assert trial.servers_down == []
-    assert trial.task.exception() is (None if isinstance(error, InconclusiveError) else error)
+    assert trial.task.exception() is propagated

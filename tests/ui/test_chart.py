@@ -43,7 +43,7 @@ def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=
 
 
 def draw_rows(values: list[float], **options) -> list[str]:
-    """Draw one ops/s value per second and column. Return the marker row, the plot rows and the time axis."""
+    """Draw one ops/s value per second and column. Return the rows from the top: markers, plot, time axis."""
     return [get_plain_text(row) for row in draw_lines(build_intervals(values), **options)]
 
 
@@ -58,8 +58,9 @@ def test_a_steady_load_is_a_flat_line_with_headroom(rows: int) -> None:
 @pytest.mark.parametrize("seconds", [45, 100, 117, 130])
 def test_the_window_scrolls_without_rescaling(seconds: int) -> None:
     *area, axis = draw_rows([3_000.0] * 32 + [0.0] * 8 + [3_000.0] * (seconds - 40))
-    assert area[2].count("▒") == 8
-    assert area[2].index("▒") == axis.index("┴00:30") + 2
+    baseline_row = area[2]  # below the marker row and one row of headroom
+    assert baseline_row.count("▒") == 8
+    assert baseline_row.index("▒") == axis.index("┴00:30") + 2  # The stall begins at 00:32.
     assert axis.index("┴01:00") - axis.index("┴00:30") == 30
 
 
@@ -76,16 +77,18 @@ def test_stall_is_shaded_and_labeled_with_duration() -> None:
 
 
 def test_a_clipped_catch_up_is_marked_with_its_peak() -> None:
+    """The burst in which clients make up for a stall does not rescale the chart."""
     _, headroom, *_ = draw_rows([3_000.0] * 70 + [0.0] * 20 + [6_000.0] * 10)
     assert headroom[AXIS_WIDTH:] == "peak 6k ".rjust(90) + "↑" * 10
 
 
 def test_normal_traffic_fits_after_the_baseline_adapted_to_throttling() -> None:
     _, top, *_ = draw_rows([31.0] * 60 + [10.0] * 200 + [31.0] * 10)
-    assert top == "  30 ┤" + " " * 90 + "╭" + "─" * 9
+    assert top == "  30 ┤" + " " * 90 + "╭" + "─" * 9  # 31 ops/s rounds to the top row, and is not clipped.
 
 
 def test_app_availability_does_not_set_the_scale_of_its_probe_rate() -> None:
+    """An app's stall has its baseline in percent (100), but its chart shows probes per second (4)."""
     intervals = build_intervals([4.0] * 50 + [0.0] * 20 + [4.0] * 30)
     stall = ImpactPeriod(ImpactType.STALLED, Source.APPLICATION, began=50.0, ended=70.0, baseline_ops=100.0)
     measured = measure_impact(Cluster(t=100.0, workload=Workload(intervals)), ()).shown
@@ -98,7 +101,7 @@ def test_app_availability_does_not_set_the_scale_of_its_probe_rate() -> None:
 def test_every_glyph_has_an_ascii_form() -> None:
     values = [3_000.0] * 50 + [0.0, 0.0, 3_000.0, 1_000.0, 3_000.0, 5.0, 9_000.0] + [3_000.0] * 9
     marks = [(10.0 + n, mark) for n, mark in enumerate(ChartMark)]
-    assert "?" not in make_plain("".join(draw_rows(values, marks=marks)))
+    assert "?" not in make_plain("".join(draw_rows(values, marks=marks)))  # "?" stands for an unmapped glyph.
 
 
 def test_a_long_fault_does_not_become_the_baseline_rate() -> None:
@@ -121,6 +124,7 @@ def test_a_new_load_has_its_own_baseline_rate() -> None:
 
 
 def test_store_counters_show_no_loss() -> None:
+    """Server-side counters prove a stall only with a scrape of all stores, which these samples lack."""
     assert "▒" not in "".join(draw_rows([3_000.0] * 50 + [0.0] * 20, by_stores=True))
 
 
@@ -178,7 +182,7 @@ def test_labels_of_overlapping_bands_point_at_their_visible_parts() -> None:
     errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, began=41.0, ended=58.0, errors=15)
     *_, upper, lower, _ = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, periods=(blocked, errors)))
     assert lower.index("↓ txns blocked 11s") == 40
-    assert upper.index("↓ 15 errors") == 51
+    assert upper.index("↓ 15 errors") == 51  # The blocked band covers the error band until 51s.
 
 
 @pytest.mark.thorough
@@ -190,10 +194,10 @@ def test_marks_keep_their_order_and_labels_touch_their_glyphs(times: list[float]
 
     assert columns == sorted(columns)
     for (t, mark), column in zip(marks, columns, strict=True):
-        assert abs(column - min(int(t), WIDTH - 1)) <= MAX_SHIFT_COLUMNS
+        assert abs(column - min(int(t), WIDTH - 1)) <= MAX_SHIFT_COLUMNS  # Crowded marks move aside.
         for row in (first, second):
             for label in re.finditer(rf"(?<!cluster ){mark.label}", row):
-                assert column in (label.start() - 2, label.end() + 1)
+                assert column in (label.start() - 2, label.end() + 1)  # one space before or after the label
 
 
 def test_second_series_is_drawn_only_near_its_points() -> None:
@@ -205,7 +209,7 @@ def test_second_series_is_drawn_only_near_its_points() -> None:
         return [y for y, line in enumerate(lines) if get_plain_text(line)[AXIS_WIDTH + second] == "━"]
 
     assert list_series_rows(second=60)[0] < list_series_rows(second=52)[0]  # Row 0 is at the top.
-    assert list_series_rows(second=80) == []
+    assert list_series_rows(second=80) == []  # A point is extended for at most 12s.
 
 
 @pytest.mark.thorough
@@ -234,7 +238,7 @@ def test_stall_labels_do_not_overlap() -> None:
     rows = draw_rows([100] * 60 + short_stall * 6 + [100] * 6)
     labels = re.findall(r"[a-z0-9][a-z0-9 ]*", "\n".join(row[AXIS_WIDTH:] for row in rows[:-1]))
     assert labels
-    assert {label.strip() for label in labels} == {"stalled 2s", "2s"}
+    assert {label.strip() for label in labels} == {"stalled 2s", "2s"}  # full and short forms, but no fragments
 
 
 @pytest.mark.parametrize(("cells", "glyph"), [("rww", "▪"), ("rwx", "x"), ("x  ", "x"), ("r-w", "─"), ("rr?", "?")])
@@ -245,12 +249,13 @@ def test_the_data_line_shows_the_worst_result_of_the_clients(cells: str, glyph: 
     assert get_plain_text(drawn)[AXIS_WIDTH:] == glyph
 
 
-@pytest.mark.parametrize(("lanes", "drawn"), [("xww", " ▪▪"), ("xwx", " ▪x")])
-def test_the_data_line_leaves_out_the_warm_up(lanes: str, drawn: str) -> None:
-    ticks = tuple(CheckTick(n, n + 1.0, (cell * CELLS_PER_TICK,)) for n, cell in enumerate(lanes))
+@pytest.mark.parametrize(("cells", "drawn", "has_legend"), [("xww", " ▪▪", False), ("xwx", " ▪x", True)])
+def test_the_data_line_leaves_out_the_warm_up(cells: str, drawn: str, has_legend: bool) -> None:
+    """Each cell is one second. The first is hidden, because the check's own region splits fail its requests."""
+    ticks = tuple(CheckTick(n, n + 1.0, (cell * CELLS_PER_TICK,)) for n, cell in enumerate(cells))
     check = CheckState("a", ticks=ticks, not_done=4, recorded=(0.0, 3.0))
     assert get_plain_text(draw_check_line(check, TimeAxis(began=0.0, ended=3.0, columns=3)))[AXIS_WIDTH:] == drawn
-    assert bool(draw_check_legend(check)) == ("x" in drawn)
+    assert bool(draw_check_legend(check)) == has_legend
 
 
 @pytest.mark.parametrize(

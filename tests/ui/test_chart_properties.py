@@ -1,4 +1,8 @@
-"""Test that the throughput chart is to scale, over seeded series and sizes."""
+"""Test that the throughput chart is to scale, over seeded series and sizes.
+
+A cell is a (glyph, style) pair. A level is a row number, counted upward from the time axis. A period of client impact
+is drawn as a shaded area, or as a band on the time axis. Styles named "chip-*" have a colored background.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +21,7 @@ from console.ui.widgets.chart_periods import AREA_STYLES, BAND_STYLES
 from console.ui.widgets.time_axis import fit_time_axis, scroll_time_axis
 from tests.support.builders import build_traffic
 
+BLANK_CELL = (" ", "t")
 FILLS = {style.fill for style in (*AREA_STYLES.values(), *BAND_STYLES.values())}
 
 
@@ -86,7 +91,7 @@ def read_ops_per_level(rows: list[list[Span]]) -> float:
 def test_labels_cover_neither_the_curve_nor_the_axis(charts: list[RandomChart]) -> None:
     for case in charts:
         for covered, _ in case.list_covered_cells():
-            assert covered in FILLS or covered == (" ", "t"), case.seed
+            assert covered in FILLS or covered == BLANK_CELL, case.seed
 
 
 def test_label_backgrounds_do_not_extend_a_period(charts: list[RandomChart]) -> None:
@@ -96,6 +101,7 @@ def test_label_backgrounds_do_not_extend_a_period(charts: list[RandomChart]) -> 
 
 
 def test_band_length_matches_its_duration(charts: list[RandomChart]) -> None:
+    """Only blocked transactions are red on the time axis, which is the last row."""
     for case in charts:
         (blocked,) = (period for period in case.periods if period.type is ImpactType.BLOCKED)
         red_columns = sum(style in ("bad", "chip-bad") for _, style in case.draw()[-1])
@@ -113,11 +119,11 @@ def test_curve_matches_the_y_axis_except_in_a_marked_burst(charts: list[RandomCh
             cells = [row[chart.AXIS_WIDTH + column] for row in reversed(rows)]
             level = max(level for level, (_, style) in enumerate(cells) if style == "curve")
 
-            if cells[level] == chart.CLIPPED_CELL:
+            if cells[level] == chart.CLIPPED_CELL:  # ↑ marks a rate above the top row.
                 assert column in burst, case.seed
                 assert ops > level * ops_per_level, case.seed
-            elif cells[level] == chart.FLOOR_CELL:
+            elif cells[level] == chart.FLOOR_CELL:  # ▁ marks a rate that rounds to zero.
                 assert ops < ops_per_level, case.seed
             else:
-                label_rounding = 0.05 * level
+                label_rounding = 0.05 * level  # Axis labels have two significant digits.
                 assert ops / ops_per_level == pytest.approx(level, abs=0.5 + label_rounding), case.seed

@@ -1,4 +1,7 @@
-"""Test the session summary, and that it contains no private data."""
+"""Test the session summary, and that it contains no private data.
+
+The summary has a title in row 0, and a row per fault from row 3: its duration, time to detect and client impact.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,8 @@ from . import fakes
 from .driving import open_app
 from .playing import play
 
-STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6)  # Numbers are seconds to wait.
+# Two simulated faults under a consistency check. Numbers are seconds to wait, and `play` returns one view per second.
+STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6)
 
 
 @pytest.mark.thorough
@@ -76,7 +80,8 @@ def test_summary_lists_coverage_and_read_mode_of_each_check() -> None:
 
 
 def test_summary_separates_short_fault_from_external_incident() -> None:
-    rows = read_card(build_fault(10.0), FaultRecord("latency pd2", began=50.0, lanes=(("probe", 50.0),), running=False))
+    external = FaultRecord("latency pd2", began=50.0, injections=(), lanes=(("probe", 50.0),), running=False)
+    rows = read_card(build_fault(10.0), external)
     assert "1 fault on" in rows[0]
     assert rows[3].startswith("pause tikv1 8s 1.0s reverted before PD noticed")
     assert rows[5].startswith("incident (not injected)")
@@ -84,6 +89,7 @@ def test_summary_separates_short_fault_from_external_incident() -> None:
 
 
 def test_ongoing_stall_is_shown_as_lower_bound() -> None:
+    """6s after the kill, clients still wait for new leaders."""
     during = next(view for view in play(*STEPS) if view.latest_record and view.now - view.latest_record.began > 6)
     assert "s or more" in ClosingCard(during).format_text()
 
@@ -97,6 +103,7 @@ def test_summary_of_ten_faults_fits_narrow_terminal(columns: int, words: str) ->
 
 
 def test_summary_marks_detected_but_misdiagnosed_fault() -> None:
+    """The evidence shows a SIGKILL at time `ENDED`, but the fault injected at that time is a disk hang."""
     pipeline = end_server("tikv1", code=137)
     tracker = FaultTracker()
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
@@ -112,6 +119,7 @@ def test_idle_session_has_no_summary() -> None:
 
 
 def test_summary_marks_data_as_not_checked() -> None:
+    """The sample view has a fault, but no consistency check."""
     assert "data        not checked" in ClosingCard(fakes.build_explained()).format_text()
 
 
@@ -123,8 +131,8 @@ async def test_save_key_writes_svg_and_markdown(tmp_path) -> None:
 
     assert f"]({picture.name})" in page.read_text()
     assert "| 1 | kill tikv1 | 22s | 0.1s |" in page.read_text()
-    assert "▒" in "".join(ET.parse(picture).getroot().itertext())
-    assert 'url("http' not in picture.read_text()
+    assert "▒" in "".join(ET.parse(picture).getroot().itertext())  # the stall in the chart
+    assert 'url("http' not in picture.read_text(), "the SVG loads nothing from the network"
 
 
 def test_summary_omits_hosts_paths_and_markup_from_crash() -> None:
@@ -157,6 +165,7 @@ def test_private_text_is_hidden_and_the_rest_stays(text: str, shown: str) -> Non
 
 @pytest.mark.thorough
 def test_the_tuning_result_labels_its_rows_and_draws_both_checks() -> None:
+    """The tuning demo kills tikv1 before and after it shortens the election timeout, each time under a check."""
     result = [view for view in play_demo(find_script("tuning"), seed=1).frames if view.chapter is not None][-1]
     rows = [get_plain_text(row) for row in ClosingCard(result).draw_body(columns=116, rows=34)]
     assert "kill tikv1, before tuning" in rows[2]

@@ -10,6 +10,8 @@ from console.util.structs import replace
 
 from . import fakes
 
+# The cluster has pd0 to pd2 and tikv0 to tikv2. Of its fault types, kill has no parameters, latency has delay=100 and
+# jitter=10, eviction targets only stores, and a few, such as loss, are unavailable.
 SAMPLE_VIEW = fakes.build_view()
 
 
@@ -20,14 +22,15 @@ def list_completions(text: str) -> list[str]:
 def test_inject_command_parses_all_arguments() -> None:
     parsed = parse_command("inject latency tikv1 60 delay=250", SAMPLE_VIEW)
     assert parsed == Command(
-        "inject", "latency tikv1 60 delay=250", "latency", "tikv1", number=60.0, params={"delay": 250.0}
+        "inject", "latency tikv1 60 delay=250", kind="latency", target="tikv1", number=60.0, params={"delay": 250.0}
     )
 
 
 def test_roles_are_targets() -> None:
     paused = parse_command("inject pause pd-leader 60", SAMPLE_VIEW)
-    assert paused == Command("inject", "pause pd-leader 60", "pause", "pd-leader", number=60.0)
-    assert parse_command("inject kill random", SAMPLE_VIEW) == Command("inject", "kill random", "kill", "random")
+    assert paused == Command("inject", "pause pd-leader 60", kind="pause", target="pd-leader", number=60.0)
+    killed = parse_command("inject kill random", SAMPLE_VIEW)
+    assert killed == Command("inject", "kill random", kind="kill", target="random")
 
 
 @pytest.mark.parametrize(
@@ -63,7 +66,7 @@ def test_parse_errors_are_one_line(text: str, message: str) -> None:
 
 
 def test_cut_given_as_two_words_gets_a_usage_hint() -> None:
-    entry = SAMPLE_VIEW.faults[0]
+    entry = SAMPLE_VIEW.faults[0]  # The sample has no cut-between fault, so rename any entry.
     view = replace(SAMPLE_VIEW, faults=(replace(entry, fault=replace(entry.fault, kind="cut-between")),))
     assert parse_command("inject cut-between tikv0 tikv1", view) == Problem(
         "cut-between takes both sides as one argument: tikv0~tikv1"
@@ -71,12 +74,12 @@ def test_cut_given_as_two_words_gets_a_usage_hint() -> None:
 
 
 def test_every_verb_parses_with_what_its_usage_says() -> None:
-    samples = {
+    arguments = {
         "inject": "kill tikv1", "arm": "all clear", "note": "x", "details": "tikv1", "theme": "ansi", "seek": "12.5",
         "speed": "2", "filter": "tikv", "revert": "tikv1", "search": "x", "ask": "why?", "logs": "tikv1",
     }  # fmt: skip
     for key in list_command_keys():
-        parsed = parse_command(f"{key.verb} {samples.get(key.verb, '')}".strip(), SAMPLE_VIEW)
+        parsed = parse_command(f"{key.verb} {arguments.get(key.verb, '')}".strip(), SAMPLE_VIEW)
         assert isinstance(parsed, Command), key.verb
 
 
@@ -114,7 +117,7 @@ def test_completion_depends_on_the_verb() -> None:
 def test_unavailable_kinds_come_last_with_their_reason() -> None:
     from console.ui.commands import _list_inject_arguments
 
-    order = _list_inject_arguments([], SAMPLE_VIEW)
+    order = _list_inject_arguments(before=[], view=SAMPLE_VIEW)  # The first argument is the fault type.
     is_unavailable = [hint.startswith("unavailable") for _, hint in order]
     assert is_unavailable == sorted(is_unavailable)
     assert is_unavailable[-1]
@@ -141,4 +144,5 @@ def test_tab_completes_the_common_prefix() -> None:
     ],
 )
 def test_chat_commands_parse_in_the_command_line(typed: str, command: Command) -> None:
+    """The chat bot's commands are aliases. Most become a question for the advisor, where `@name` selects its mode."""
     assert parse_command(typed, fakes.build_view()) == command

@@ -1,4 +1,9 @@
-"""Test the consistency check UI: preview, status bar and client lanes."""
+"""Test the consistency check UI: preview, status bar and client lanes.
+
+The C key previews a check, or toggles the screen of a running one. In `fakes.build_checking()`, a check runs during a
+kill of tikv1. It has 4,812 checked operations, 7 writes with unknown outcomes, and a 12s write gap. With `is_violated`,
+client 5 writes 44 at 291.9s, and client 3 still reads 41 at 294.4s.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,7 @@ from .fake_session import FakeSession
 async def test_a_check_starts_only_after_its_preview() -> None:
     async with open_app(size=(80, 24)) as ui:
         await ui.press("C")
-        assert "chaos-console-check." in ui.screen_text
+        assert "chaos-console-check." in ui.screen_text  # The preview names the key prefix that will be written.
         assert not ui.session.list_calls("start check")
 
         await ui.press("enter")
@@ -41,7 +46,7 @@ async def test_bar_shows_counts_and_check_screen_keys_work() -> None:
         assert "4,812 operations checked, 7 writes got no response, no violation" in ui.read_text("#throughput")
 
         await ui.press("C", "S", "x")  # Open the check, enable stale reads, and stop it.
-        assert " kill on tik" in ui.screen_text
+        assert " kill on tik" in ui.screen_text  # the start of the fault's label
         assert ui.session.list_calls("stale reads") == [(True,)]
         assert ui.session.list_calls("stop check") == [()]
 
@@ -59,7 +64,7 @@ async def test_violation_details_open_consistency_screen() -> None:
 
 
 def test_violation_stays_marked_at_its_time() -> None:
-    """The fake violation is client 3's read at 294.4s, which conflicts with client 5's write."""
+    """Ten minutes later, the lanes of both clients still show the violation as "!". Each column is 0.5s."""
     view = fakes.build_checking(is_violated=True)
     check = view.cluster.consistency
     assert check is not None

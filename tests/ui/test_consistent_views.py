@@ -1,6 +1,8 @@
 """Test that the header, panes and regions screen agree during seeded fault sequences.
 
 In the steps of a simulated run, a string is a command, and a number is the seconds to wait.
+`play` lets the cluster settle for 12s, runs the steps, and returns one view per second.
+`check_times` and `check_summary` assert that the timeline, timer, chart, diagnosis and summary give the same times.
 """
 
 from __future__ import annotations
@@ -36,6 +38,7 @@ STORE_FAULTS = (
     *("kill", "pause", "stop", "partition", "isolate-peers", "isolate-clients", "isolate-pd"),
     *("latency", "loss", "crash-loop", "cpu-stress", "flapping"),
 )
+# For each diagnosis headline, the word that the map must show for that server.
 WORD_BY_HEADLINE = {
     r"(\w+) was killed \d+s ago": "down",
     r"(\w+) has been paused": "paused",
@@ -45,6 +48,7 @@ WORD_BY_HEADLINE = {
     r"(\w+) has been losing packets": "lossy",
     r"(\w+) has been in a crash loop": "crash loop",
 }
+PROBLEM_GLYPHS = "✖‖×≈%▲┃"  # unhealthy servers and links on the map, where ◆ is an injection and ? a missing leader
 PANES = ("topology", "throughput", "timer", "diagnosis", "faults")
 
 
@@ -72,7 +76,7 @@ def read_box(text: str, name: str) -> str:
     left = rows[top].index(name)
     if name.startswith("pd"):
         return rows[top][left:].partition(" ─ ")[0]
-    bottom = next(n for n in range(top, len(rows)) if "┬" in rows[n] or "┯" in rows[n])
+    bottom = next(n for n in range(top, len(rows)) if "┬" in rows[n] or "┯" in rows[n])  # the box's bottom border
     return " ".join(row[left - 8 : left + 14] for row in rows[top:bottom])
 
 
@@ -85,8 +89,8 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
     """Assert that the rendered header and panes of one frame do not contradict each other."""
     narrative = read_body(diagnosis)
     check_faults(header, topology, timer, faults)
-    if "STATE UNKNOWN" in header:
-        assert not re.search("[✖‖×≈%▲┃?]", read_body(topology))
+    if "STATE UNKNOWN" in header:  # A console that cannot observe the cluster blames no server.
+        assert not re.search(f"[{PROBLEM_GLYPHS}?]", read_body(topology))
         assert not re.search(r"tikv\d|pd\d", narrative)
         assert "not injected here" not in timer
         return
@@ -118,7 +122,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
 
     # A healthy header means that no pane shows a problem.
     if "HEALTHY" in header:
-        assert not re.search("[✖‖×≈%▲┃]", read_body(topology))
+        assert not re.search(f"[{PROBLEM_GLYPHS}]", read_body(topology))
         assert not re.search(r"(?<!at )(?<![\d,])[\d,]+ \w+/s, baseline", throughput), "no loss of throughput is shown"
         assert not re.search(r"has been| ago |have been", narrative)
     elif "RECOVERING" not in header:
@@ -135,6 +139,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
 
 
 def check_faults(header: str, topology: str, timer: str, faults: str) -> None:
+    """Assert that the header, map and timer show the faults that the faults pane lists."""
     listed = read_body(faults)
     for kind, name in re.findall(r"◆ (\S+) (\w+) +(?:active|injecting|killed)", listed):
         assert "FAULT ACTIVE" in header or "REVERTING" in header
@@ -146,6 +151,7 @@ def check_faults(header: str, topology: str, timer: str, faults: str) -> None:
 
 
 def check_regions(header: str, topology: str, regions: str) -> None:
+    """Assert that a current region table (no "as of" age) has the same leader counts as the map."""
     if "STATE UNKNOWN" in header:
         assert "Region state is unknown" in regions
     elif "LAST CHANGE" in regions and "as of" not in regions:
@@ -184,7 +190,7 @@ async def check_views(views: Sequence[View]) -> None:
             assert [pane.region for pane in panes] == initial_layout
             for timer in view.fault_records:
                 key = timer.key
-                if format_detection_time(timer, view.now) == "--":
+                if format_detection_time(timer, view.now) == "--":  # no detection time
                     assert key not in detection_times or not timer.incident, "a detection disappeared"
                     continue
                 detection_time = float(format_detection_time(timer, view.now))
@@ -198,6 +204,7 @@ def list_detection_times(view: View) -> list[tuple[str, str]]:
 
 
 def overload_host(view: View) -> View:
+    """Return the view as seen by a console that lags by 3s. Level.BLIND means that the cluster state is unknown."""
     observer = replace(view.cluster.observer, sick_until=view.now + 5, late_ms=3000.0)
     cluster = replace(view.cluster, observer=observer)
     return replace(view, cluster=cluster, level=evaluate_level(cluster, view.incidents))
@@ -224,11 +231,13 @@ async def test_replay_shows_the_same_as_the_live_view(seed: int) -> None:
     live_times = list_detection_times(views[-1])
     for (title, detection_time), (live_title, live_time) in zip(replayed_times, live_times, strict=True):
         assert title == live_title
+        # Times are displayed in tenths of a second, so rounding may differ by one step.
         assert detection_time == live_time or float(detection_time) == pytest.approx(float(live_time), abs=0.11)
 
 
 @pytest.mark.thorough
 async def test_replay_hides_secret_fault_until_revert() -> None:
+    """`game-master` injects a secret fault. It is active from 12s to 20s."""
     _, record = await asyncio.to_thread(play_and_record, "game-master random", 8, "revert", 20)
     during, after = await replay(record, times=(18, 39))
     (revealed,) = await replay(record, times=(18,), reveal=True)
@@ -246,19 +255,21 @@ async def test_rolling_restart_is_one_fault_live_and_in_replay() -> None:
         steps = [words.partition(":")[0] for view in running for _, words in list_shown_injections(view)]
         assert len(steps) == len(running)  # one row per view
         distinct_steps = list(dict.fromkeys(steps))
-        assert distinct_steps[-3:] == ["4 of 6", "5 of 6", "6 of 6"]
+        assert distinct_steps[-3:] == ["4 of 6", "5 of 6", "6 of 6"]  # 3 PD members and 3 stores
         for view in running:
             if view.fault_records:
                 assert view.fault_records[0].running
-                assert len(view.begun) <= 1
+                assert len(view.begun) <= 1, "one server restarts at a time"
         assert [timer.title for timer in shown[-1].fault_records] == ["rolling-restart 6 servers"]
 
 
 @pytest.mark.thorough
 async def test_crash_loop_shows_kill_count_and_fault_mark() -> None:
+    """By default, a crash loop kills its target 4 times, 4s apart."""
     view = (await asyncio.to_thread(play, "crash-loop tikv0", 7))[-1]
     assert [words for _, words in list_shown_injections(view)] == ["killed 2 of 4 times"]
-    assert view.marks[0][1] == "fault"
+    _, first_mark = view.marks[0]
+    assert first_mark == "fault"
 
 
 @pytest.mark.thorough
@@ -339,6 +350,7 @@ async def test_recordings_have_the_same_times_everywhere(name: str) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("milestone", ["diagnosed", "pd_noticed", "reverted", "healthy"])
 def test_a_milestone_that_differs_between_views_is_caught(milestone: str) -> None:
+    """Test `check_times` itself: the timer's milestone is moved, but its timeline event is not."""
     view = play("kill tikv1", 24, "revert", 14, seed=3)[-1]
     (record,) = view.fault_records
     shifted = replace(record, **{milestone: getattr(record, milestone) + 0.5})
@@ -349,6 +361,7 @@ def test_a_milestone_that_differs_between_views_is_caught(milestone: str) -> Non
 @pytest.mark.thorough
 @pytest.mark.parametrize(("seed", "gap_s"), [(18, 24), (20, 26)])
 def test_a_later_fault_does_not_take_over_the_incident_of_another_store(seed: int, gap_s: int) -> None:
+    """With these seeds, the kill's incident includes a symptom on tikv4, the target of the second fault."""
     view = play("kill tikv1", gap_s, "disk-slow tikv4", 24, seed=seed, stores=6, zones=3)[-1]
     kill, slow_disk = view.fault_records
     assert any(finding.component == "tikv4" for finding in kill.incidents[0].incident.findings)
@@ -363,4 +376,5 @@ def test_a_fault_with_an_unknown_cause_does_not_take_over_the_next_one() -> None
     assert first.diagnosis.fault == "isolate-clients"
     assert second.diagnosis.fault == "crash-loop"
     assert views[-1].diagnosis.incident == second.incident
+    # The first fault is charged only with the stall up to its own revert.
     assert first.impact.stalled_s == pytest.approx(first.reverted - first.began, abs=1.5)

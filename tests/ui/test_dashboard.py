@@ -2,6 +2,8 @@
 
 The keys 1 to 5 focus the topology, throughput, faults, detection and diagnosis panes.
 `fakes.build_detected()` has one active fault: inj-7, a kill of tikv1.
+The sample cluster lists pd0 to pd2, tikv0 to tikv2, and the ycsb client. j and k move the cursor, g and G jump to the
+first and last row, z toggles full screen, and ctrl+r is the kill switch.
 """
 
 from __future__ import annotations
@@ -88,9 +90,11 @@ async def test_collapsed_panes_open_full_screen(key: str) -> None:
         for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
             assert title in ui.screen_text
 
+        # Each pane shows its content: a store, the time to detect, and the placeholder for a missing diagnosis.
         for number, inside in (("1", "tikv0"), ("4", "0.3s"), ("5", "No incident")):
             await ui.press(number)
             assert inside in ui.screen_text
+        # Collapse the panes again, and focus the topology.
         await ui.press("escape", "tab")
         assert "open" in ui.read_text("Footer")
         assert "tikv2" not in ui.screen_text
@@ -102,6 +106,7 @@ async def test_collapsed_panes_open_full_screen(key: str) -> None:
 
 @pytest.mark.thorough
 async def test_h_and_l_switch_columns() -> None:
+    """Topology and faults are in the left column, and the diagnosis is in the right one."""
     async with open_app() as ui:
         await ui.press("l")
         assert get_opened_pane(ui) == DIAGNOSIS
@@ -157,7 +162,7 @@ async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
     ("keys", "call"),
     [
         (("y",), ("toggle_load", ())),
-        (("d",), ("diagnose", ("",))),
+        (("d",), ("diagnose", ("",))),  # No incident ID means the latest one.
         (("ctrl+r",), ("revert_all", ("kill switch",))),
         (("j", "enter"), ("details", ("tikv1",))),
         (("3", "x"), ("revert", ("inj-7",))),
@@ -172,7 +177,7 @@ async def test_keys_call_session_actions(keys: tuple[str, ...], call: tuple[str,
 async def test_notices_appear_in_the_footer_and_expire() -> None:
     async with open_app() as ui:
         await ui.press("d")
-        assert ui.notice == "diagnosing inc-3"
+        assert ui.notice == "diagnosing inc-3"  # the fake session's reply
 
         ui.app.clear_notice()
         await ui.wait_until_idle()
@@ -191,7 +196,7 @@ async def test_filters_belong_to_their_pane() -> None:
         assert ui.overlay is None
         assert "/tikv2" in ui.read_text("#topology")
 
-        # Exclude probe events from the event strip.
+        # From the throughput pane, the filter applies to the event strip. "pd0 does not respond" is a probe event.
         await ui.press("2", "slash")
         await ui.type_text("!probe")
         await ui.press("enter")
@@ -260,12 +265,12 @@ async def test_read_only_disables_fault_keys_with_notice() -> None:
         inject_key_style = next(style for text, style in footer_spans if text == "f")
         assert inject_key_style == "key-off"
 
-        for key in ("f", "y", "A"):
+        for key in ("f", "y", "A"):  # inject, toggle the workload, re-arm
             ui.app.clear_notice()
             await ui.press(key)
             assert ui.overlay is None
             assert ui.notice.startswith("READ-ONLY")
-        await ui.press("3", "enter")
+        await ui.press("3", "enter")  # This would open the fault picker.
         assert ui.overlay is None
         assert not ui.session.list_calls("toggle_load")
 
@@ -284,6 +289,7 @@ async def test_read_only_option_is_shown() -> None:
 async def test_copy_takes_the_recommended_commands_to_clipboard_and_file(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
+    """The sample diagnosis recommends two Docker commands."""
     file = tmp_path / "data" / "copied.txt"
     async with open_app(view=fakes.build_diagnosed(), copied_file=file) as ui:
         copied: list[str] = []
@@ -307,7 +313,7 @@ async def test_copy_refuses_symlink_and_reports_failure(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 async def test_a_screenshot_is_saved_without_secrets(tmp_path: Path) -> None:
-    view = fakes.build_view(project="sk-ant-abcdefgh1234")
+    view = fakes.build_view(project="sk-ant-abcdefgh1234")  # The header shows this name, which looks like an API key.
     async with open_app(view=view, screenshot_dir=tmp_path / "deep") as ui:
         await ui.press("s")
         (picture,) = (tmp_path / "deep").iterdir()
@@ -317,7 +323,7 @@ async def test_a_screenshot_is_saved_without_secrets(tmp_path: Path) -> None:
 
 
 async def test_a_screenshot_that_cannot_be_saved_says_so(tmp_path: Path) -> None:
-    (tmp_path / "file").write_text("")
+    (tmp_path / "file").write_text("")  # a file in place of the directory
     async with open_app(screenshot_dir=tmp_path / "file") as ui:
         await ui.press("s")
         assert ui.notice.startswith("failed to save screenshot")
@@ -427,5 +433,5 @@ async def test_x_asks_for_selection_with_two_active_faults(size) -> None:
         await ui.press("x")
         assert ui.session.list_calls("revert") == []
 
-        await ui.press("j", "x")
+        await ui.press("j", "x")  # The first x focused the faults pane.
         assert ui.session.list_calls("revert") == [("inj-8",)]

@@ -15,7 +15,10 @@ def build_contradicting_view() -> View:
     assert view.diagnosis is not None
     assert view.diagnosis.diagnosis is not None
     ambiguity = Ambiguity(
-        ("pause on tikv1", "partition on tikv1"), "tikv1", "does its own address answer a SYN?", "port"
+        between=("pause on tikv1", "partition on tikv1"),
+        component="tikv1",
+        test="does its own address answer a SYN?",
+        probe="port",  # With a probe, the console can run the test itself.
     )
     found = replace(view.diagnosis.diagnosis, ambiguity=ambiguity)
     return replace(view, diagnosis=replace(view.diagnosis, diagnosis=found))
@@ -30,7 +33,7 @@ async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
 
         await ui.press("enter")
         assert ui.session.list_calls("decide") == [()]
-        assert "tikv1 is paused" in ui.notice
+        assert "tikv1 is paused" in ui.notice  # the fake session's test result
 
 
 async def test_decide_command_works_from_anywhere() -> None:

@@ -1,6 +1,8 @@
 """Test the injection, command and arming dialogs, and that they capture all keys.
 
 The cursor starts on tikv0. The fake session records previews and injections as (fault, target, parameters, duration).
+Its previews always describe a `docker kill` that keeps quorum and expires after 300s.
+The f key opens the fault picker, with kill selected. Enter opens the preview, and enter again injects the fault.
 """
 
 from __future__ import annotations
@@ -33,6 +35,7 @@ async def test_f_lists_applicable_faults_and_enter_twice_injects() -> None:
         assert ui.is_overlay(KindPicker)
         text = ui.read_text("KindPicker Sheet")
         assert "Inject into tikv1" in text
+        # These two faults target PD and the client, not a store.
         assert text.index("for other targets") < min(text.index("leader-transfer"), text.index("client-paused"))
 
         # The first enter previews the kill.
@@ -78,7 +81,7 @@ async def test_typing_filters_fault_types_and_esc_clears() -> None:
         await ui.press("x")
         assert "no fault type matches 'killx'" in ui.read_text("KindPicker Sheet")
 
-        await ui.press("enter", "backspace", "enter")
+        await ui.press("enter", "backspace", "enter")  # Without a match, the first enter does nothing.
         assert ui.session.list_calls("preview") == [("kill", "tikv0", {}, None)]
 
 
@@ -90,7 +93,7 @@ def test_store_is_a_target_by_role_whatever_its_name() -> None:
 
     assert can_inject(other, kill, "kv-a")
     assert "kv-a" in list_targets(other, kill)
-    assert not can_inject(view, kill, "kv-a")
+    assert not can_inject(view, kill, "kv-a"), "the original cluster has no such server"
 
 
 async def test_esc_goes_back_from_preview_to_choice_to_dashboard() -> None:
@@ -137,6 +140,7 @@ async def test_refused_injection_keeps_form_open() -> None:
 
 @pytest.mark.thorough
 async def test_unavailable_fault_type_shows_reason() -> None:
+    """In the sample catalog, loss is unavailable because the kernel has no netem module."""
     async with open_app() as ui:
         await ui.press("f")
         assert "✖ no sch_netem in this kernel" in ui.read_text("KindPicker Sheet")
@@ -152,6 +156,7 @@ async def test_unavailable_fault_type_shows_reason() -> None:
 
 @pytest.mark.thorough
 async def test_duration_and_parameters_can_be_stepped_and_typed() -> None:
+    """The form's fields are duration (300s), delay (100ms, at most 2000ms) and jitter (10ms)."""
     async with open_app() as ui:
         await ui.run_command("inject latency tikv2")
         assert isinstance(ui.overlay, PreviewForm)
@@ -177,20 +182,23 @@ async def test_duration_and_parameters_can_be_stepped_and_typed() -> None:
 
 
 async def test_inapplicable_fault_type_opens_target_picker() -> None:
+    """client-paused cannot target the selected store, only the ycsb client."""
     async with open_app() as ui:
-        await ui.press("3", "enter", *"client", "enter")
+        await ui.press("3", "enter", *"client", "enter")  # Open the picker from the faults pane.
         assert isinstance(ui.overlay, TargetPicker)
         assert "tikv0" not in ui.read_text("TargetPicker Sheet")
         assert "ycsb" in ui.read_text("TargetPicker Sheet")
 
 
-@parametrize_first_quick("opener", [("f",), ("f", "enter"), ("colon",), ("slash",)])
+@parametrize_first_quick(
+    "opener", [("f",), ("f", "enter"), ("colon",), ("slash",)], ids=["picker", "preview", "command", "filter"]
+)
 async def test_dialog_blocks_dashboard_keys(opener: tuple[str, ...]) -> None:
     async with open_app() as ui:
         await ui.press(*opener)
         before = list(ui.session.calls)
         opened = ui.overlay
-        await ui.press("y", "d", "i", "t", "tab", "z")
+        await ui.press("y", "d", "i", "t", "tab", "z")  # On the dashboard, each calls the session or navigates.
 
         assert [c for c in ui.session.calls if c[0] != "preview"] == [c for c in before if c[0] != "preview"]
         assert ui.overlay is opened
@@ -240,7 +248,7 @@ async def test_completion_tab_history_and_choice() -> None:
         await ui.press("enter")
         assert ui.overlay.input.value == "inject pause "
 
-        # The arrow keys choose a suggested target.
+        # The arrow keys choose a suggested target: tikv0 follows the three PD members.
         await ui.press("down", "down", "down", "enter")
         assert isinstance(ui.overlay, PreviewForm)
         assert ui.overlay.target == "tikv0"
@@ -260,6 +268,7 @@ async def test_completion_tab_history_and_choice() -> None:
     ],
 )
 async def test_commands_call_session_actions(line: str, call: tuple[str, tuple[object, ...]]) -> None:
+    """The sample view has one active fault: inj-7, a kill of tikv1."""
     async with open_app(view=fakes.build_detected()) as ui:
         await ui.run_command(line)
         assert call in ui.session.calls
@@ -300,7 +309,7 @@ async def test_theme_previews_while_typing_and_is_remembered_on_enter_only() -> 
         assert ui.app.theme == "mono"
         assert saved_themes == ["mono"]
 
-        await ui.press("T")
+        await ui.press("T")  # The next theme after mono, the last one, is chaos.
         assert ui.app.theme == "chaos"
         assert saved_themes == ["mono", "chaos"]
 
@@ -343,7 +352,7 @@ async def test_preview_shows_the_refusal_while_disarmed() -> None:
 async def test_dialogs_fit_the_smallest_screen() -> None:
     async with open_app(size=(80, 24), view=replace(fakes.build_view(), disarmed="")) as ui:
         await ui.press("f")
-        assert ui.overlay.size.height <= 22
+        assert ui.overlay.size.height <= 22  # 24 rows minus the header and footer
 
         await ui.press("enter")
         assert "enter inject" in ui.screen_text
@@ -365,7 +374,7 @@ async def test_command_typed_in_one_burst_is_executed() -> None:
 
 async def test_notice_stays_while_screens_change() -> None:
     async with open_app() as ui:
-        await ui.press("d", "t")
+        await ui.press("d", "t")  # Diagnose, which shows the fake session's reply, then open the timeline.
         assert ui.notice == "diagnosing inc-3"
 
         await ui.press("escape")
@@ -401,7 +410,7 @@ async def test_enter_is_not_lost_while_the_preview_is_being_checked() -> None:
         await ui.press("j", "f", "enter")
         form = ui.overlay
         preview = form.preview
-        form.preview = None
+        form.preview = None  # as if the session had not responded yet
         await ui.press("enter")
 
         assert not ui.session.list_calls("inject")
@@ -413,7 +422,7 @@ async def test_enter_is_not_lost_while_the_preview_is_being_checked() -> None:
 
 async def test_the_form_closes_as_soon_as_the_injection_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     async with open_app() as ui:
-        monkeypatch.setattr(ui.app.operator, "inject", lambda request: None)  # it never ends
+        monkeypatch.setattr(ui.app.operator, "inject", lambda request: None)  # The request never completes.
         await ui.press("f")
         await ui.press("enter")
         await ui.press("enter")

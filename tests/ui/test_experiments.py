@@ -1,4 +1,8 @@
-"""Test the experiments screen: list, preview, confirmation, live progress and read-only mode."""
+"""Test the experiments screen: list, preview, confirmation, live progress and read-only mode.
+
+The e key opens the screen. It lists domain-n-1 (one store is killed), which is selected, and domain-n-2.
+The "#course" pane describes the selected experiment or its run.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +46,7 @@ async def test_read_only_cannot_run_experiment() -> None:
 
 
 async def test_ended_run_shows_its_result() -> None:
+    """The sample run of domain-n-1 kept 96% of its throughput, but took 130s to recover."""
     async with open_app(size=(120, 40), view=fakes.build_ended_experiment()) as ui:
         await ui.press("e")
         text = ui.read_text("#course")
@@ -65,7 +70,7 @@ async def test_the_filter_and_the_kill_switch_work_here() -> None:
 
 
 async def test_leaving_the_screen_cancels_the_confirmation() -> None:
-    """On the screen behind, `enter` opens a fault's dialog."""
+    """A leftover "enter again" notice would mislead, because enter does something else on the dashboard."""
     async with open_app(size=(120, 40)) as ui:
         await ui.press("e", "enter")
         assert "enter again runs" in ui.notice
@@ -76,12 +81,13 @@ async def test_leaving_the_screen_cancels_the_confirmation() -> None:
 
 async def test_cursor_stays_visible_after_filter() -> None:
     async with open_app(size=(80, 12)) as ui:
-        await ui.press("e", "slash", *"n-2", "enter", "escape")
+        await ui.press("e", "slash", *"n-2", "enter", "escape")  # Apply a filter, then clear it.
         assert "▸domain-n-2" in ui.read_text("#experiments").replace("▸ ", "▸")
 
 
 @pytest.mark.thorough
 async def test_run_is_full_screen_with_chart_and_time_left() -> None:
+    """The sample run has 22s left in its fault phase, so there is no rollback to confirm yet."""
     async with open_app(size=(80, 24), view=fakes.build_running_experiment()) as ui:
         await ui.press("e")
         assert "domain-n-2" not in ui.screen_text

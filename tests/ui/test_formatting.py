@@ -22,13 +22,14 @@ from console.ui.formatting import (
     [(0, "0s"), (-3, "0s"), (59.9, "59s"), (99, "99s"), (240, "4m"), (7200, "2h"), (400_000, "4d")],
 )
 def test_age_is_formatted(seconds: float, shown: str) -> None:
+    """An age is rounded down, is never negative, and stays in seconds while it has two digits."""
     assert format_age(seconds) == shown
 
 
 def test_clock_is_formatted() -> None:
     assert format_clock(125) == "02:05"
     assert format_clock(3725) == "1:02:05"
-    assert format_clock_tenths(12.39) == "00:12.3"
+    assert format_clock_tenths(12.39) == "00:12.3"  # truncated, like a stopwatch
     assert format_clock_tenths(-1) == "00:00.0"
     assert format_seconds(0.44) == "0.4s"
 
@@ -45,7 +46,7 @@ def test_numbers_are_formatted() -> None:
     assert format_count(9812.4) == "9,812"
     assert format_axis_number(12_000) == "12k"
     assert format_axis_number(1_500) == "1.5k"
-    assert format_bytes(610 << 20) == "610M"
+    assert format_bytes(610 * 1024**2) == "610M"
 
 
 @pytest.mark.parametrize(("milliseconds", "shown"), [(None, "—"), (0.42, "0.4ms"), (12.3, "12ms"), (1200, "1.2s")])

@@ -1,4 +1,8 @@
-"""Test that names, log lines, errors and model output are shown as text and never control the terminal."""
+"""Test that names, log lines, errors and model output are shown as text and never control the terminal.
+
+`HOSTILE_TEXT` has color and window title escapes, "[bold]" markup, wide characters and a right-to-left override.
+`fakes.build_hostile()` puts it in names, events and the diagnosis.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +27,7 @@ from .driving import open_app, open_failing_app, read_board
 from .fake_session import FakeSession
 from .parts import HOSTILE_TEXT
 
+# Unicode control, format, surrogate and private-use characters, and line and paragraph separators.
 UNSAFE_CATEGORIES = {"Cc", "Cf", "Cs", "Co", "Zl", "Zp"}
 
 
@@ -35,6 +40,7 @@ def is_harmless(text: str) -> bool:
 async def test_hostile_text_reaches_no_screen(size: tuple[int, int]) -> None:
     session = FakeSession(fakes.build_hostile(), log=(f"{HOSTILE_TEXT}\x1b[2J[/]\x9b31m", "x" * 5000))
     async with open_app(session, size=size) as ui:
+        # Visit the dashboard, diagnosis, faults, fault picker, timeline, incidents and component details.
         for keys in ((), ("5",), ("3",), ("f",), ("escape", "t"), ("escape", "i"), ("escape", "1", "enter")):
             await ui.press(*keys)
             text = ui.screen_text
@@ -72,10 +78,12 @@ def test_event_lines_are_sanitized(text: str, source: str) -> None:
 def test_the_header_is_exactly_as_wide_as_the_screen(project: str, columns: int, state: str) -> None:
     view = replace(fakes.STATES[state], project=project)
     row = compose_header(
-        build_header_fields(view, connected=True, failed=False, quiet=0, read_only=True), "kill", columns
+        build_header_fields(view, connected=True, failed=False, quiet=0, read_only=True),
+        kill_style="kill",
+        columns=columns,
     )
     assert measure_width(row) == columns
-    badge_text, badge_style = row[-1]
+    badge_text, badge_style = row[-1]  # The kill switch badge is never dropped.
     assert badge_style == "kill"
     assert "ctrl+r" in badge_text or "^R" in badge_text
 
@@ -93,7 +101,7 @@ def test_changed_range_covers_every_differing_cell(old_spans, new_spans) -> None
 
     old_cells = [(character, style) for text, style in old_row for character in text]
     new_cells = [(character, style) for text, style in new_row for character in text]
-    if len(old_cells) != len(new_cells):
+    if len(old_cells) != len(new_cells):  # Rows of different widths are redrawn in full.
         return
 
     for column, old_cell in enumerate(old_cells):
@@ -110,9 +118,9 @@ async def test_unknown_container_does_not_break_the_screen() -> None:
         base.cluster, instances={**base.cluster.instances, "weird": unknown, "tikv0": replace(unknown, service="tikv0")}
     )
     async with open_app(view=replace(base, cluster=broken)) as ui:
-        await ui.press("v")
+        await ui.press("v")  # Show the topology as a table.
         assert "removed" in ui.read_text("#topology")
-        assert Where.TOPOLOGY in ui.app.current.list_places()
+        assert Where.TOPOLOGY in ui.app.current.list_places(), "the topology keys are still active"
 
 
 async def test_hostile_details_are_sanitized() -> None:
@@ -121,11 +129,13 @@ async def test_hostile_details_are_sanitized() -> None:
             return ComponentDetails(component, HOSTILE_TEXT, (HOSTILE_TEXT * 3,), "", ((HOSTILE_TEXT, HOSTILE_TEXT),))
 
     async with open_app(HostileSession()) as ui:
-        await ui.press("enter")
+        await ui.press("enter")  # Open the selected store's details.
         assert is_harmless(ui.screen_text)
 
 
 async def test_failed_frame_does_not_end_the_console() -> None:
+    """`open_failing_app` expects the error, which the app catches and raises again on exit."""
+
     class FailingSession(FakeSession):
         def view(self) -> View:
             if self.fail_on == "view":

@@ -24,6 +24,7 @@ for found in pkgutil.walk_packages(console.ui.__path__, "console.ui."):
         importlib.import_module(found.name)
 print("\\n".join(sorted(sys.modules)))
 """
+# The UI only renders views. It reaches the cluster, network and database through the session API.
 FORBIDDEN_PACKAGES = ("httpx", "docker", "sqlite3", "aiosqlite", "anthropic", "aiohttp", "requests")
 FORBIDDEN_SUBPACKAGES = [
     *("observe", "cluster", "detect", "diagnose", "faults", "storage"),
@@ -49,7 +50,7 @@ def test_ui_imports_no_forbidden_package() -> None:
     roots = {name.split(".")[0] for name in loaded}
     assert not roots & set(FORBIDDEN_PACKAGES)
     assert not {f"console.{package}" for package in FORBIDDEN_SUBPACKAGES} & loaded
-    assert "console.model.view" in loaded
+    assert "console.model.view" in loaded, "the script did import the UI"
 
 
 @pytest.mark.thorough
@@ -87,6 +88,7 @@ def test_only_the_terminal_folder_uses_private_parts_of_textual() -> None:
 def test_style_sheets_are_found_from_a_checkout_and_from_a_wheel(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A checkout has styles/ next to the package, and a wheel has it inside the package."""
     assert themes.find_style_root().name == "styles"
 
     installed_package = tmp_path / "console"

@@ -8,6 +8,7 @@ from .driving import open_app
 
 
 async def test_audit_screen_shows_row_details_and_esc_closes_it() -> None:
+    """The sample log lists rows 4 to 1, newest first. Row 3 records a kill of tikv1."""
     async with open_app() as ui:
         await ui.press("L")
         text = ui.read_text("#audit")
@@ -27,13 +28,14 @@ async def test_audit_screen_shows_row_details_and_esc_closes_it() -> None:
 
 
 async def test_bracket_keys_change_kpi_window() -> None:
+    """The window starts at 7 days, and steps through 1, 7, 30 and 90 without wrapping around."""
     async with open_app() as ui:
         await ui.press("K")
-        assert "1 target missed" in ui.read_text("#kpis")
+        assert "1 target missed" in ui.read_text("#kpis")  # tikv1's uptime in the sample KPIs
 
         await ui.press("right_square_bracket", "left_square_bracket", "left_square_bracket", "left_square_bracket")
         assert "for the last day" in ui.read_text("#kpis")
-        assert ui.session.list_calls("kpis")[0] == (7,)  # the window in days
+        assert ui.session.list_calls("kpis")[0] == (7,)
         assert ui.session.list_calls("kpis")[-1] == (1,)
 
 

@@ -1,4 +1,8 @@
-"""Test that every key binding has an action, is unique in its context and appears in the help."""
+"""Test that every key binding has an action, is unique in its context and appears in the help.
+
+Each entry of `KEY_TABLE` has a context (`Where`), comma-separated `keys`, and a `verb` if it is also a `:` command.
+Textual runs an action such as "pane(1)" by calling the method `action_pane`.
+"""
 
 from __future__ import annotations
 
@@ -113,7 +117,7 @@ async def test_first_help_page_fits_80x24_and_points_to_second() -> None:
         assert "tab all keys and commands" in text
 
         await ui.press("pagedown")
-        assert ui.read_text("#help") == text
+        assert ui.read_text("#help") == text, "there is nothing to scroll"
 
 
 async def test_help_in_a_replay_leaves_out_keys_that_need_a_cluster() -> None:
@@ -124,14 +128,14 @@ async def test_help_in_a_replay_leaves_out_keys_that_need_a_cluster() -> None:
 
         for text in (first_page, ui.read_text("#help")):
             assert "play or pause the replay" in text
-            assert not set(text.split()) & {"f", "x", "C", "y", "ctrl+r"}
+            assert not set(text.split()) & {"f", "x", "C", "y", "ctrl+r"}  # inject, revert, check, load, kill switch
 
 
 async def test_help_lists_all_context_keys_and_commands() -> None:
     async with open_app() as ui:
         await ui.press("question_mark", "tab")
         shown: list[str] = []
-        for _ in range(6):
+        for _ in range(6):  # enough pages to reach the end
             shown.append(ui.read_text("#help"))
             await ui.press("pagedown")
 
@@ -139,7 +143,7 @@ async def test_help_lists_all_context_keys_and_commands() -> None:
         for where in (Where.APP, Where.SCREEN, Where.DASHBOARD, Where.TOPOLOGY, Where.LIST, Where.DIALOG):
             assert where.value in text
             for key in list_keys(where):
-                if key.keys and not key.id.startswith("pane("):
+                if key.keys and not key.id.startswith("pane("):  # The keys 1 to 5 share one help row.
                     assert key.key_text in text, key.id
         for key in list_command_keys():
             assert key.verb in text

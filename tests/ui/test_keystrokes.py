@@ -9,16 +9,25 @@ from hypothesis import strategies as st
 from console.ui.terminal.driver import MAX_PASTE_IDLE_POLLS, MAX_PASTED, PASTE_END, PASTE_START, Keystrokes
 
 # Terminals send a control byte, kitty's `CSI key;modifiers u`, or xterm's `CSI 27;modifiers;key ~`.
-CTRL_R = (
-    b"\x12",
-    b"\x1b[114;5u",
-    b"\x1b[114;69u",
-    b"\x1b[114;5:1u",
-    b"\x1b[114:82;5;114u",
-    b"\x1b[27;5;114~",
-    b"\x1b[82;6u",
-)
-NOT_CTRL_R = (b"r", b"\x1b[114;1u", b"\x1b[114;5:3u", b"\x1b[114;3u", b"\x1b[115;5u", b"\x1b[27;3;114~", b"\x1b[114u")
+# Key 114 is "r". The modifiers are 1 plus the sum of shift (1), alt (2), ctrl (4) and caps lock (64).
+CTRL_R = {
+    "control byte": b"\x12",
+    "kitty": b"\x1b[114;5u",
+    "kitty with caps lock": b"\x1b[114;69u",
+    "kitty press event": b"\x1b[114;5:1u",
+    "kitty with alternate key and text": b"\x1b[114:82;5;114u",
+    "xterm": b"\x1b[27;5;114~",
+    "kitty with shift": b"\x1b[82;6u",
+}
+NOT_CTRL_R = {
+    "plain r": b"r",
+    "kitty r": b"\x1b[114;1u",
+    "kitty ctrl+r release event": b"\x1b[114;5:3u",
+    "kitty alt+r": b"\x1b[114;3u",
+    "kitty ctrl+s": b"\x1b[115;5u",
+    "xterm alt+r": b"\x1b[27;3;114~",
+    "kitty r without a modifier field": b"\x1b[114u",
+}
 START_BYTES, END_BYTES = PASTE_START.encode(), PASTE_END.encode()
 
 
@@ -30,6 +39,7 @@ def parse_keys(*sent: bytes) -> str:
 
 
 def count_kills(*sent: bytes) -> int:
+    """Return how often the input triggers the kill switch callback."""
     calls: list[None] = []
     keys = Keystrokes(lambda: calls.append(None))
     for part in sent:
@@ -37,7 +47,7 @@ def count_kills(*sent: bytes) -> int:
     return len(calls)
 
 
-@pytest.mark.parametrize("key", CTRL_R)
+@pytest.mark.parametrize("key", CTRL_R.values(), ids=CTRL_R.keys())
 @pytest.mark.parametrize(
     "before",
     [b"", b"\xff\xfe", b"abc", START_BYTES, START_BYTES + b"x" * 9000, b"\x1b[48;9999;", b"\x1b["],
@@ -48,7 +58,7 @@ def test_kill_switch_is_detected_after_any_input(key: bytes, before: bytes) -> N
     assert count_kills(before + key + b"x") == 1
 
 
-@pytest.mark.parametrize("key", NOT_CTRL_R)
+@pytest.mark.parametrize("key", NOT_CTRL_R.values(), ids=NOT_CTRL_R.keys())
 def test_no_other_key_is_taken_for_the_kill_switch(key: bytes) -> None:
     assert count_kills(key) == 0
     assert parse_keys(key) == key.decode()
@@ -67,6 +77,7 @@ def test_parser_recovers_from_arbitrary_bytes(parts: list[bytes]) -> None:
     for _ in range(MAX_PASTE_IDLE_POLLS + 1):  # Let any open paste time out.
         text += keys.note_idle_poll()
 
+    # Every paste is closed. Only a stray end marker in the input can unbalance the counts.
     assert text.count(PASTE_START) == text.count(PASTE_END) or PASTE_END.encode() in b"".join(parts)
     assert keys.read_input(b"x") == "x"
 
@@ -74,7 +85,7 @@ def test_parser_recovers_from_arbitrary_bytes(parts: list[bytes]) -> None:
 @pytest.mark.parametrize("split_at", range(1, 20))
 def test_paste_may_arrive_in_chunks(split_at: int) -> None:
     sent = b"a" + START_BYTES + b"load \x1b[2J\x07now" + END_BYTES + b"b"
-    expected = f"a{PASTE_START}load [2Jnow{PASTE_END}b"
+    expected = f"a{PASTE_START}load [2Jnow{PASTE_END}b"  # Control characters are removed from pasted text.
     assert parse_keys(sent[:split_at], sent[split_at:]) == expected
     assert parse_keys(*(bytes([one]) for one in sent)) == expected
 

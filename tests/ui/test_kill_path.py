@@ -1,4 +1,8 @@
-"""Test that the kill switch bypasses the input queue, and uses another process if the event loop hangs."""
+"""Test that the kill switch bypasses the input queue, and uses another process if the event loop hangs.
+
+`KillPath` calls `pull` on the event loop, then polls `is_done` there from a thread named "kill switch".
+It starts the fallback if either call raises, or does not return within `timeout_s`.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,7 @@ async def test_kill_switch_runs_on_the_loop_and_only_once_at_a_time() -> None:
 async def test_kill_switch_bypasses_a_stuck_loop() -> None:
     switch = FakeKillSwitch()
     KillPath(switch.pull, switch.is_done, switch.fallback_started.set, timeout_s=0.01).pull_switch()
-    assert switch.fallback_started.wait(TIMEOUT_S), "the event loop is blocked here"
+    assert switch.fallback_started.wait(TIMEOUT_S)  # This call blocks the event loop, so `pull` cannot run.
     assert switch.pulls == 0
 
 

@@ -1,6 +1,9 @@
 """Test the kill switch from every screen, dialog and input, and that leaving the console reverts first.
 
 A `FakeSession` with a `hold` event does not finish reverting or closing until the event is set.
+`fakes.build_detected()` has an active kill of tikv1, and `fakes.build_reverting()` has reverted one of two faults.
+`COMPLETE_REVERT`, the default result, verified the status port. `PARTIAL_REVERT` left a qdisc behind.
+"Sheet" is the body of the open dialog.
 """
 
 from __future__ import annotations
@@ -52,6 +55,7 @@ async def test_kill_switch_works_everywhere(keys: tuple[str, ...]) -> None:
 
 
 async def test_kill_switch_badge_is_red_only_during_fault() -> None:
+    """The badge is the header's last (text, style) span, and "kill" is the red style."""
     async with open_app() as ui:
         header = ui.app.current.query_one("Header")
         assert header.rows_shown[0][-1] == (" ctrl+r revert all ", "kill-idle")  # type: ignore[attr-defined]
@@ -62,6 +66,7 @@ async def test_kill_switch_badge_is_red_only_during_fault() -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (60, 20), (100, 30), (200, 60)])
 async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> None:
+    """The states are a failed revert, hostile names, a demo's fault, an unobservable cluster, and startup."""
     async with open_app(size=size) as ui:
         for state in ("stuck", "hostile", "demo", "blind", "starting"):
             await ui.show(fakes.STATES[state])
@@ -81,6 +86,7 @@ async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> N
     ],
 )
 async def test_narrow_header_keeps_essential_fields(columns: int, words: tuple[str, ...]) -> None:
+    """The cluster name and session clock are dropped first, then the cluster state."""
     async with open_app(size=(columns, 10)) as ui:
         await ui.show(fakes.STATES["detected"])
         header = ui.screen_text.splitlines()[0]
@@ -133,7 +139,7 @@ async def test_finished_dialog_offers_rearm_key() -> None:
         await ui.press("A")
         assert isinstance(ui.overlay, ArmPrompt)
 
-        await ui.press("A", "B", "enter")
+        await ui.press("A", "B", "enter")  # In the prompt, A is part of the reason.
         assert ui.session.list_calls("arm") == [("AB",)]
 
 
@@ -178,7 +184,9 @@ async def test_quit_closes_session(key: str) -> None:
         assert ui.app.return_code == ExitCode.OK
 
 
-@parametrize_first_quick("keys", [("f",), ("colon", "x"), ("t",), ("question_mark",)])
+@parametrize_first_quick(
+    "keys", [("f",), ("colon", "x"), ("t",), ("question_mark",)], ids=["picker", "command", "timeline", "help"]
+)
 async def test_ctrl_q_quits_from_anywhere(keys: tuple[str, ...]) -> None:
     async with open_app(view=fakes.build_detected()) as ui:
         await ui.press(*keys)
@@ -197,7 +205,7 @@ async def test_q_types_in_input_and_closes_dialog() -> None:
 
         # In the preview, which has no text input, q closes the dialog.
         await ui.press("backspace", "enter", "q")
-        assert not hasattr(ui.overlay, "fault")
+        assert not hasattr(ui.overlay, "fault"), "the preview is still open"
         assert not ui.session.list_calls("close")
 
 

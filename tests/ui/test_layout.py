@@ -1,4 +1,8 @@
-"""Test that panes fill the screen at any size without overlapping or moving."""
+"""Test that panes fill the screen at any size without overlapping or moving.
+
+From 72x20, all five panes have fixed places. A smaller screen expands only the focused pane (`opened`).
+`bars` is the number of rows that status bars take from the panes.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ def is_covered_once(places: Places, columns: int, rows: int) -> bool:
 @given(columns=st.integers(72, 300), screen_rows=st.integers(20, 120), bars=st.integers(0, 5), opened=PANE_INDEXES)
 def test_panes_tile_screen_regardless_of_focus(columns, screen_rows, bars, opened) -> None:
     rows = screen_rows - HEADER_AND_FOOTER_ROWS - bars
-    places = choose_places((columns, screen_rows), rows, LayoutInput(opened))
+    places = choose_places((columns, screen_rows), rows, LayoutInput(open_pane=opened))
     assert is_covered_once(places, columns, rows)
     assert places == choose_places((columns, screen_rows), rows, LayoutInput())
     assert min(places.topology.height, places.throughput.height, places.diagnosis.height) >= 5
@@ -35,19 +39,20 @@ def test_panes_tile_screen_regardless_of_focus(columns, screen_rows, bars, opene
 
 @given(columns=st.integers(20, 71), rows=st.integers(10, 120), opened=PANE_INDEXES)
 def test_a_small_screen_opens_one_pane(columns: int, rows: int, opened: int) -> None:
-    places = choose_places((columns, rows + HEADER_AND_FOOTER_ROWS), rows, LayoutInput(opened))
+    places = choose_places((columns, rows + HEADER_AND_FOOTER_ROWS), rows, LayoutInput(open_pane=opened))
     assert is_covered_once(places, columns, rows)
     assert [n for n, region in enumerate(places) if region.height > 1] == [opened]
 
 
 @given(columns=st.integers(1, 300), rows=st.integers(0, 9), opened=PANE_INDEXES)
 def test_tiny_screen_collapses_every_pane_to_one_line(columns: int, rows: int, opened: int) -> None:
+    """Expanding a pane takes 10 rows: 5 for the pane, and one each for the other four panes and the timeline."""
     assert list(arrange_accordion(columns, rows, opened)[:5]) == [Region(0, y, columns, 1) for y in range(5)]
 
 
 @given(columns=st.integers(1, 300), rows=st.integers(1, 120), opened=PANE_INDEXES)
 def test_single_pane_fills_the_screen(columns: int, rows: int, opened: int) -> None:
-    places = choose_places((columns, rows + HEADER_AND_FOOTER_ROWS), rows, LayoutInput(opened, zoomed=True))
+    places = choose_places((columns, rows + HEADER_AND_FOOTER_ROWS), rows, LayoutInput(open_pane=opened, zoomed=True))
     assert places[opened] == Region(0, 0, columns, rows)
     assert is_covered_once(places, columns, rows)
 
@@ -55,7 +60,7 @@ def test_single_pane_fills_the_screen(columns: int, rows: int, opened: int) -> N
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_map_chart_and_diagnosis_stay_visible_with_any_focus(size) -> None:
-    view = fakes.build_explained()
+    view = fakes.build_explained()  # tikv1 was killed shortly before 05:00.
     async with open_app(size=size, view=view) as ui:
         for pane in "12345":
             await ui.press(pane)
@@ -66,7 +71,7 @@ async def test_map_chart_and_diagnosis_stay_visible_with_any_focus(size) -> None
 
 async def test_enter_expands_collapsed_pane_and_escape_closes_it() -> None:
     async with open_app(size=(80, 24), view=fakes.build_explained()) as ui:
-        await ui.press("4", "enter")
+        await ui.press("4", "enter")  # At 80x24, the detection pane is collapsed.
         assert "to detect" in ui.screen_text
         await ui.press("escape")
         assert "Topology" in ui.screen_text

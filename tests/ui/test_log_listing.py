@@ -1,6 +1,7 @@
 """Test selecting and copying log text with the keyboard and mouse, including ctrl+c handling.
 
 On the dashboard, enter opens a component's log. There, v starts a selection at the last line.
+The arrow keys extend it, g and G move its end to the first and last line, and c copies it.
 """
 
 from __future__ import annotations
@@ -75,17 +76,18 @@ async def test_mouse_selects_partial_lines() -> None:
     async with open_app(LoggingSession()) as ui:
         await ui.press("enter")
         y = find_row(ui, "line 37")
+        # Drag from the "3" of "line 37" to the "e" of "line 38". Both ends are included.
         await drag(ui, "#log", start=(TEXT_COLUMN + len("line "), y), end=(TEXT_COLUMN + len("line") - 1, y + 1))
         assert ui.app.current.get_selected_text() == "37\nline"
 
         await ui.press("ctrl+c")
         assert ui.app.clipboard == "37\nline"
 
-        # Drag from the top border.
-        await drag(ui, "#log", start=(5, 0), end=(3, y))
+        # Drag from the top border to the "i" of "line 37".
+        await drag(ui, "#log", start=(5, 0), end=(TEXT_COLUMN + 1, y))
         text = ui.app.current.get_selected_text()
         assert text is not None
-        assert text.endswith("line 36\nli"), "the text starts at the first visible line"
+        assert text.endswith("line 36\nli")
 
         # Drag across a wrapped line.
         wrapped = find_row(ui, "word1 ")
@@ -103,7 +105,7 @@ async def test_selected_cells_are_highlighted() -> None:
         plain = log.render_line(y)
 
         # Select the "39" in "line 39".
-        row = log.first_row + y - 1
+        row = log.first_row + y - 1  # Add the scroll offset, and subtract the top border.
         ui.app.current.selections = {log: Selection(Offset(5, row), Offset(7, row))}
         await ui.wait_until_idle()
 
@@ -145,7 +147,7 @@ async def test_ctrl_c_does_not_quit_if_quit_is_rebound() -> None:
 async def test_timeline_selection_survives_events_but_not_filter_change() -> None:
     view = fakes.build_detected()
     async with open_app(view=view) as ui:
-        await ui.press("t", "v")
+        await ui.press("t", "v")  # Open the timeline, and select its last event.
         marked = ui.app.current.get_selected_text()
         assert marked is not None
         assert marked.endswith(view.timeline[-1].text)

@@ -2,6 +2,8 @@
 
 In the steps of a simulated run, a string is a command, and a number is the seconds to wait.
 On the map, ★ is a leader, ◆ an injected fault, ▸ the selection, and a heavy border (┏) an unhealthy component.
+Each box has four links: one to PD, one to the clients, and two to its neighbors. A region is ★ on its leader, · on a
+follower, and ? without a leader. A simulated cluster has 3 stores by default, and each store leads 4 regions.
 """
 
 from __future__ import annotations
@@ -75,7 +77,7 @@ async def test_map_shows_leader_loss_and_reelection() -> None:
 async def test_link_partition_is_marked_and_revertible_by_name() -> None:
     view = await play_to_end("cut-between tikv0~tikv1", 3)
     async with open_app(view=view) as ui:
-        assert strip_border(ui.read_text("#topology")).count("◆") == 3
+        assert strip_border(ui.read_text("#topology")).count("◆") == 3  # both stores and the link between them
         assert "Not detected yet: cut-between tikv0~tikv1" in ui.read_text("#diagnosis")
 
         await ui.run_command("revert tikv1~tikv0")
@@ -84,11 +86,13 @@ async def test_link_partition_is_marked_and_revertible_by_name() -> None:
 
 @pytest.mark.thorough
 async def test_blind_mode_still_marks_fault_on_map() -> None:
+    """Blind mode hides platform events from detection, but the operator still sees what was injected."""
     view = await play_to_end("cut-between tikv0~tikv1", 3, blind=True)
     assert "◆" in await read_map(view)
 
 
 async def test_drill_hides_the_link_and_the_state() -> None:
+    """In a drill, the trainee finds the fault, so `remove_opinion` strips incidents and diagnoses from the view."""
     view = await play_to_end("isolate-peers tikv1", 25)
     async with open_app(view=replace(remove_opinion(view), injections=())) as ui:
         assert not {"✖", "┏", "?"} & set(ui.read_text("#topology"))
@@ -163,7 +167,7 @@ async def test_a_zone_names_its_stores_and_marks_only_the_failed_one(size) -> No
     assert sorted(map(int, healthy_stores)) == [n for n in range(12) if n != 4]
     assert "‖ tikv4◆" in map_text
     assert "paused" in map_text
-    assert not {"×", "┏", "…"} & set(map_text)
+    assert not {"×", "┏", "…"} & set(map_text), "the zone itself is not marked, and no name is truncated"
 
 
 @pytest.mark.thorough
@@ -184,7 +188,7 @@ async def test_a_hot_region_is_marked_on_its_leader_and_not_on_the_clients() -> 
 
 @pytest.mark.thorough
 async def test_a_store_that_is_still_shutting_down_keeps_its_leaders() -> None:
-    text = await read_map(await play_to_end("rolling-restart all", 12))
+    text = await read_map(await play_to_end("rolling-restart all", 12))  # At 12s, a store is stopping.
     assert "stopping" in text
     assert "no leader" not in text
 
@@ -207,6 +211,7 @@ def build_many_stores(count: int, **place) -> View:
 @pytest.mark.parametrize(
     ("place", "title"),
     [({"zone": lambda n: f"z{n % 3}"}, "z1"), ({"host": lambda n: f"h{n // 4}"}, "h175"), ({}, "tikv700")],
+    ids=["three zones", "four stores per host", "no locations"],
 )
 async def test_one_dead_store_among_thousand_is_visible(place, title) -> None:
     map_text = strip_border(await read_map(build_many_stores(1000, **place), (80, 24)))
@@ -239,6 +244,10 @@ async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("level", "key"), [("zone", "k"), ("host", "G")])
 async def test_a_zone_or_host_can_be_selected_and_faulted(level: str, key: str) -> None:
+    """Servers are placed in n0 to n2 by their number.
+
+    The cursor order is zones, stores, hosts. From tikv0, k therefore selects the last zone, and G the last host.
+    """
     view = fakes.build_view()
     instances = {name: replace(each, **{level: f"n{name[-1]}"}) for name, each in view.cluster.instances.items()}
     async with open_app(view=replace(view, cluster=replace(view.cluster, instances=instances))) as ui:
@@ -249,7 +258,7 @@ async def test_a_zone_or_host_can_be_selected_and_faulted(level: str, key: str) 
         await ui.press("f", *"kill", "enter")
         assert ui.overlay.build_request().selector == f"{level}:n2"
 
-        # Confirm injecting alongside an existing fault on tikv0.
+        # The o key confirms injecting alongside an existing fault on tikv0.
         ui.overlay.show_preview(replace(ui.overlay.preview, needs_confirmation=True, faulted=("tikv0",)))
         await ui.press("o")
         assert ui.overlay.build_request().alongside == ("tikv0",)
@@ -291,6 +300,7 @@ def count_stars(leaders: int, regions: int) -> int:
 
 @pytest.mark.parametrize(("leaders", "stars"), [(0, 0), (4, 1), (31, 5), (72, 10)])
 def test_stars_of_large_stores_keep_their_proportions(leaders: int, stars: int) -> None:
+    """The leaders' share of the ten cells is rounded up: 31 of 72 is 4.3 cells."""
     assert count_stars(leaders, regions=72) == stars
 
 
@@ -302,12 +312,15 @@ def test_more_leaders_never_show_as_fewer_stars(regions: int) -> None:
 
 @pytest.mark.parametrize(("age_s", "text"), [(2, "100 req/s · 2.0ms"), (30, "100 req/s (32s old)")])
 def test_old_store_load_shows_its_age(age_s: int, text: str) -> None:
-    metrics = StoreMetrics(100 - age_s, {}, {"grpc_n": 100.0, "grpc_s": 0.2}, seconds=4)
+    """After 15s, the age replaces the latency. It counts from the middle of the 4s scrape interval, which adds 2s."""
+    rates = {"grpc_n": 100.0, "grpc_s": 0.2}  # 100 requests take 0.2s in total.
+    metrics = StoreMetrics(at=100 - age_s, values={}, rates=rates, seconds=4)
     cluster = Cluster(t=100, stores={"tikv0": Store("tikv0", metrics=metrics)})
     assert describe_store_load(cluster, ["tikv0"]) == text
 
 
 def read_server_labels(room: int, second_state: str = "running") -> str:
+    """Return the map's labels for tidb0 (7 QPS) and tidb1 (8 QPS), fitted into `room` columns."""
     view = fakes.build_view()
     instances = dict(view.cluster.instances)
     sql_servers = {}

@@ -1,4 +1,11 @@
-"""Test Markdown rendering: table alignment, wrapping and literal HTML."""
+"""Test Markdown rendering: table alignment, wrapping and literal HTML.
+
+`REPORT_TEXT` is an experiment report with headings, lists, a long paragraph and this table:
+
+    | Metric     | Expected | Actual | Pass/Fail |
+    | throughput | >= 50%   | 41.2%  | FAIL      |
+    | recovery   | < 120 s  | 6.1 s  | PASS      |
+"""
 
 from __future__ import annotations
 
@@ -14,8 +21,9 @@ from .screen_data import REPORT_TEXT
 def test_rendering_keeps_all_words_within_width(columns: int) -> None:
     rows = render_markdown(REPORT_TEXT, columns)
     assert all(measure_width(r) <= columns for r in rows)
+    # Ignore spaces and bullets, because a phrase may wrap anywhere.
     text = "".join(get_plain_text(r) for r in rows).replace(" ", "")
-    for word in ("HYPOTHESIS_REJECTED", "Recommendations", "41.2%", "electiontimeout", "tikvlab"):
+    for word in ("HYPOTHESIS_REJECTED", "Recommendations", "41.2%", "election timeout", "tikvlab"):
         assert word.replace(" ", "") in text.replace("·", "")
 
 

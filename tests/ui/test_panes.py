@@ -1,6 +1,16 @@
 """Test pane contents in each state.
 
 In the fake views, tikv1 is killed at `FAULT_AT`. Docker detects it after 0.3s, and PD after 17.2s.
+Throughput falls from 9,800 to 6,100 ops/s. The `fakes.build_*` functions return these stages:
+
+    view        a healthy cluster: pd0 (leader) to pd2, tikv0 to tikv2, 36 regions, and the ycsb client
+    detected    12s after the kill: seen by Docker, the probe (0.6s) and clients (2.1s), but not by PD
+    diagnosed   22s after the kill, with an LLM's diagnosis (93% confidence); `diagnosing` is still streaming it
+    explained   22s after the kill, with a rule-based diagnosis (98% confidence)
+    ended       the kill was reverted after 20s; in `stuck`, the revert failed with "no such container"
+    blind       no fault, but Docker has refused connections for 14s, and PD for 9s
+
+In a fault record, `lanes` has each source's detection time, and `pd_sees` is whether PD can notice the fault type.
 The keys 1 to 5 focus the topology, throughput, faults, detection and diagnosis panes.
 """
 
@@ -12,7 +22,7 @@ import re
 import pytest
 
 from console.model.cluster import ClientErrorBurst, Cluster
-from console.model.diagnosis import DiagnosisStatus
+from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault_record import FaultRecord
 from console.model.view import TimelineEvent, View
 from console.model.vocabulary import ClientErrorKind
@@ -46,11 +56,11 @@ async def read_table(view: View, size: tuple[int, int] = (120, 40)) -> str:
 async def test_topology_shows_every_signal() -> None:
     text = await read_table(fakes.build_diagnosed(), (200, 60))
     row = next(line for line in text.splitlines() if "tikv1 " in line)
-    for word in ("✖", "◆", "disconnected", "exited 137", "refused 21s", "35s"):
+    for word in ("✖", "◆", "disconnected", "exited 137", "refused 21s", "35s"):  # 35s is the heartbeat age.
         assert word in row
     leader = next(line for line in text.splitlines() if "● pd0" in line)
     assert "leader" in leader
-    assert "2 of 2" in leader
+    assert "2 of 2" in leader  # Both other members report it as healthy.
     assert "regions 36" in text
     assert "down 36" in text
 
@@ -118,6 +128,8 @@ async def test_the_chart_title_has_one_current_latency() -> None:
 
 
 async def test_no_requests_during_fault_shows_zero_rate() -> None:
+    """With only the stores' counters, no requests mean an outage during a fault, and an idle cluster otherwise."""
+
     def stop_requests(view: View) -> View:
         *earlier, last = view.cluster.workload.intervals
         intervals = (*earlier, replace(last, count=0, ops=0.0))
@@ -132,8 +144,8 @@ async def test_no_requests_during_fault_shows_zero_rate() -> None:
 async def test_faults_show_the_time_left_and_earlier_results() -> None:
     text = await read_pane(fakes.build_detected(), "#faults")
     assert "◆ kill tikv1  active" in text
-    assert "5min left" in text
-    assert "(13 types)" in text
+    assert "5min left" in text  # 288s, rounded
+    assert "(13 types)" in text  # 3 of the 16 sample fault types are unavailable.
     assert "kill tikv1  detected in 0.3s · clients" in await read_pane(fakes.build_ended(), "#faults")
 
 
@@ -177,14 +189,14 @@ async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
 
 def test_detection_timer_stops_at_detection() -> None:
     record = fakes.build_detected().latest_record
-    assert format_detection_time(replace(record, lanes=()), FAULT_AT + 7.9) == "7"
+    assert format_detection_time(replace(record, lanes=()), FAULT_AT + 7.9) == "7"  # undetected: whole seconds so far
     assert format_detection_time(record, NOW) == format_detection_time(record, NOW + 1000) == "0.3"
 
 
 def test_timings_are_relative_to_injection() -> None:
     view = fakes.build_diagnosed()
     assert dict(list_timings(view.latest_record, view))["PD noticed"] == pytest.approx(17.2)
-    assert compare_with_pd(view.latest_record)[0] == "16.9s before PD noticed"
+    assert compare_with_pd(view.latest_record)[0] == "16.9s before PD noticed"  # 17.2s - 0.3s
 
 
 @pytest.mark.parametrize(
@@ -223,6 +235,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
         assert "streaming" in ui.read_text("#diagnosis")
         assert "tikv1 is down, not slow" in ui.read_text("#diagnosis")
 
+        # Without a fault record, the kill looks like a real failure, so the pane recommends commands.
         await ui.show(replace(fakes.build_diagnosed(), fault_records=()))
         text = ui.read_text("#diagnosis")
         for word in (
@@ -234,7 +247,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
         ):
             assert word in text, "the action must be visible without scrolling"
 
-        await ui.press("E", "G")
+        await ui.press("E", "G")  # Show the evidence, and scroll to its end.
         text = ui.read_text("#diagnosis")
         for word in ("− PD still reports Up", "To confirm: docker inspect"):
             assert word in text
@@ -272,7 +285,7 @@ async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: Diagno
 
     assert message in text
     assert "tikv1 was killed 22s ago (rule-based)" in text
-    assert "paused" not in text
+    assert "paused" not in text, "scrolling is not paused"
 
 
 @pytest.mark.thorough
@@ -307,7 +320,7 @@ async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
     assert "to revert the fault." in text
     assert "docker start" not in text
 
-    read_only_text = await read_whole_diagnosis(replace(view, read_only=fakes.build_read_only().read_only))
+    read_only_text = await read_whole_diagnosis(replace(view, read_only=True))
     assert "Revert this fault from where it was injected." in read_only_text
 
     not_injected_text = await read_whole_diagnosis(replace(view, fault_records=()))
@@ -316,10 +329,11 @@ async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("author", ["rules", "a-model"])
-async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> None:
-    view = fakes.build_ended()
-    view = view if author == "rules" else replace(view, diagnosis=happenings.build_diagnosis_run(author=author))
+@pytest.mark.parametrize(
+    "run", [fakes.build_ended().diagnosis, happenings.build_diagnosis_run(author="a-model")], ids=["rules", "a-model"]
+)
+async def test_an_ended_diagnosis_is_grey_and_offers_no_action(run: DiagnosisRun) -> None:
+    view = replace(fakes.build_ended(), diagnosis=run)
     async with open_app(view=view, size=(200, 70)) as ui:
         text = ui.read_text("#diagnosis")
         assert "ended" in text.splitlines()[0]
@@ -335,8 +349,8 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> N
         assert ui.notice == "no commands to copy"
 
 
-@pytest.mark.parametrize("is_over", [False, True])
-async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool) -> None:
+@pytest.mark.parametrize(("is_over", "is_listed"), [(False, True), (True, False)])
+async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool, is_listed: bool) -> None:
     view = fakes.build_explained()
     other = replace(happenings.OLD_INCIDENT, ended=None)
     frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
@@ -345,12 +359,13 @@ async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool)
 
     assert "tikv1 was killed" in text
     below_headline = " ".join(text.partition("tikv1 was killed")[2].split())
-    assert ("Also pd0 has been paused for 7s" in below_headline) == (not is_over)
+    assert ("Also pd0 has been paused for 7s" in below_headline) == is_listed
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("columns", "shows_impact"), [(70, True), (40, False)])
 def test_wide_pane_shows_the_impact_of_the_other_incident(columns: int, shows_impact: bool) -> None:
+    """The pause is the main incident. Below 60 columns, the other one gets only its headline."""
     view = play("pause tikv2", 22, "latency tikv4", 15, stores=6)[-1]
     rows = build_other_incidents(view, find_shown_run(view), columns)
     text = " ".join("".join(text for text, _ in row) for row in rows)
@@ -359,6 +374,7 @@ def test_wide_pane_shows_the_impact_of_the_other_incident(columns: int, shows_im
 
 
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
+    """The LLM diagnoses a kill, and the rules an OOM kill. The test comes from the LLM's own OOM hypothesis."""
     view = fakes.build_contradicting()
     other = find_contradiction(view)
     assert other is not None
@@ -373,7 +389,7 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
 
 def test_no_contradiction_if_the_newest_rule_diagnosis_agrees() -> None:
     view = fakes.build_contradicting()
-    agreeing_run = happenings.build_diagnosis_run(author="rules")
+    agreeing_run = happenings.build_diagnosis_run(author="rules")  # a kill, like the LLM's diagnosis
 
     assert find_contradiction(replace(view, earlier=(agreeing_run,))) is None
     assert find_contradiction(replace(view, earlier=(agreeing_run, *view.earlier))) is None  # newest first
@@ -381,7 +397,7 @@ def test_no_contradiction_if_the_newest_rule_diagnosis_agrees() -> None:
 
 async def test_the_strip_shows_the_newest_events_last() -> None:
     text = await read_pane(fakes.build_detected(), "#strip")
-    assert "ops/s fell from 9,800 to 6,100" in text.splitlines()[-2]
+    assert "ops/s fell from 9,800 to 6,100" in text.splitlines()[-2]  # the row above the border
 
 
 async def test_collapsed_panes_show_summaries() -> None:
@@ -395,6 +411,7 @@ async def test_collapsed_panes_show_summaries() -> None:
 
 
 async def test_filter_matches_names_and_states_but_not_metrics() -> None:
+    """Every store has 12 leaders, which neither "12" nor "leader" may match. "!" excludes rows."""
     async with open_app(view=fakes.build_crowded(20)) as ui:
         pane = ui.app.current.query_one("#topology")
         for wanted, shown_names in (("12", {"tikv12"}), ("leader", {"pd0"}), ("!tikv", {"pd0", "pd1", "pd2", "ycsb"})):
@@ -436,6 +453,7 @@ async def test_words_are_not_truncated_at_100x30() -> None:
 
 
 def test_draw_share_bar() -> None:
+    """The resolution is half a cell (╸), and a nonzero value is always visible."""
     assert [draw_share_bar(n, maximum=8, size=4) for n in (0, 1, 4, 8)] == ["", "╸", "━━", "━━━━"]
     assert draw_share_bar(1, maximum=10_000) == "╸"
     assert draw_share_bar(0, maximum=0) == ""
@@ -450,7 +468,7 @@ def test_draw_share_bar() -> None:
         ("on:tikv1", ["tikv1 exited", "tikv1 refuses"]),
         ("from:docker on:TIKV1", ["tikv1 exited"]),
         ("from:docker !exited", ["tikv10 started"]),
-        ("12:30", []),
+        ("12:30", []),  # An unknown prefix is plain text.
     ],
 )
 def test_events_are_found_by_source_and_by_component(query: str, matches: list[str]) -> None:
@@ -478,7 +496,7 @@ async def test_a_new_fault_clears_the_old_diagnosis() -> None:
 async def test_diagnosis_uses_past_tense_right_after_revert() -> None:
     views = await asyncio.to_thread(play, "crash-loop tikv2", 14, "revert", 20)
     after = next(view for view in views if view.latest_record is not None and view.latest_record.reverted is not None)
-    assert after.latest_record.incidents[0].incident.cause_ended is None
+    assert after.latest_record.incidents[0].incident.cause_ended is None, "detection has not seen the end yet"
 
     text = await read_whole_diagnosis(after)
     assert "tikv2 was in a crash loop" in text

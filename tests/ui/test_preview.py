@@ -24,8 +24,9 @@ async def collect_previews() -> dict[tuple[str, str], Preview]:
     """Preview each fault on one target of each role, and on a whole zone."""
     previews = {}
     async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=6, zones=3, regions=24)) as session:
-        await asyncio.sleep(15)
+        await asyncio.sleep(15)  # virtual seconds, for the session to observe the cluster
         leader = session.cluster.leader
+        # Use the PD leader's zone. The simulator puts pdN and tikvN in the same one.
         zone = f"zone:{session.cluster.stores[leader.replace('pd', 'tikv')].pd.zone}"
         selectors = {Role.STORE: ("tikv1", zone), Role.PD: (leader, "majority"), Role.LOAD: ("ycsb",)}
         for fault in FAULTS.values():
@@ -38,10 +39,11 @@ async def collect_previews() -> dict[tuple[str, str], Preview]:
 
 async def test_every_preview_fits_80x24() -> None:
     previews = await asyncio.to_thread(lambda: run_in_virtual_time(collect_previews()))
+    # Check that the previews have real content. 10–20s is TiKV's default election timeout.
     assert previews["kill", "tikv1"].client_impact.endswith("until new leaders are elected (10–20s)")
 
     async with open_app(size=(80, 24)) as ui:
-        await ui.press("f", "enter")
+        await ui.press("f", "enter")  # Open the preview of any fault.
         form = ui.overlay
         for (kind, selector), preview in previews.items():
             # Load each preview into the open form, instead of opening a dialog per fault.

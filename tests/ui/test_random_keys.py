@@ -1,4 +1,8 @@
-"""Test that the console survives random key sequences and internal errors."""
+"""Test that the console survives random key sequences and internal errors.
+
+`FakeSession(fail_on=NAME)` makes that call raise "NAME broke", with an API key in the message.
+`open_failing_app` expects such an error, which the app catches and raises again on exit.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +30,7 @@ from . import fake_session, fakes
 from .driving import open_app, open_failing_app
 from .fake_session import FakeSession
 
+# never sent, because they leave the console
 ENDING_ACTIONS = ("quit", "quit-soft", "copy-or-quit", "suspend", "detach")
 ENDING_KEYS = {name for key in KEY_TABLE if key.id in ENDING_ACTIONS for name in key.keys.split(",")}
 KEYS = sorted({name for key in KEY_TABLE for name in key.keys.split(",")} - ENDING_KEYS - {""})
@@ -153,6 +158,7 @@ async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, ga
         assert not ui.app.error_places
         assert list(ui.app.screen.query(Overlay)) == ([ui.overlay] if ui.overlay else [])
         assert ui.overlay is None or ui.overlay in ui.app.focused.ancestors
+        # Each of the console's own widgets catches its errors.
         widgets = ui.app.screen.query("*").exclude(".-textual-system")
         assert all(isinstance(widget, ErrorBoundary) for widget in widgets)
 
@@ -162,7 +168,7 @@ async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, ga
         await wait_for_operator(ui)
         assert len(ui.session.list_calls("revert_all")) == reverts + 1
 
-        # Escape still returns to the dashboard.
+        # Escape still returns to the dashboard. A screen may need several presses to clear its dialog or filter.
         await ui.press(*["escape"] * 4 * len(ui.app.screen_stack))
         assert ui.is_screen(Dashboard)
         assert ui.overlay is None
@@ -170,7 +176,7 @@ async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, ga
 
 async def test_enter_waits_for_the_preview_of_a_check(gate):
     async with open_app() as ui:
-        await ui.press("C", "enter")
+        await ui.press("C", "enter")  # Open and confirm the consistency check while the gate delays its preview.
         assert ui.is_overlay(CheckDialog)
 
         gate.open()
@@ -194,7 +200,7 @@ def fail(*_):
 @pytest.mark.parametrize(("key", "call"), [("d", "diagnose"), ("y", "toggle_load")], ids=["handler", "worker"])
 async def test_key_handler_error_is_shown_and_logged(key, call, caplog):
     async with open_failing_app(FakeSession(fail_on=call)) as ui:
-        await ui.press(key, key)
+        await ui.press(key, key)  # A repeated error is logged only once.
         assert f"RuntimeError: {call} broke" in ui.notice
         assert "sk-ant-secret" not in ui.screen_text
         assert [record.exc_info[0] for record in caplog.records if record.levelno == logging.ERROR] == [RuntimeError]

@@ -1,6 +1,7 @@
 """Test the regions screen and the commands `regions`, `stores` and `logs`.
 
 In `fakes.build_electing()`, tikv1 is down, and each of the regions 1000 to 1007 is in a different state.
+The r key opens the screen.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ async def test_region_states_are_labeled_at_80_columns() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing(), theme="mono") as ui:
         await ui.press("r")
         assert "★ leader" in read_row(ui, region=1000)
+        # tikv1 still leads region 1001, and lost region 1002 to tikv2 2s ago.
         assert "no leader" in read_row(ui, region=1001)
         assert "★" not in read_row(ui, region=1001), "a dead store is not shown as leader, even if PD reports it"
         assert "tikv1 → tikv2 2s" in read_row(ui, region=1002)
@@ -33,7 +35,7 @@ async def test_region_states_are_labeled_at_80_columns() -> None:
         assert "lagging" in read_row(ui, region=1004)
         assert "learner" in read_row(ui, region=1005)
         assert "hot" in read_row(ui, region=1006)
-        assert "no quorum" in read_row(ui, region=1007)
+        assert "no quorum" in read_row(ui, region=1007)  # tikv1 is one of only two voters.
 
 
 @pytest.mark.thorough
@@ -52,10 +54,10 @@ async def test_regions_are_watched_only_while_they_are_on_the_screen() -> None:
     async with open_app(view=fakes.build_electing()) as ui:
         assert not ui.session.list_calls("watch_regions")
 
-        await ui.press("r", "t")
+        await ui.press("r", "t")  # The timeline covers the regions screen.
         assert ui.session.list_calls("watch_regions") == [(True,), (False,)]
 
-        await ui.press("escape", "escape")
+        await ui.press("escape", "escape")  # Return to the regions, then to the dashboard.
         assert ui.session.list_calls("watch_regions") == [(True,), (False,)] * 2
 
 
@@ -63,7 +65,7 @@ async def test_regions_are_watched_only_while_they_are_on_the_screen() -> None:
 async def test_many_stores_get_a_summary_and_a_list() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing(stores=30)) as ui:
         await ui.press("r")
-        assert "22 other stores" in ui.read_text("#regions")
+        assert "22 other stores" in ui.read_text("#regions")  # Only 8 of the 30 stores get a row.
         assert "tikv2 (lagging)" in read_row(ui, region=1004)
 
 
@@ -71,7 +73,7 @@ async def test_replay_without_regions_shows_notice_and_still_plays() -> None:
     async with open_app(view=fakes.build_replay()) as ui:
         await ui.press("r", "space")
         assert "The recording has no region list" in ui.read_text("#regions")
-        assert "LEADERS" in ui.read_text("#regions")
+        assert "LEADERS" in ui.read_text("#regions")  # The per-store summary needs no region list.
         assert ui.session.list_calls("play_pause")
 
 
@@ -84,6 +86,7 @@ async def test_an_old_list_shows_its_age() -> None:
 
 @pytest.mark.thorough
 async def test_chapter_opens_its_screen() -> None:
+    """A demo chapter's focus selects the screen. CARD is the session summary, here without a consistency check."""
     view = fakes.build_electing()
     async with open_app(size=(80, 24), view=view) as ui:
         await ui.show(
@@ -117,6 +120,7 @@ async def test_commands_navigate_between_screens() -> None:
 
 
 def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
+    """With a leading slash or several words, `logs` is the chat command, which asks the advisor."""
     view = fakes.build_view()
     assert [suggestion.word for suggestion in suggest_completions("logs ti", view)] == ["tikv0", "tikv1", "tikv2"]
     assert isinstance(parse_command("logs tikv9", view), Problem)
@@ -128,10 +132,12 @@ def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
 
 
 async def test_regions_screen_shows_fault_and_x_reverts_it() -> None:
-    async with open_app(view=fakes.build_detected()) as ui:
+    view = fakes.build_detected()
+    (kill,) = view.injections
+    async with open_app(view=view) as ui:
         await ui.press("r")
         assert "◆ kill tikv1" in ui.read_text("#regions")
 
         await ui.press("x")
-        assert ui.session.list_calls("revert") == [("inj-7",)]
+        assert ui.session.list_calls("revert") == [(kill.id,)]
         assert isinstance(ui.app.screen, RegionsScreen)

@@ -1,4 +1,7 @@
-"""Test the replay and demo key bindings."""
+"""Test the replay and demo key bindings.
+
+The fake replay is at 310s of 420s, and plays at 2x speed. The fake demo waits in chapter 4 of 7, "Detection".
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,8 @@ from console.util.structs import replace
 from . import fakes
 from .driving import open_app
 
-# The fake replay lasts 420s and plays at 2x speed.
+ESC_CONFIRMATION_TIMEOUT = "console.ui.screens.dashboard.ONCE_MORE_S"
+# The bracket keys halve and double the speed.
 CALL_BY_PLAYBACK_KEY: dict[str, tuple[str, tuple[object, ...]]] = {
     "space": ("play_pause", ()),
     "left": ("step", (-1.0,)),
@@ -28,7 +32,7 @@ CALL_BY_PLAYBACK_KEY: dict[str, tuple[str, tuple[object, ...]]] = {
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("pane", ["1", "5"])
+@pytest.mark.parametrize("pane", ["1", "5"], ids=["topology", "diagnosis"])
 async def test_playback_keys_work_in_every_pane(pane: str) -> None:
     async with open_app(view=fakes.build_replay()) as ui:
         await ui.press(pane)
@@ -96,11 +100,12 @@ async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
     async with open_app(view=fakes.build_demo()) as ui:
         assert "4/7 Detection" in ui.read_text("Bars")
         assert "Space: next" in ui.read_text("Bars")
-        await ui.press("space", "5", "space")
+        await ui.press("space", "5", "space")  # Outside a demo, space pauses the diagnosis pane (5).
         assert len(ui.session.list_calls("next_chapter")) == 2
 
 
 async def test_a_clicker_advances_a_demo_and_its_back_button_does_no_harm() -> None:
+    """A presentation clicker sends pagedown or right for forward, and pageup or left for back."""
     async with open_app(view=fakes.build_demo()) as ui:
         await ui.press("pageup", "left")
         assert not ui.session.calls
@@ -116,7 +121,8 @@ async def test_a_clicker_advances_a_demo_and_its_back_button_does_no_harm() -> N
 async def test_clicker_keys_do_not_advance_drill_or_tutorial_task() -> None:
     demo = fakes.build_demo()
     drill = replace(demo, drill=fakes.build_drilling().drill)
-    for view in (drill, replace(demo, chapter=replace(demo.chapter, passes=True))):
+    tutorial_task = replace(demo, chapter=replace(demo.chapter, passes=True))  # Advancing would skip the task.
+    for view in (drill, tutorial_task):
         async with open_app(view=view) as ui:
             await ui.press("pagedown", "right")
             assert not ui.session.list_calls("next_chapter")
@@ -124,6 +130,7 @@ async def test_clicker_keys_do_not_advance_drill_or_tutorial_task() -> None:
 
 async def test_demo_shows_summary_even_if_space_precedes_frame() -> None:
     async with open_app(view=fakes.build_demo()) as ui:
+        # The session has reached its last chapter, but the UI has not drawn it yet.
         ui.session.view = lambda: replace(
             fakes.build_demo(), chapter=Chapter(number=7, total=7, title="Result", caption="", focus=ChapterFocus.CARD)
         )
@@ -135,8 +142,9 @@ async def test_demo_shows_summary_even_if_space_precedes_frame() -> None:
 async def test_esc_closes_overlays_first_and_ends_the_demo_when_repeated(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("console.ui.screens.dashboard.ONCE_MORE_S", 600.0)
+    monkeypatch.setattr(ESC_CONFIRMATION_TIMEOUT, 600.0)
     async with open_app(view=fakes.build_demo()) as ui:
+        # Escape closes a dialog, cancels a diagnosis and leaves full screen without ending the demo.
         await ui.press("f", "escape")
         ui.session.streaming = True
         await ui.press("escape")
@@ -155,7 +163,7 @@ async def test_esc_closes_overlays_first_and_ends_the_demo_when_repeated(
 
 @pytest.mark.thorough
 async def test_esc_confirmation_expires(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("console.ui.screens.dashboard.ONCE_MORE_S", 0.01)
+    monkeypatch.setattr(ESC_CONFIRMATION_TIMEOUT, 0.01)
     async with open_app(view=fakes.build_demo()) as ui:
         for _ in range(2):
             await ui.press("escape")

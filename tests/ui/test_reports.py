@@ -1,4 +1,9 @@
-"""Test the reports screen: run list, report text, run comparison and navigation."""
+"""Test the reports screen: run list, report text, run comparison and navigation.
+
+The R key opens the screen, with the run list ("#reports") and the report ("#reading"), and m marks a run.
+The fake session has five runs. For any of them, it returns the same report (a failed throughput criterion, followed by
+recommendations) and the same comparison (recovery 6.1s slower, detection 1s faster, tikv2 also affected).
+"""
 
 from __future__ import annotations
 
@@ -75,7 +80,7 @@ async def test_screen_handles_no_runs_and_an_unreadable_database() -> None:
     async with open_app(FakeSession(past=()), size=(80, 24)) as ui:
         await ui.press("R")
         assert "No tests or experiment runs yet" in ui.read_text("#reports")
-        await ui.press("m", "enter")
+        await ui.press("m", "enter")  # Neither key may fail on an empty list.
     async with open_app(FakeSession(unavailable="console.db: disk I/O error"), size=(80, 24)) as ui:
         await ui.press("R")
         assert "console.db: disk I/O error" in ui.read_text("#reports")

@@ -1,4 +1,10 @@
-"""Test the content and navigation of the details, incidents, timeline and help screens."""
+"""Test the content and navigation of the details, incidents, timeline and help screens.
+
+On the dashboard, enter opens the selected component (initially tikv0), i the incidents, and t the timeline.
+In `fakes.build_detected()` and `build_diagnosed()`, tikv1 was killed, which opened inc-3 after 0.6s. An earlier
+incident on pd0 has ended. Every component's log has "line 0" to "line 79".
+`play` simulates its steps (commands, or seconds to wait), and returns one view per second.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +43,7 @@ async def test_details_show_each_signal_and_the_log() -> None:
         for word in ("docker", "exited 137", "status port", "refused 21s", "idle connection", "disconnected", "◆ kill"):
             assert word in facts
         assert "Exit code" in facts
-        assert "line 79" in ui.read_text("#log")  # the last line of the fake log
+        assert "line 79" in ui.read_text("#log")
         assert "following" in ui.read_text("#log")
 
         await ui.press("escape")
@@ -46,7 +52,7 @@ async def test_details_show_each_signal_and_the_log() -> None:
 
 async def test_details_of_a_pd_member_show_every_endpoint() -> None:
     async with open_app() as ui:
-        await ui.press("g", "enter")
+        await ui.press("g", "enter")  # The first row is pd0, the leader in term 7.
         facts = ui.read_text("#facts")
         for word in ("pd ping", "pd members", "other members", "2 of 2", "leader pd0", "term 7"):
             assert word in facts
@@ -97,7 +103,7 @@ async def test_d_diagnoses_selected_incident() -> None:
         await ui.press("i", "d", "down", "d")
         incident_ids = [args[0] for args in ui.session.list_calls("diagnose")]
         assert len(set(incident_ids)) == 2
-        assert all(incident_ids)
+        assert all(incident_ids), "an empty ID would diagnose the latest incident"
 
 
 @pytest.mark.thorough
@@ -135,13 +141,13 @@ async def test_signal_source_is_labeled_pods_on_kubernetes() -> None:
 @pytest.mark.parametrize(
     ("symptom", "onset", "cleared", "text"),
     [
-        (Symptom.DISCONNECTED, 5, None, "open"),
-        (Symptom.DISCONNECTED, 5, 7.0, "at 00:07, reported late"),
-        (Symptom.DISCONNECTED, 10, 10.4, "momentary"),
-        (Symptom.DISCONNECTED, 5, 10.4, "until 00:10"),
-        (Symptom.DISCONNECTED, 5, 30.5, "until 00:30"),
-        (Symptom.DISCONNECTED, 5, 41.0, "until 00:41, when PD got the next heartbeat"),
-        (Symptom.PEERS_PENDING, 5, 41.0, "until 00:41"),
+        pytest.param(Symptom.DISCONNECTED, 5, None, "open", id="not cleared"),
+        pytest.param(Symptom.DISCONNECTED, 5, 7.0, "at 00:07, reported late", id="cleared before it was seen"),
+        pytest.param(Symptom.DISCONNECTED, 10, 10.4, "momentary", id="lasted under 1s"),
+        pytest.param(Symptom.DISCONNECTED, 5, 10.4, "until 00:10", id="cleared during the incident"),
+        pytest.param(Symptom.DISCONNECTED, 5, 30.5, "until 00:30", id="cleared within 1s of the incident's end"),
+        pytest.param(Symptom.DISCONNECTED, 5, 41.0, "until 00:41, when PD got the next heartbeat", id="cleared late"),
+        pytest.param(Symptom.PEERS_PENDING, 5, 41.0, "until 00:41", id="cleared late, unrelated to heartbeats"),
     ],
 )
 def test_finding_explains_an_end_that_differs_from_the_incident(symptom, onset, cleared, text) -> None:
@@ -156,7 +162,8 @@ def test_incident_rows_count_from_the_injection_like_the_dashboard() -> None:
     incident = record.incidents[0].incident
     cells = build_incident_cells(incident, record=record)
 
-    assert incident.began > record.began + 0.2
+    assert incident.began > record.began + 0.2, "the two possible starting points must differ"
+    # Each source has a cell with its detection time, or a dash. For PD, that is when it reported the failure.
     for lane, detected in {**dict(record.lanes), "pd": record.pd_noticed}.items():
         assert cells[lane][0] == ("—" if detected is None else format_seconds(detected - record.began))
 
@@ -174,10 +181,10 @@ async def test_timeline_lists_and_filters_events() -> None:
         await ui.press("t")
         assert isinstance(ui.app.screen, TimelineScreen)
         assert "attached to tikvlab" in ui.read_text("#events")
-        assert "9 events" in ui.read_text("#events")
+        assert f"{len(fakes.build_detected().timeline)} events" in ui.read_text("#events")
 
         await ui.press("slash")
-        await ui.type_text("bad")
+        await ui.type_text("bad")  # This matches the severity of tikv1's exit and of its refused connections.
         await ui.press("enter")
         assert "2 events" in ui.read_text("#events")
         assert "attached" not in ui.read_text("#events")
@@ -222,7 +229,7 @@ async def test_every_screen_draws_before_anything_is_known() -> None:
         async with open_app(view=empty, size=size) as ui:
             for keys in (("i", "escape"), ("t", "escape"), ("question_mark", "escape"), ("f",), ("5",), ("3",)):
                 await ui.press(*keys)
-            assert "no targets yet" in ui.notice
+            assert "no targets yet" in ui.notice  # the response to f (inject)
 
 
 async def test_failed_connection_can_be_retried() -> None:
@@ -253,10 +260,11 @@ async def test_failed_connection_can_be_retried() -> None:
         assert ui.notice == ""
 
         await ui.press("r")
-        assert len(attempts) == 2
+        assert len(attempts) == 2, "r reconnects only while disconnected"
 
 
 async def test_a_response_that_arrives_while_its_screen_closes_is_dropped() -> None:
+    """A missing widget is an error while its screen is open, and is ignored once the screen has closed."""
     async with open_app(view=fakes.build_view()) as driver:
         await driver.press("enter")
         screen = driver.app.screen
@@ -288,6 +296,7 @@ def test_running_store_is_not_called_down(kind: str, summary: str) -> None:
 
 @pytest.mark.thorough
 async def test_timer_bars_share_a_scale_that_includes_the_revert() -> None:
+    """Clients recover after the election, in less than half of the 50s until the revert."""
     *_, view = await asyncio.to_thread(play, "partition zone:c", 50, "revert", 20, stores=6, zones=3)
     async with open_app(view=view, size=(160, 48)) as driver:
         await driver.press("4", "z")  # Full screen has room for every bar.
@@ -297,6 +306,7 @@ async def test_timer_bars_share_a_scale_that_includes_the_revert() -> None:
 
 @pytest.mark.thorough
 async def test_healthy_pd_member_is_not_blamed_after_a_failover() -> None:
+    """The new leader could not respond during the failover, so the warning names PD rather than that member."""
     *_, view = await asyncio.to_thread(play, "kill pd-leader", 20)
     member = view.cluster.leader
     failing = SourceHealth(member, ok=False, since=view.now - 9, last_ok=view.now - 9)

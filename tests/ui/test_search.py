@@ -1,6 +1,7 @@
 """Test the search screen, and that enter opens each result on the matching screen.
 
 For any query, the fake session returns four results, starting with ticket T1, a report and audit row 17.
+The report's run began on 2025-11-20 at 10:00. The full text of each result is "all of NAME".
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ async def test_enter_opens_the_result(row: int, selector: str, shown: str) -> No
 async def test_result_without_its_own_screen_is_shown_inline() -> None:
     async with open_app() as ui:
         await search_for(ui, "kill")
-        await ui.press("j", "j", "enter")
+        await ui.press("j", "j", "enter")  # the audit row
         assert ui.app.focused is not None
         assert ui.app.focused.id == "found-text"
         assert "all of 17" in ui.read_text("#found-text")
@@ -56,4 +57,4 @@ async def test_empty_and_unavailable_search_are_reported() -> None:
         async with open_app(session) as ui:
             await search_for(ui, "x")
             assert message in ui.read_text("#found")
-            await ui.press("enter")
+            await ui.press("enter")  # This must not fail without a result.

@@ -1,6 +1,8 @@
 """Test every exit path on a real pty: fault reverts, terminal restoration and exit codes.
 
 `Terminal` runs the UI on a fake session, which logs its calls to the `--calls` file.
+Closing the session is what reverts its faults. `--inject` and `--state detected` both start with tikv1 killed.
+`--fail-on CALL` makes that call raise a RuntimeError with an API key in its message.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ def test_signal_while_connecting_exits_immediately(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("ignore_hup", [False, True])
+@pytest.mark.parametrize("ignore_hup", [False, True], ids=["SIGHUP delivered", "started with nohup"])
 def test_closed_terminal_ends_the_console_and_reverts_all(ignore_hup: bool, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls), ignore_hup=ignore_hup) as terminal:
@@ -85,7 +87,7 @@ def test_failed_close_is_reported_with_exit_code_4(tmp_path: Path) -> None:
         terminal.read_until("FAULT ACTIVE")
         terminal.send(b"q")
         terminal.read_until("failed to close the session")
-        terminal.send(b"\r")
+        terminal.send(b"\r")  # Acknowledge the error.
 
         assert terminal.wait() == ExitCode.ROLLBACK
         assert terminal.restored

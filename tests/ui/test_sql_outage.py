@@ -29,6 +29,7 @@ FINDING = Finding(
 )
 INCIDENT = Incident("i1", began=BEGAN, opened=BEGAN + 4, findings=(FINDING,), components=())
 EXPLANATION = SqlExplanation(Layer.PROXY, SqlCause.ENDPOINT_DOWN, "The proxy hangs.", "Check the proxy.")
+# It blames the load balancer in front of TiDB, rather than a server.
 DIAGNOSIS = Diagnosis("endpoint-down", "proxy", 0.9, EXPLANATION.headline, (), EXPLANATION.action, sql=EXPLANATION)
 
 
@@ -38,9 +39,9 @@ def build_view(result: ConnectResult, age_s: float = 0) -> View:
     servers = {name: replace(parts.build_container(name), role=Role.TIDB) for name in ("tidb0", "tidb1")}
     sql = SqlEvidence(rounds=(SqlProbeRound("lb:4000", result, t=view.cluster.t - age_s),))
     view = replace(view, cluster=replace(view.cluster, instances={**view.cluster.instances, **servers}, sql=sql))
-    return (
-        view if result is ConnectResult.ACCEPTED else replace(view, incidents=(INCIDENT,), verdicts={"i1": DIAGNOSIS})
-    )
+    if result is ConnectResult.ACCEPTED:
+        return view
+    return replace(view, incidents=(INCIDENT,), verdicts={"i1": DIAGNOSIS})
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
@@ -50,11 +51,12 @@ def build_view(result: ConnectResult, age_s: float = 0) -> View:
 async def test_map_and_table_show_the_endpoint(size: tuple[int, int], result: ConnectResult, label: str) -> None:
     async with open_app(view=build_view(result), size=size) as ui:
         assert label in ui.read_text("#topology")
-        await ui.press("1", "v")
+        await ui.press("1", "v")  # Switch from the map to the table.
         assert f"endpoint {result}" in ui.read_text("#topology")
 
 
 def test_endpoint_failure_is_a_warning_until_confirmed_and_hidden_when_stale() -> None:
+    """An incident confirms the failure, and a probe result is stale after 8s. Labels are (text, style) spans."""
     view = build_view(ConnectResult.SILENT)
     assert (" endpoint", "bad") in describe_endpoint(view).label
     assert ("▲", "warn") in describe_endpoint(replace(view, incidents=())).label
@@ -62,12 +64,15 @@ def test_endpoint_failure_is_a_warning_until_confirmed_and_hidden_when_stale() -
 
 
 def test_sql_outage_does_not_wait_for_pd_or_offer_a_server_test() -> None:
+    """PD cannot notice a proxy failure, and the built-in deciding tests each examine only one server."""
     assert not build_observed_record(DiagnosedIncident(INCIDENT, DIAGNOSIS)).pd_sees
-    assert not compare_diagnoses(DIAGNOSIS, replace(DIAGNOSIS, fault="pause", sql=None)).probe
+    ambiguity = compare_diagnoses(rules=DIAGNOSIS, model=replace(DIAGNOSIS, fault="pause", sql=None))
+    assert not ambiguity.probe
 
 
 @pytest.mark.parametrize(("is_rejection", "caption"), [(True, "clients failing"), (False, "clients slowed")])
 def test_timer_reports_rejected_requests_as_failing(is_rejection: bool, caption: str) -> None:
+    """Throughput drops in both cases, but rejected requests fail immediately instead of waiting."""
     diagnosis = replace(DIAGNOSIS, sql=replace(EXPLANATION, is_rejection=is_rejection))
     drop = ImpactPeriod(ImpactType.DEGRADED, Source.CLIENT, BEGAN, parts.NOW, is_ongoing=True)
     record = build_observed_record(DiagnosedIncident(INCIDENT, diagnosis))

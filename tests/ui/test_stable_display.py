@@ -1,6 +1,7 @@
 """Test that the display is stable: the state does not flap, header fields stay put, and stale panes are not blank.
 
 In the steps of a simulated run, a string is a command, and a number is the seconds to wait.
+`play` lets the cluster settle for 12s, runs the steps, and returns one view per second.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ FAULTS = (*OTHER_FAULTS, *(f"{kind} tikv0" for kind in STORE_FAULTS))
 
 def read_header(view: View, columns: int) -> str:
     parts = build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False)
-    return get_plain_text(compose_header(parts, "kill", columns))
+    return get_plain_text(compose_header(parts, kill_style="kill", columns=columns))
 
 
 def overload_host(view: View, seconds: float) -> View:
@@ -57,8 +58,9 @@ def overload_host(view: View, seconds: float) -> View:
 @pytest.mark.thorough
 @parametrize_first_quick("seed", range(1, 2 * len(FAULTS) + 1), longest=range(9, 2 * len(FAULTS) + 1))
 def test_the_state_never_flaps(seed: int) -> None:
-    fault = FAULTS[(seed - 1) % len(FAULTS)]
+    fault = FAULTS[(seed - 1) % len(FAULTS)]  # Each fault runs with two seeds.
     views = play(fault, 30, "revert", 20, seed=seed)
+    # Remove durations, so that "stalled for 3s" and "stalled for 4s" are the same state.
     summaries = (re.sub(r"\d+s", "", build_cluster_status(view).state.summary) for view in views)
     states = [(summary, len(list(group))) for summary, group in groupby(summaries)]  # one view per second
 
@@ -89,10 +91,12 @@ def test_header_fields_keep_their_columns_in_every_state(columns: int) -> None:
 
 @pytest.mark.thorough
 def test_blocked_transactions_mention_rawkv_only_if_it_was_served() -> None:
+    """Transactions need timestamps from the PD leader, but RawKV requests do not."""
     view = play("kill pd-leader", 16, "revert", 20, "kill tikv0", 20)[19]  # 8s after the PD leader was killed
     assert re.search(r"TXNS BLOCKED \ds +RawKV OK", read_header(view, columns=120))
     assert re.search(r"TRANSACTIONS BLOCKED \ds +RawKV unaffected", read_header(view, columns=180))
 
+    # The latest round of read probes got no response.
     reads = view.cluster.reads
     unserved = replace(reads, rounds=(*reads.rounds[:-1], replace(reads.rounds[-1], served=())))
     header = read_header(replace(view, cluster=replace(view.cluster, reads=unserved)), columns=180)
@@ -142,6 +146,7 @@ def test_no_state_is_kept_before_one_is_known() -> None:
 
 @pytest.mark.parametrize(("step_s", "is_kept"), [(1, True), (60, False), (-1, False)], ids=["play", "skip", "rewind"])
 def test_no_state_is_kept_across_a_seek(step_s: int, is_kept: bool) -> None:
+    """A replay has seeked if its time goes backward or jumps by more than 5s. A `StaleView` holds the kept state."""
     view = build_replay_view()
     last_known = LastKnownState()
     last_known.attach_to(view)
@@ -152,12 +157,12 @@ def test_no_state_is_kept_across_a_seek(step_s: int, is_kept: bool) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("active_s", "pause_s"), [(9, 4), (18, 3)])
-def test_an_unexplained_stall_does_not_take_over_the_next_fault(active_s: int, pause_s: int) -> None:
-    views = play("isolate-clients tikv0", active_s, "revert", pause_s, "crash-loop tikv1", 20, seed=5)
+@pytest.mark.parametrize(("active_s", "gap_s"), [(9, 4), (18, 3)])
+def test_an_unexplained_stall_does_not_take_over_the_next_fault(active_s: int, gap_s: int) -> None:
+    views = play("isolate-clients tikv0", active_s, "revert", gap_s, "crash-loop tikv1", 20, seed=5)
     assert len(views[-1].incidents) == 2
 
-    for view in views[-15:]:
+    for view in views[-15:]:  # Allow the first 5s of the crash loop for its diagnosis.
         (incident,) = (each for each in view.incidents if each.ended is None)
         assert view.verdicts[incident.id].fault == "crash-loop"
         assert view.diagnosis is not None

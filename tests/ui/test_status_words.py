@@ -1,4 +1,9 @@
-"""Test the header status and source staleness."""
+"""Test the header status and source staleness.
+
+The header has a label for the console's own state, which is empty while it only observes, and a cluster summary.
+The sample states include "injected" (1s after a store kill), "explained" (22s after it, with reduced throughput),
+"stuck" (its revert failed) and "blind" (Docker has been failing for 14s, and PD for 9s, but probes still work).
+"""
 
 from __future__ import annotations
 
@@ -69,7 +74,7 @@ def test_violation_stays_shown_after_its_check_has_ended() -> None:
 
 
 def test_header_shows_drill_status() -> None:
-    view = replace(fakes.build_view(), drill=DrillSheet("cut", "Cut", "easy", ""))
+    view = replace(fakes.build_view(), drill=DrillSheet(name="cut", title="Cut", level="easy", goal=""))
     assert choose_console_word(view)[0] == "DRILL"
 
 
@@ -100,6 +105,7 @@ def test_polled_sources_go_stale_but_event_streams_do_not() -> None:
 
 
 def test_sparse_recording_has_no_stale_sources() -> None:
+    """A sparse recording omits repeated responses, so a gap does not mean that a source was silent."""
     view = fakes.build_blind()
     record = replace(view, mode=Mode.REPLAY, cluster=replace(view.cluster, sparse=True))
     assert find_stalest_source(record, ("docker",)) is None
@@ -109,7 +115,7 @@ def test_sparse_recording_has_no_stale_sources() -> None:
 def test_header_layout_is_stable_when_a_fault_begins(columns: int) -> None:
     def draw_header(view) -> str:
         fields = build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False, clock="12:34")
-        return get_plain_text(compose_header(fields, "kill", columns))
+        return get_plain_text(compose_header(fields, kill_style="kill", columns=columns))
 
     healthy = draw_header(fakes.build_view())
     faulted = draw_header(fakes.build_explained())

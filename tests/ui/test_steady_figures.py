@@ -1,4 +1,7 @@
-"""Test that displayed metrics suppress noise but follow real changes."""
+"""Test that displayed metrics suppress noise but follow real changes.
+
+A displayed latency changes when the median of the last 9 samples differs from it by more than both 2ms and 2x.
+"""
 
 from console.impact.words import round_rate
 from console.ui.formatting import ROUND_TRIP_NOISE, SteadyFigures
@@ -23,6 +26,7 @@ def test_sustained_latency_increase_is_shown() -> None:
 
 
 def test_throughput_drop_is_shown_immediately() -> None:
+    """A rate within 10% of the baseline is displayed as the baseline."""
     displayed = [round_rate(ops, baseline_ops=3300) for ops in (3300, 3420, 3180, 1500)]
     assert displayed == [3300, 3300, 3300, 1500]
 

@@ -1,4 +1,7 @@
-"""Test styled text: cell widths, word boundaries and control character removal."""
+"""Test styled text: cell widths, word boundaries and control character removal.
+
+A line is a sequence of (text, style) spans. Sizes are in terminal cells.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,7 @@ def test_escapes_and_controls_never_survive() -> None:
 @pytest.mark.thorough
 @given(TEXT_STRATEGY)
 def test_clean_text_has_no_control_characters(text: str) -> None:
+    """The categories are control, format, surrogate, private use, and line and paragraph separators."""
     assert not {unicodedata.category(ch) for ch in clean_text(text)} & {"Cc", "Cf", "Cs", "Co", "Zl", "Zp"}
 
 
@@ -63,15 +67,16 @@ def test_fit_words_truncates_at_word_boundary(text: str, room: int) -> None:
     shown = get_plain_text(fit_words(text, room))
     assert count_cells(shown) <= room
     first = text.split(" ")[0]
-    if shown.endswith(" …") and len(first) + 2 <= room:
-        assert set(shown[:-2].split(" ")) <= set(text.split(" "))
+    # A word may be cut only if not even the first one fits.
+    if shown.endswith(" …") and len(first + " …") <= room:
+        assert set(shown.removesuffix(" …").split(" ")) <= set(text.split(" "))
 
 
 def test_join_parts_drops_whole_parts() -> None:
     parts = [line("first"), line("second"), line("third")]
     assert get_plain_text(join_parts(parts, size=40)) == "first · second · third"
     assert get_plain_text(join_parts(parts, size=18)) == "first · second"
-    assert get_plain_text(join_parts(parts, size=4)) == "fir…"
+    assert get_plain_text(join_parts(parts, size=4)) == "fir…"  # The first part is truncated rather than dropped.
 
 
 def test_bar_has_requested_width() -> None:
@@ -81,8 +86,10 @@ def test_bar_has_requested_width() -> None:
 
 
 def test_wrap_keeps_number_with_its_unit() -> None:
+    """The first row has room for "24", but not for its unit."""
     assert wrap("was paused for 24 s and 98% confidence", size=17) == ["was paused for", "24 s and", "98% confidence"]
 
 
 def test_ascii_fallback_preserves_cell_widths() -> None:
+    """日 has no ASCII form and is two cells wide, so it becomes "??"."""
     assert make_plain("╭─ ★ tikv0◆ ✖ 日 ░█") == "+- * tikv0@ X ?? :#"

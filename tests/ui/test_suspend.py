@@ -20,13 +20,14 @@ class TerminalShell(Terminal):
 @pytest.mark.thorough
 def test_suspend_and_resume_work_under_parent_process() -> None:
     with TerminalShell(PS1="shell> ") as shell:
+        # The trailing `true` keeps sh as the parent process. "tikv1" appears once the dashboard is drawn.
         shell.send(f"sh -c '{sys.executable} -m tests.ui.demo_app; true'\n".encode())
         shell.read_until("tikv1")
-        shell.output = b""
+        shell.output = b""  # Forget the first prompt and dashboard.
         shell.send(CTRL_Z)
         shell.read_until("shell> ")
         shell.send(b"echo $((6 * 7)); fg\n")
-        shell.read_until("42")
+        shell.read_until("42")  # Only a running shell prints this. The echoed input does not contain it.
         shell.read_until("tikv1")
 
 

@@ -1,4 +1,9 @@
-"""The task launcher, the dashboard's test checklist and the results screen."""
+"""The task launcher, the dashboard's test checklist and the results screen.
+
+Every fake plan targets `--tiup 'my lab'`, and has two available scenarios: store-kill (1min) and tidb-pause (2min).
+In the `RUNNING` checklist, store-kill has passed with a 12s outage, and tidb-pause is being measured.
+In `FAILED`, tidb-pause has failed with a 40s stall. The F key reruns failed scenarios.
+"""
 
 import re
 
@@ -30,10 +35,10 @@ async def test_launcher_starts_the_selected_scenarios():
         assert "chaos-console cluster test --tiup 'my lab'" in ui.screen_text
         assert "2 of 2 selected · ~3min" in ui.screen_text
 
-        await ui.press("a", "enter")
+        await ui.press("a", "enter")  # Deselect all, and try to start.
         assert not ui.session.list_calls("start test")
 
-        await ui.press("j", "space")
+        await ui.press("j", "space")  # Select only tidb-pause.
         assert "cluster test --only tidb-pause --tiup" in ui.screen_text
 
         await ui.press("enter")
@@ -97,7 +102,7 @@ async def test_finished_test_shows_its_results_and_reruns_the_failures():
         await ui.show(build_view(FAILED))
         assert "FAIL: 1 passed, 1 failed" in ui.screen_text
 
-        await ui.press("escape", "enter")
+        await ui.press("escape", "enter")  # Close the summary, and open the failed scenario.
         for text in ("Requests hung until the revert", "Enable HTTP health checks", "stalled 40s", "F rerun failures"):
             assert text in ui.screen_text
 
@@ -107,15 +112,15 @@ async def test_finished_test_shows_its_results_and_reruns_the_failures():
 
 async def test_arming_does_not_start_a_blocked_rerun():
     async with open_app(view=build_view(FAILED, disarmed="kill switch")) as ui:
-        await ui.press("F")
-        await ui.show(build_view(FAILED))
+        await ui.press("F")  # The rerun is blocked while the console is disarmed.
+        await ui.show(build_view(FAILED, disarmed=""))
         assert "Blocked" not in ui.screen_text
         assert not ui.session.list_calls("start test")
 
 
 async def test_rerun_of_a_stored_test_needs_confirmation():
     async with open_app(FakeSession(past_tests=(FAILED,))) as ui:
-        await ui.press("R")
+        await ui.press("R")  # Open the reports screen.
         assert "Cluster test: lab" in ui.screen_text
 
         await ui.press("enter", "F")

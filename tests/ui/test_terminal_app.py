@@ -18,7 +18,7 @@ VIEWS = (fakes.build_injected, fakes.build_detected, fakes.build_diagnosed, fake
 
 @pytest.fixture
 def terminal(monkeypatch):
-    """A terminal of pyte that gets all that the app writes."""
+    """An emulated terminal that receives the app's output, which Textual's test driver would discard."""
     screen = pyte.Screen(*SIZE)
     stream = pyte.Stream(screen)
     monkeypatch.setattr(HeadlessDriver, "is_headless", False)
@@ -37,6 +37,7 @@ async def wait_until_drawn(driver):
 @pytest.mark.thorough
 @pytest.mark.parametrize("key", ["j", "f", "question_mark"], ids=["dashboard", "under a dialog", "another screen"])
 async def test_terminal_output_matches_compositor(terminal, key):
+    """Dashboard updates bypass the compositor, so they must not paint over a dialog or screen that `key` opens."""
     session = FakeSession(fakes.build_view())
     app = ConsoleApp(session)
     async with app.run_test(size=SIZE) as pilot:
@@ -53,7 +54,7 @@ async def test_terminal_output_matches_compositor(terminal, key):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("later_s", [1.0, 61.3, 6000.0])
+@pytest.mark.parametrize("later_s", [1.0, 61.3, 6000.0], ids=["seconds change", "minutes change", "hours appear"])
 async def test_clock_only_update_matches_full_redraw(terminal, later_s):
     session = FakeSession(fakes.build_injected())
     app = ConsoleApp(session)

@@ -21,13 +21,13 @@ STYLES = (
     Style.parse("reverse red on blue"),
 )
 
-pieces = st.tuples(st.text("ab ─█│é日", min_size=1, max_size=6), st.sampled_from(range(len(STYLES))))
-lines = st.lists(pieces, max_size=6)
-frames = st.lists(st.tuples(st.integers(0, ROW_COUNT - 1), lines), min_size=1, max_size=12)
+SPANS = st.tuples(st.text("ab ─█│é日", min_size=1, max_size=6), st.sampled_from(range(len(STYLES))))
+LINES = st.lists(SPANS, max_size=6)
+ROW_UPDATES = st.lists(st.tuples(st.integers(0, ROW_COUNT - 1), LINES), min_size=1, max_size=12)
 
 
 def build_strip(spans: list[tuple[str, int]]) -> Strip:
-    """Build a line of full width."""
+    """Build a full-width line from (text, index into STYLES) pairs."""
     return Strip([Segment(text, STYLES[n]) for text, n in spans]).adjust_cell_length(COLUMN_COUNT, STYLES[0])
 
 
@@ -54,7 +54,7 @@ class PyteTerminal:
 
 @pytest.mark.thorough
 @settings(max_examples=150, deadline=None)
-@given(frames)
+@given(ROW_UPDATES)
 def test_terminal_matches_a_full_repaint(updates: list[tuple[int, list[tuple[str, int]]]]) -> None:
     image = TerminalImage()
     incremental = PyteTerminal()
@@ -76,7 +76,7 @@ def test_unchanged_cells_are_not_written() -> None:
     image = TerminalImage()
     draw(image, "ops 3300", row=1, style=1)
     assert draw(image, "ops 3300", row=1, style=1) == ""
-    # Move the cursor to row 2, column 6, set the background, and write only the changed digit.
+    # Move the cursor to row 2, column 6 (1-based), set the #101010 background, and write only the changed digit.
     assert draw(image, "ops 3400", row=1, style=1) == "\x1b[2;6H\x1b[48;2;16;16;16m4"
 
 

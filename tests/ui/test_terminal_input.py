@@ -1,4 +1,7 @@
-"""Test that the kill switch and the next key work on a real pty after any input."""
+"""Test that the kill switch and the next key work on a real pty after any input.
+
+`Terminal` runs the UI on a fake session. `--inject` starts it with one fault, and `--calls` logs the session's calls.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +16,11 @@ from .terminal import Terminal
 CTRL_R = b"\x12"
 SIGTERM_EXIT_CODE = 143
 HOSTILE_INPUT = {
-    "no UTF-8": b"\xff\xfe\xc3",
-    "a key beyond all characters": b"\x1b[99999999999;5u",
-    "a size that no terminal has": b"\x1b[48;99999;99999;0;0t\x1b[48;0;0;0;0t",
-    "a window that comes and goes": b"\x1b[I\x1b[O" * 1000,
-    "half a sequence": b"\x1b[<35;",
+    "invalid UTF-8": b"\xff\xfe\xc3",
+    "key code outside Unicode": b"\x1b[99999999999;5u",
+    "huge and zero window sizes": b"\x1b[48;99999;99999;0;0t\x1b[48;0;0;0;0t",
+    "flood of focus events": b"\x1b[I\x1b[O" * 1000,
+    "partial mouse report": b"\x1b[<35;",
     "an unfinished paste": b"\x1b[200~f\r\r",  # comes last, because it swallows all later keys but the kill switch
 }
 
@@ -37,8 +40,8 @@ def test_no_input_delays_the_kill_switch(tmp_path: Path) -> None:
         assert terminal.restored
     call_log = calls.read_text()
 
-    assert "close ('kill switch',)" in call_log
-    assert call_log.count("inject") == 1, "pasted text is not run as commands"
+    assert "close ('kill switch',)" in call_log  # The fake session logs a revert of all faults as a close.
+    assert call_log.count("inject") == 1, "the pasted keys (f, enter, enter) must not inject a second fault"
 
 
 @pytest.mark.thorough
@@ -54,6 +57,7 @@ def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
 
 
 def test_woken_waiter_finds_the_event_set(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A `WakingEvent` wakes a thread in `select` by writing to a pipe."""
     is_set_at_wakeup: list[bool] = []
     event = terminal_driver.WakingEvent()
     monkeypatch.setattr("console.ui.terminal.driver.os.write", lambda *_: is_set_at_wakeup.append(event.is_set()))

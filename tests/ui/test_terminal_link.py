@@ -14,13 +14,13 @@ from .terminal import Terminal
 
 def test_short_backlog_does_not_defer_frames() -> None:
     link = TerminalLink()
-    assert link.is_free(MAX_WAITING_FRAMES - 1)
+    assert link.is_free(waiting=MAX_WAITING_FRAMES - 1)
     assert link.redraw_due is False
 
 
 def test_backlog_defers_frames() -> None:
     link = TerminalLink()
-    assert not link.is_free(MAX_WAITING_FRAMES)
+    assert not link.is_free(waiting=MAX_WAITING_FRAMES)
     assert link.redraw_due is True
 
 
@@ -33,5 +33,5 @@ def test_stalled_terminal_catches_up_to_latest_frame() -> None:
             os.write(terminal.master, b"\x0cz")  # ctrl+l redraws, and z toggles full screen.
             time.sleep(0.02)
         os.write(terminal.master, b"i")
-        terminal.read_until("Incidents")
+        terminal.read_until("Incidents")  # This times out unless the screen opened by the last key is drawn.
         terminal.send(b"q")

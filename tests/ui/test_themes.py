@@ -30,11 +30,12 @@ from .terminal import Terminal
     ],
 )
 def test_the_default_follows_the_terminal(environ: dict[str, str], name: str) -> None:
+    """The chaos theme needs at least 256 colors, ansi uses the terminal's 16, and mono uses none."""
     assert choose_default_theme(environ) == name
 
 
 def test_default_setting_picks_theme_from_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("TERM", "screen")
+    monkeypatch.setenv("TERM", "screen")  # fewer than 256 colors
     for name in ("COLORTERM", "NO_COLOR"):
         monkeypatch.delenv(name, raising=False)
     assert choose_theme(Settings().screen.theme) == "ansi"
@@ -78,6 +79,7 @@ def test_no_color_is_obeyed_on_a_real_terminal(theme: str | None) -> None:
         terminal.wait()
 
         style_codes = re.findall(rb"\x1b\[([0-9;]*)m", terminal.output)
+        # SGR 38 and 48 set extended colors. 30-37, 40-47 and 90-97 set palette colors.
         color_codes = [code for code in style_codes if re.search(rb"(^|;)([34]8;|[349][0-7])", code)]
 
         assert not color_codes
@@ -107,7 +109,7 @@ async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
 
         assert all(color.is_default or color.is_system_defined for color in colours)
 
-        if theme == "mono":
+        if theme == "mono":  # Reverse video replaces color for emphasis.
             assert all(color.is_default for color in colours)
             chip = next(s for s in segments if "FAULT ACTIVE" in s.text)
             assert chip.style is not None
@@ -121,10 +123,10 @@ async def test_switching_themes_redraws_frames_and_colours() -> None:
         ui.app.set_theme("projector")
         await ui.wait_until_idle()
         await ui.wait_until_idle()
-        assert "╭─ 2" not in ui.screen_text
+        assert "╭─ 2" not in ui.screen_text  # Pane 2 has lost its rounded border.
         assert "┏" in ui.screen_text  # the focused pane
         first = ui.app.current.query_one("#topology").render_line(0)
-        assert any(s.style and s.style.color and s.style.color.triplet for s in first)
+        assert any(s.style and s.style.color and s.style.color.triplet for s in first)  # an RGB color
 
 
 # Decorations and disabled keys, for which WCAG 2.2 (1.4.3) asks a contrast of 3 to 1 or none.
@@ -162,6 +164,7 @@ def test_text_meets_minimum_contrast(theme: Theme) -> None:
     sheet = (Path(__file__).parents[2] / "styles" / "base.tcss").read_text()
     colours = {"background": theme.background or "", **theme.variables}
     low_contrast = {}
+    # Each text style is one line, such as `.ln--NAME { color: $VARIABLE; background: $VARIABLE; }`.
     for name, rules in re.findall(r"^\.ln--([\w-]+) \{ (.*) \}$", sheet, re.MULTILINE):
         foreground = re.search(r"(?<![\w-])color: \$([\w-]+)", rules)
         own_background = re.search(r"background: \$([\w-]+)", rules)

@@ -1,6 +1,8 @@
 """Test open and past tickets on the incidents screen, and operator actions on them.
 
 The fake session lists the open ticket T3 first, followed by the past tickets T2 and T1.
+T3 belongs to incident inc-3, and T2 is on hold. T1 has an earlier note, and names the injection that caused it.
+The i key opens the screen, G selects the last row, and n adds a note.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ async def test_a_note_asks_for_its_text() -> None:
         await ui.press("i")
         await ui.press("G", "n")
         await ui.press("enter")
-        assert ui.session.list_calls("act") == []
+        assert ui.session.list_calls("act") == [], "an empty note is not saved"
 
         await ui.type_text("the disk was full")
         await ui.press("enter")
@@ -52,16 +54,17 @@ async def test_a_note_asks_for_its_text() -> None:
 
 
 async def test_incident_without_a_ticket_says_so() -> None:
-    async with open_app(FakeSession(fakes.build_detected(), unavailable="a record has none")) as ui:
+    async with open_app(FakeSession(fakes.build_detected(), unavailable="no ticket database")) as ui:
         await ui.press("i", "a")
-        assert "a record has none" in ui.read_text("#incidents")
-        assert ui.notice == "a record has none"
+        assert "no ticket database" in ui.read_text("#incidents")
+        assert ui.notice == "no ticket database"
         assert ui.session.list_calls("act") == []
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("size", "has_times"), [((80, 24), False), ((120, 40), True)])
 async def test_detection_times_have_clear_gaps_and_a_caption(size: tuple[int, int], has_times: bool) -> None:
+    """At 80 columns, the detection time columns and their caption are dropped."""
     async with open_app(view=fakes.build_detected(), size=size) as ui:
         await ui.press("i")
         shown = ui.read_text("#incidents")
@@ -73,4 +76,4 @@ def test_incident_ends_when_its_fault_record_is_healthy() -> None:
     record = fakes.build_detected().fault_records[-1]
     incident = replace(record.incidents[0].incident, ended=300.0)
     cells = build_incident_cells(incident, record=replace(record, healthy=304.0))
-    assert cells["ended"] == ("05:04", "dim")
+    assert cells["ended"] == ("05:04", "dim")  # 304s, not the incident's own 300s

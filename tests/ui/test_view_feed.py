@@ -1,4 +1,8 @@
-"""Test that the view feed emits a frame per change, updates ages every second, and is otherwise idle."""
+"""Test that the view feed emits a frame per change, updates ages every second, and is otherwise idle.
+
+On a healthy cluster, new metrics get a full frame every 2s. In between, only the clock advances.
+After 10s without a state change or input, the console is idle, and draws a full frame every 4s.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from .parts import NOW
 class ManualClockSession(FakeSession):
     """A session whose clock is set by hand."""
 
-    at = NOW + BEAT_S  # where a new second is drawn
+    at = NOW + BEAT_S  # The sample view's time plus 0.25s, the offset at which each new second is drawn.
 
     def now(self) -> float:
         return self.at
@@ -90,7 +94,7 @@ def test_idle_feed_ticks_the_clock_and_draws_changes_immediately() -> None:
         drawn.append(feed.poll_frame())
 
     frames = [frame for frame in drawn if frame is not None]
-    assert [frame.clock_only for frame in frames] == [True, False, True]
+    assert [frame.clock_only for frame in frames] == [True, False, True]  # after 1s, 2s and 3s
     assert all(frame.view.now == pytest.approx(int(frame.view.now) + BEAT_S) for frame in frames)
 
     session.at += 0.25
@@ -105,6 +109,7 @@ class MeasuredSession(ManualClockSession):
 
     @property
     def news(self) -> int:
+        """The counter by which the feed tells state changes from new metrics."""
         return self.state_changes
 
 
@@ -126,7 +131,7 @@ def test_idle_console_polls_the_cluster_less_often(wake_reason: str) -> None:
     feed.poll_frame()
     assert measure_frame_gaps(feed, session, seconds=8) == [2.0, 2.0, 2.0]
 
-    measure_frame_gaps(feed, session, seconds=4)
+    measure_frame_gaps(feed, session, seconds=4)  # Pass the 10s idle threshold.
     assert session.eased  # The feed has asked the session to poll less often.
     assert set(measure_frame_gaps(feed, session, seconds=12)) == {4.0}
 

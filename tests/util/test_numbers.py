@@ -22,12 +22,14 @@ def test_integer_is_parsed(value: object, number: int) -> None:
 
 @pytest.mark.parametrize("value", ["1²", "①", "9" * 5000, "", "-1", -1, True, None, [1], 2.0, 10**30])
 def test_invalid_integer_is_rejected(value: object) -> None:
+    """Only an int from 0 to 2**63 - 1, or a string of up to 18 decimal digits, is valid. Bools and floats are not."""
     assert parse_int(value) is None
 
 
 @pytest.mark.thorough
-@given(st.lists(st.text(alphabet="0129\u00b2\u2460\u0663ab-") | st.just("pd1\u00b2") | st.just("9" * 5000)))
+@given(st.lists(st.text(alphabet="0129²①\u0663ab-") | st.just("pd1²") | st.just("9" * 5000)))
 def test_natural_sort_accepts_any_names(names: list[str]) -> None:
+    """The sort key must not raise on digits that `int` rejects, such as ², ① or a run of 5,000."""
     assert len(sorted(names, key=natural_sort_key)) == len(names)
     assert sorted(["tikv10", "tikv2"], key=natural_sort_key) == ["tikv2", "tikv10"]
 

@@ -18,6 +18,10 @@ from console.util.quantity import parse_quantity
     ],
 )  # fmt: skip
 def test_valid_quantity_is_parsed(text: str, unit: str, number: float) -> None:
+    """The result is in `unit`, which also decides whether "m" is minutes or megabytes.
+
+    Byte units are powers of 1024, with or without the "i". Bit rates are powers of 1000.
+    """
     assert parse_quantity(text, unit) == pytest.approx(number)
 
 

@@ -19,14 +19,15 @@ RECORDS = Path(__file__).parents[1] / "records"
 
 @pytest.mark.parametrize("text", PASSWORD_TEXTS)
 def test_password_is_redacted(text: str) -> None:
+    """Every sample has a password that contains "hunter", such as `DB_PASS=hunter2`."""
     out = redact_shapes(text)
     assert "hunter" not in out, out
     assert REDACTED_TEXT in out
 
 
-@pytest.mark.parametrize(("text", "part"), TOKEN_TEXTS)
-def test_token_is_redacted(text: str, part: str) -> None:
-    assert part not in redact_shapes(text)
+@pytest.mark.parametrize(("text", "secret_part"), TOKEN_TEXTS)
+def test_token_is_redacted(text: str, secret_part: str) -> None:
+    assert secret_part not in redact_shapes(text)
 
 
 @pytest.mark.parametrize("text", HARMLESS_TEXTS)
@@ -46,11 +47,12 @@ def test_ordinary_logs_stay_as_they_are() -> None:
     for path in (*RECORDS.glob("*.gz"), *(RECORDS / "go-ycsb").glob("*.gz"), *RECORDS.glob("*.txt")):
         raw = path.read_bytes()
         for line in (gzip.decompress(raw) if path.suffix == ".gz" else raw).decode().splitlines():
-            lines.setdefault(line.translate(NO_DIGITS), line)
-    assert len(lines) > 500
+            lines.setdefault(line.translate(NO_DIGITS), line)  # Lines that differ only in digits share a format.
+    assert len(lines) > 500, "the recordings were found"
     assert [redact_shapes(line) for line in lines.values() if redact_shapes(line) != line] == []
 
 
+# Fragments of secret patterns, which could make a regex backtrack when they are repeated.
 SLOW_PIECES = (
     "a-", "token-", "token=", "token=-", "pass=null,", " ", "\t", "=", ":", "://", "://a", "@", "a:", "a:b@", '"',
     '\\"', "%22", "%22a", ",", ",a", ";;", "eyJ", "eyJaaaaaaaa.", "sk-", "ghp_", "A1b", "bearer ", "basic a", "-u a",
@@ -76,9 +78,14 @@ def test_redaction_is_idempotent_and_keeps_json_valid() -> None:
 
 @pytest.mark.parametrize("line", ['token = "env:GITHUB_TOKEN"', 'headers = { Authorization = "env:LAB_AUTH" }'])
 def test_environment_reference_is_not_redacted(line: str) -> None:
+    """In a config file, `env:NAME` names the variable that holds the secret."""
     assert redact_shapes(line) == line
 
 
-@pytest.mark.parametrize("value", ["env:hunter2", "env:NAME hunter2", "env:NAME=hunter2"])
+@pytest.mark.parametrize(
+    "value",
+    ["env:hunter2", "env:NAME hunter2", "env:NAME=hunter2"],
+    ids=["lowercase name", "trailing text", "assignment"],
+)
 def test_secret_that_resembles_a_reference_is_redacted(value: str) -> None:
     assert "hunter2" not in redact_shapes(f'token = "{value}"')

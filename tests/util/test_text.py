@@ -17,17 +17,25 @@ from console.util.secrets import redact_known_secrets, redact_known_secrets_in, 
 @pytest.mark.thorough
 @given(st.text())
 def test_invisible_characters_are_removed(text: str) -> None:
+    """The categories are control, format, surrogate, private use, and line and paragraph separators."""
     assert not [c for c in clean_line(text) if unicodedata.category(c) in ("Cc", "Cf", "Cs", "Co", "Zl", "Zp")]
 
 
 def test_terminal_escapes_are_removed_whole() -> None:
-    hostile = "a\x1b[31mred\x1b[0m\x1b]0;title\x07b\x1b]8;;http://x\x1b\\link\x1bPq\x1b\\c\u202etxt\x9b31m"
+    colored = "\x1b[31mred\x1b[0m"
+    window_title = "\x1b]0;title\x07"
+    hyperlink = "\x1b]8;;http://x\x1b\\link"
+    device_control = "\x1bPq\x1b\\"
+    right_to_left = "\u202etxt"
+    eight_bit_color = "\x9b31m"  # Without its control character, "31m" is harmless text.
+    hostile = f"a{colored}{window_title}b{hyperlink}{device_control}c{right_to_left}{eight_bit_color}"
     assert clean_line(hostile) == "aredblinkctxt31m"
 
 
 def test_command_output_has_no_escape() -> None:
     """All command output passes through this stream, including untrusted names and errors."""
     sink = io.StringIO()
+    # A clipboard write, a screen clear, two control characters and a lone surrogate are removed. Whitespace stays.
     CleanStream(sink).write("lab\x1b]52;c;eA==\x07 \x1b[2J\x9b\u202e half \ud800\tone\r\n")
     assert sink.getvalue() == "lab  half \tone\r\n"
 
@@ -75,6 +83,7 @@ def test_ordinary_text_is_left_alone() -> None:
 
 
 def test_registered_secret_does_not_break_pattern_redaction(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Redacting "secret" first would hide the key from the pattern. The pattern alone would stop after "two"."""
     monkeypatch.setattr("console.util.secrets._KNOWN_SECRETS", set())
     register_secret("secret", "two words")
     assert redact_secrets("client-secret: hunter2") == "client-[redacted]: [redacted]"

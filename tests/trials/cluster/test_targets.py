@@ -10,7 +10,7 @@ ZONE_PARTITION = next(each for each in SCENARIOS if each.name == "zone-partition
 
 
 def build_cluster(evicted_zone: str) -> Cluster:
-    """Return three zones with one store each. Zone c has no TiDB server."""
+    """Return zones a (tikv0, tidb0), b (tikv1, tidb1) and c (tikv2). The store in `evicted_zone` has no leaders."""
     instances = {}
     stores = {}
     for number, zone in enumerate("abc"):
@@ -24,7 +24,10 @@ def build_cluster(evicted_zone: str) -> Cluster:
     return Cluster(instances=instances, stores=stores)
 
 
-@pytest.mark.parametrize(("evicted_zone", "target"), [("", "zone b"), ("b", "zone a")])
+@pytest.mark.parametrize(
+    ("evicted_zone", "target"), [("", "zone b"), ("b", "zone a")], ids=["all zones have leaders", "b has no leaders"]
+)
 def test_zone_with_tidb_is_preferred_to_the_busiest_store(evicted_zone, target) -> None:
-    rates = {"tidb1": 20, "tikv2": 40}
-    assert list_targets(ZONE_PARTITION, build_cluster(evicted_zone), rates)[0].title == target
+    """Zones are ranked by having region leaders, then SQL clients, then any TiDB server. Store traffic counts last."""
+    requests_per_s = {"tidb1": 20, "tikv2": 40}
+    assert list_targets(ZONE_PARTITION, build_cluster(evicted_zone), requests_per_s)[0].title == target

@@ -13,6 +13,7 @@ from tests.trials.cluster.builders import judge, measure
 
 FAULT_S = 60
 TOTAL_S = 120
+# Overrides for the evidence of an otherwise clean run: what was not observed, and what went wrong.
 MISSING_FACTS = [
     {"crashes": None},
     {"data": DataResult()},
@@ -30,9 +31,11 @@ BAD_FACTS = [
 
 @dataclass
 class Run:
-    percents: list
+    """A run of the tidb-pause scenario with a 30s RTO. The lists have one entry per second since the injection."""
+
+    percents: list  # throughput relative to the baseline; None is a missing report
     errors: list
-    early_errors: int = 0
+    early_errors: int = 0  # errors before the injection
     facts: dict = field(default_factory=dict)
 
     def judge(self) -> str:
@@ -94,7 +97,7 @@ def test_worse_run_never_becomes_a_pass(worsen, seeds) -> None:
 
         assert after != "PASS" or before == "PASS", f"seed {seed}"
 
-        if worsen is interrupt:
+        if worsen is interrupt:  # An interrupted run keeps a failure, but proves nothing else.
             assert after == ("FAIL" if before == "FAIL" else "INCONCLUSIVE"), f"seed {seed}"
         verdicts.add(before)
-    assert verdicts == {"PASS", "FAIL", "INCONCLUSIVE"}
+    assert verdicts == {"PASS", "FAIL", "INCONCLUSIVE"}, "the seeds must cover every starting verdict"

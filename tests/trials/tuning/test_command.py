@@ -1,4 +1,7 @@
-"""Test `experiment tune` and the scratch lab options, with the simulator in place of each scratch lab."""
+"""Test `experiment tune` and the scratch lab options, with the simulator in place of each scratch lab.
+
+The command compares two sides: the candidate (`--set`), which runs first, and the baseline. Each run gets a new lab.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +36,8 @@ from console.trials.tuning import cost, tuner
 from console.util.structs import replace
 from tests.trials.virtual_commands import break_server_start, crash_server, run_interruptibly, wait_for_injections
 
-TICK = "raftstore.raft-base-tick-interval=200ms"
-LEASE = "raftstore.raft-store-max-leader-lease=1800ms"
+SHORT_TICK = "raftstore.raft-base-tick-interval=200ms"
+SHORT_LEASE = "raftstore.raft-store-max-leader-lease=1800ms"
 REFUSAL = "election timeout 2000 ms is less than lease 9000 ms"
 
 
@@ -47,9 +50,9 @@ def labs(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
     async def open_lab(request: ScratchRequest, options: Options, **_: object) -> AsyncIterator[Options]:
         settings = request.spec.settings
         started.append(settings)
-        if TICK in settings and LEASE not in settings:
+        if SHORT_TICK in settings and SHORT_LEASE not in settings:
             raise CommandError(REFUSAL, ExitCode.NOT_RUN)
-        raft = RaftSettings(tick_s=0.2, lease_s=1.8) if TICK in settings else RaftSettings()
+        raft = RaftSettings(tick_s=0.2, lease_s=1.8) if SHORT_TICK in settings else RaftSettings()
         yield replace(options, seed=len(started), simulated_raft=raft)
 
     def open_session(options: Options, _reason: str) -> AbstractAsyncContextManager[Session]:
@@ -77,12 +80,16 @@ def test_first_lab_gets_config_and_its_refusal_aborts_command(
     (tmp_path / "pd.toml").write_text("lease = 4\n")
     files = ["--config", str(tmp_path / "tikv.toml"), "--pd-config", str(tmp_path / "pd.toml")]
 
-    assert run([*command, *files, "--set", TICK, *program]) == ExitCode.NOT_RUN
-    assert labs == [("tikv:raftstore.apply-pool-size=3", "pd:lease=4", TICK)]
+    assert run([*command, *files, "--set", SHORT_TICK, *program]) == ExitCode.NOT_RUN
+    assert labs == [("tikv:raftstore.apply-pool-size=3", "pd:lease=4", SHORT_TICK)]
     assert REFUSAL in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("words", [["--set", "nonsense"], ["--set", "storage.data-dir=/x"], ["--repeat", "2"]])
+@pytest.mark.parametrize(
+    "words",
+    [["--set", "nonsense"], ["--set", "storage.data-dir=/x"], ["--repeat", "2"]],
+    ids=["not KEY=VALUE", "setting that the lab controls", "fewer than 3 runs"],
+)
 def test_bad_options_start_no_lab(labs: list[tuple[str, ...]], words: list[str]) -> None:
     assert run(["experiment", "tune", "domain-n-1", *words]) == ExitCode.USAGE
     assert labs == []
@@ -94,6 +101,7 @@ def test_bad_options_start_no_lab(labs: list[tuple[str, ...]], words: list[str])
 def test_a_candidate_identical_to_the_baseline_is_no_improvement(
     labs: list[tuple[str, ...]], capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """1s is TiKV's default tick. Each side runs 3 times, and more while the verdict is unclear."""
     code = run(["experiment", "tune", "domain-n-1", "--set", "raftstore.raft-base-tick-interval=1s"])
     output = capsys.readouterr()
 
@@ -116,18 +124,23 @@ def test_a_candidate_identical_to_the_baseline_is_no_improvement(
     ],
 )
 def test_a_target_selects_the_settings_of_its_role(target: str, roles: list[str]) -> None:
+    """`majority` means most PD members, `n-1` one store, `@7` a random seed, and `a~b` the link between two servers."""
     assert tuner._list_target_roles(Step("kill", {}, "kill", target)) == roles
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("step", ["run_experiment", "prepare"])
+@pytest.mark.parametrize(
+    ("patched", "step"),
+    [(tuner, "run_experiment"), (cost.PauseTrial, "prepare")],
+    ids=["crash in the experiment", "crash in the later pause trial"],
+)
 def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_refused(
-    labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch, step: str
+    labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch, *, patched, step: str
 ) -> None:
-    module = tuner if step == "run_experiment" else cost.PauseTrial
-    run_step = getattr(module, step)
+    run_step = getattr(patched, step)
 
     async def crash_and_run(owner, *args, **options):
+        """From this step on, report tikv2 as crashed and refuse to pause another store."""
         crash = Crash("tikv2", owner.session.now(), CrashLog("assertion failed"))
         monkeypatch.setattr(Session, "list_crashes", mock.AsyncMock(return_value=(crash,)))
         monkeypatch.setattr(
@@ -135,12 +148,12 @@ def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_ref
         )
         return await run_step(owner, *args, **options)
 
-    monkeypatch.setattr(module, step, crash_and_run)
+    monkeypatch.setattr(patched, step, crash_and_run)
     page = tmp_path / "tune.html"
-    code = run(["experiment", "tune", "domain-n-1", "--set", TICK, "--set", LEASE, "--html", str(page)])
+    code = run(["experiment", "tune", "domain-n-1", "--set", SHORT_TICK, "--set", SHORT_LEASE, "--html", str(page)])
 
     assert code == ExitCode.CHECK_FAILED
-    assert len(labs) == 1
+    assert len(labs) == 1, "an unsafe candidate ends the comparison"
     assert "Unsafe on the simulator: a server crashed" in capsys.readouterr().out
     assert "Unsafe" in page.read_text()
 
@@ -158,6 +171,7 @@ def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_ref
 def test_interrupt_keeps_findings(
     monkeypatch, capsys, finding: str, exit_code: int, verdict: str, rollback: str
 ) -> None:
+    """A crash or consistency violation is unsafe even in a partial run. A failed revert sets the exit code."""
     run_experiment = tuner.run_experiment
 
     async def interrupt(session: Session, task: asyncio.Task) -> None:
@@ -175,12 +189,12 @@ def test_interrupt_keeps_findings(
             async with run_meanwhile("interrupt", interrupt(harness.session, asyncio.current_task())):
                 return await run_experiment(harness, *args, **options)
         finally:
-            if finding == "violation":
+            if finding == "violation":  # Falsify the check's result before the tuner reads it.
                 violated = replace(check.state, analysis=replace(check.state.analysis, verdict=Verdict.VIOLATED))
                 monkeypatch.setattr(type(check), "state", violated)
 
     monkeypatch.setattr(tuner, "run_experiment", run_until_interrupted)
-    code = run(["experiment", "tune", "domain-n-1", "--set", TICK, "--set", LEASE, "--json"])
+    code = run(["experiment", "tune", "domain-n-1", "--set", SHORT_TICK, "--set", SHORT_LEASE, "--json"])
 
     report = json.loads(capsys.readouterr().out)
     assert code == exit_code

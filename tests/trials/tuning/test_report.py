@@ -32,10 +32,13 @@ SideBuilder = Callable[..., Awaitable[TuningSide]]
 
 @pytest.fixture
 def build_side(tmp_path: Path) -> SideBuilder:
-    """Return a builder for the baseline or candidate of a comparison, with one stored run per outage (in seconds)."""
+    """Return a builder for the baseline or candidate of a comparison, with one stored run per outage (in seconds).
+
+    `stores` has the Raft settings of each store. In every run, a 3s store pause costs the candidate 1 of 4 leaders.
+    """
 
     async def build(
-        name: str, outages: Sequence[float], verdict: str = "valid", stores: tuple = (TUNED,), **fields: object
+        name: str, outages: Sequence[float], consistency: str = "valid", stores: tuple = (TUNED,), **fields: object
     ) -> TuningSide:
         run = replace(await run_experiment(FakeWorld(loss=0.2)), **fields)
         stored = []
@@ -43,7 +46,7 @@ def build_side(tmp_path: Path) -> SideBuilder:
             for number, seconds in enumerate(outages):
                 numbered_run = replace(run, id=f"{name}{number}", outage_s=seconds)
                 journal = build_journal(numbered_run)
-                journal["chaos-console"]["consistency"] = {"verdict": verdict}
+                journal["chaos-console"]["consistency"] = {"verdict": consistency}
                 await runs.add_run(db, numbered_run, "", journal)
                 stored.append(await runs.find_run(db, numbered_run.id))
         settings = ElectionSettings({f"tikv{n}": each for n, each in enumerate(stores)})
@@ -61,30 +64,38 @@ async def test_improvement_reports_speedup_cost_snippet_and_rollout(build_side: 
     report = build_report(baseline, candidate)
 
     assert report.verdict == "improved"
-    assert report.speedup == 3.0
+    assert report.speedup == 3.0  # the ratio of the medians, 10.5s and 3.5s
     assert report.exit_code == ExitCode.OK
     assert tomllib.loads(report.snippet)["raftstore"]["raft-base-tick-interval"] == "200ms"
     assert "lease to all stores first" in report.rollout[0]
     assert "# requires a restart; do not change it online\nraft-store-max-leader-lease" in report.snippet
-    assert (report.cost_rows[1].first, report.cost_rows[1].second) == ("0 of 12 leaders", "3 of 12 leaders")
+    elections = report.cost_rows[1]  # summed over the three runs
+    assert (elections.first, elections.second) == ("0 of 12 leaders", "3 of 12 leaders")
 
     page = build_page(Results("tune", overview=TuningOverview(report)))
-    assert page.count("<polyline") == 2
+    assert page.count("<polyline") == 2  # one throughput curve per side
     assert "raft-store-max-leader-lease" in page
 
 
 @pytest.mark.parametrize(
     ("outages", "changes", "verdict", "code"),
     [
-        ([10.9, 12.0, 13.1], {}, "no-significant-difference", ExitCode.CHECK_FAILED),
-        ([3.0, 3.5, 11.0], {}, "no-significant-difference", ExitCode.CHECK_FAILED),
-        ([40.0, 44.0, 50.0], {}, "worse", ExitCode.CHECK_FAILED),
-        ([3.0, 3.5, 3.7], {"status": Status.REJECTED}, "worse", ExitCode.CHECK_FAILED),
-        ([3.0, 3.5, 3.7], {"verdict": "violated"}, "unsafe", ExitCode.CHECK_FAILED),
-        ([3.0, 3.5, 3.7], {"stores": (TUNED, RaftSettings())}, "unsafe", ExitCode.CHECK_FAILED),
-        ([3.0, 3.5, 3.7], {"verdict": "unknown"}, "inconclusive", ExitCode.NOT_RUN),
-        ([3.0, 3.5, None], {}, "inconclusive", ExitCode.NOT_RUN),
-        ([3.0, 3.5], {}, "inconclusive", ExitCode.NOT_RUN),
+        pytest.param([10.9, 12.0, 13.1], {}, "no-significant-difference", ExitCode.CHECK_FAILED, id="similar outages"),
+        pytest.param([3.0, 3.5, 11.0], {}, "no-significant-difference", ExitCode.CHECK_FAILED, id="too noisy"),
+        pytest.param([40.0, 44.0, 50.0], {}, "worse", ExitCode.CHECK_FAILED, id="longer outages"),
+        pytest.param(
+            [3.0, 3.5, 3.7], {"status": Status.REJECTED}, "worse", ExitCode.CHECK_FAILED, id="failed criterion"
+        ),
+        pytest.param([3.0, 3.5, 3.7], {"consistency": "violated"}, "unsafe", ExitCode.CHECK_FAILED, id="violation"),
+        # The untuned store's 9s lease outlasts the tuned store's 2s election timeout, which allows stale reads.
+        pytest.param(
+            [3.0, 3.5, 3.7], {"stores": (TUNED, RaftSettings())}, "unsafe", ExitCode.CHECK_FAILED, id="leases"
+        ),
+        pytest.param(
+            [3.0, 3.5, 3.7], {"consistency": "unknown"}, "inconclusive", ExitCode.NOT_RUN, id="unchecked data"
+        ),
+        pytest.param([3.0, 3.5, None], {}, "inconclusive", ExitCode.NOT_RUN, id="unmeasured outage"),
+        pytest.param([3.0, 3.5], {}, "inconclusive", ExitCode.NOT_RUN, id="fewer than 3 runs"),
     ],
 )
 async def test_other_verdicts_get_no_snippet(
@@ -104,6 +115,7 @@ async def test_other_verdicts_get_no_snippet(
 async def test_only_a_much_longer_recovery_outweighs_a_shorter_outage(
     build_side: SideBuilder, recovery_s: float, verdict: str
 ) -> None:
+    """The time to recover counts as a regression from 1.5 times the baseline's, which is 18.3s here."""
     baseline = await build_side("baseline", [14.0, 12.5, 12.1], recovery_s=12.2)
     candidate = await build_side("candidate", [1.6, 1.9, 2.0], recovery_s=recovery_s)
     assert build_report(baseline, candidate).verdict == verdict

@@ -62,7 +62,11 @@ def simulate_tuning(random: Random, speedup: float) -> tuple[TuningVerdict, int]
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("speedup", "lowest", "highest"), [(1, 0.0, 0.05), (2, 0.8, 1.0), (3, 0.95, 1.0)])
+@pytest.mark.parametrize(
+    ("speedup", "lowest", "highest"),
+    [(1, 0.0, 0.05), (2, 0.8, 1.0), (3, 0.95, 1.0)],
+    ids=["no gain is rarely reported", "2x gain is usually found", "3x gain is almost always found"],
+)
 def test_improved_verdict_rate_is_within_bounds(speedup: float, lowest: float, highest: float) -> None:
     random = Random(speedup)
     results = [simulate_tuning(random, speedup) for _ in range(TRIALS)]
@@ -78,6 +82,7 @@ def test_improved_verdict_rate_is_within_bounds(speedup: float, lowest: float, h
     [(12.706, 1, 0.05), (9.925, 2, 0.01), (3.182, 3, 0.05), (4.604, 4, 0.01), (3.499, 7, 0.01), (1.697, 30, 0.1)],
 )
 def test_the_t_distribution_matches_its_table(t: float, degrees_of_freedom: int, tail: float) -> None:
+    """The cases are two-sided critical values from a standard table of Student's t."""
     assert calculate_t_tail(t, degrees_of_freedom) == pytest.approx(tail, rel=0.002)
 
 
@@ -97,26 +102,32 @@ def test_more_runs_raise_power_without_more_false_positives() -> None:
     false_positive_rates = [measure_rate(runs, low=10, high=20) for runs in (3, 5, 10)]
 
     assert power[3] < power[5] <= power[10] == 1
-    assert max(false_positive_rates) < 0.02
+    assert max(false_positive_rates) < 0.02  # The significance level is 0.01, plus a margin for sampling.
 
 
 def test_an_outage_that_was_too_short_to_measure_does_not_hide_a_gain() -> None:
+    """Throughput is sampled once a second, so the candidate's first run shows no outage despite its write stall."""
     baseline = build_side("b", outages=[8, 12, 15.1], write_stalls=[9.8, 13.8, 17.6])
     candidate = build_side("c", outages=[0, 2.7, 3], write_stalls=[2.7, 3.5, 3.9])
     assert evaluate_candidate(baseline, candidate).verdict == "improved"
 
 
 @pytest.mark.parametrize(
-    ("write_stalls", "verdict"), [([40, 41, 42], "worse"), ([16, 45, 90], "inconclusive"), ([14, 15, 17], "improved")]
+    ("write_stalls", "verdict", "needs_more_runs"),
+    [
+        pytest.param([40, 41, 42], "worse", False, id="clearly longer"),
+        pytest.param([16, 45, 90], "inconclusive", True, id="longer but noisy"),
+        pytest.param([14, 15, 17], "improved", False, id="unchanged"),
+    ],
 )
-def test_longer_write_stall_prevents_improved_verdict(write_stalls: list, verdict: str) -> None:
+def test_longer_write_stall_prevents_improved_verdict(write_stalls: list, verdict: str, needs_more_runs: bool) -> None:
     baseline = build_side("b", outages=[14, 15, 16], write_stalls=[14, 15, 16])
     candidate = build_side("c", outages=[3, 3.1, 3.2], write_stalls=write_stalls)
 
     evaluation = evaluate_candidate(baseline, candidate)
 
     assert evaluation.verdict == verdict
-    assert evaluation.is_unclear == (verdict == "inconclusive")
+    assert evaluation.is_unclear == needs_more_runs
 
 
 def worsen(random: Random, side: TuningSide, change: str) -> TuningSide:
@@ -128,7 +139,7 @@ def worsen(random: Random, side: TuningSide, change: str) -> TuningSide:
         values[values.index(max(values))] *= random.uniform(1, 10)
     elif change == "less evidence":
         values[random.randrange(len(values))] = None
-    else:
+    else:  # "failed criterion"
         return replace(side, runs=[replace(side.runs[0], status="HYPOTHESIS_REJECTED"), *side.runs[1:]])
     return build_side(side.name, outages, stalls)
 
