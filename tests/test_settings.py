@@ -77,9 +77,9 @@ def test_bad_file_is_a_one_line_error_with_its_path(text: str, message: str) -> 
 
 
 def test_folder_in_place_of_the_file_is_an_error(tmp_path: Path) -> None:
-    (tmp_path / "d").mkdir()
-    with pytest.raises(SettingsError, match="d"):
-        load_settings(tmp_path / "d")
+    (tmp_path / "lab.toml").mkdir()
+    with pytest.raises(SettingsError, match=r"lab\.toml"):
+        load_settings(tmp_path / "lab.toml")
 
 
 @pytest.mark.thorough

@@ -54,6 +54,7 @@ def test_the_fault_of_another_process_outlasts_the_demo(run_demo, monkeypatch):
         assert injection.state == InjectionState.VERIFIED  # still active
 
 
+@pytest.mark.thorough
 def test_demo_report_names_chosen_target(tmp_path, monkeypatch):
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     assert run(["demo", "--auto", "--sim", "--seed", "1", "--target", "random:pd"]) == ExitCode.OK

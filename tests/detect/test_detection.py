@@ -201,7 +201,7 @@ def test_incident_ends_when_its_component_is_healthy_again(detection: Detection,
     del stream.broken["tikv1", "status"]
     incident = get_only(feed_all(detection, stream.run(40, 50)))
     assert incident.ended == pytest.approx(40.0)
-    assert feed_all(detection, stream.run(50, 80)) == detection.incidents
+    assert feed_all(detection, stream.run(50, 80)) == (incident,)
 
 
 def test_a_lost_source_is_not_a_dead_cluster(detection: Detection, stream: Stream) -> None:

@@ -53,7 +53,7 @@ async def api_server(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[
             await server.start()
             await server.admin.request("POST", f"{PERMISSIONS_PATH}/roles", ROLE)
             await server.admin.request("POST", f"{PERMISSIONS_PATH}/rolebindings", BINDING)
-            await wait_for_remedies()
+            await wait_for_doctor(missing_rules=[])
             yield server
         finally:
             await server.close()
@@ -75,7 +75,7 @@ async def session(api_server: RealApiServer, tmp_path: Path, monkeypatch: pytest
     kill_watchdog(tmp_path / "console.db")
 
 
-async def wait_for_remedies(*rules: str) -> None:
+async def wait_for_doctor(*, missing_rules: list[str]) -> None:
     """Wait until `doctor` asks for exactly these RBAC rules, or fail with a timeout. Without rules, it must pass.
 
     A changed role takes a moment to take effect.
@@ -84,7 +84,7 @@ async def wait_for_remedies(*rules: str) -> None:
 
     async def remedies_match() -> bool:
         remedies = [check.remedy for check in await check_all(lab) if check.ok is False]
-        return len(remedies) == len(rules) and all(rule in "".join(remedies) for rule in rules)
+        return len(remedies) == len(missing_rules) and all(rule in "".join(remedies) for rule in missing_rules)
 
     try:
         await wait_until(remedies_match)
@@ -101,9 +101,9 @@ async def test_each_missing_permission_is_reported(api_server: RealApiServer) ->
             {"apiGroups": [r.group], "resources": [r.resource], "verbs": [r.verb]} for r in permissions if r != missing
         ]
         await api_server.admin.request("PATCH", path, {"rules": rules})
-        await wait_for_remedies(f"resources: [{missing.resource}], verbs: [{missing.verb}]")
+        await wait_for_doctor(missing_rules=[f"resources: [{missing.resource}], verbs: [{missing.verb}]"])
     await api_server.admin.request("PATCH", path, {"rules": ROLE["rules"]})
-    await wait_for_remedies()
+    await wait_for_doctor(missing_rules=[])
 
 
 @pytest.mark.parametrize("kind", ["eviction", "partition"])
@@ -126,7 +126,8 @@ async def test_resource_version_expires_on_server_restart(api_server: RealApiSer
 
     async def resume_watch() -> None:
         async with asyncio.timeout(TIMEOUT_S):
-            while await source._watch(version) == version:  # 429, until the server has filled its cache
+            # Until its cache is filled, the server responds with 429, and `_watch` returns the version unchanged.
+            while await source._watch(version) == version:
                 continue
 
     with pytest.raises(OutdatedError):

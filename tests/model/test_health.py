@@ -118,7 +118,7 @@ def test_member_health_follows_majority_of_peers(views: dict[str, dict[str, bool
 
 
 def test_health_report_from_down_member_is_ignored() -> None:
-    cluster = build_members({"pd1": {"pd0": False}, "pd2": {"pd0": True}}, lost="pd1")
+    cluster = build_members({"pd1": {"pd0": False}}, lost="pd1")
     assert evaluate_member(cluster, "pd0").condition is Condition.WELL
     assert evaluate_member(cluster, "pd1").condition is Condition.LOST
 

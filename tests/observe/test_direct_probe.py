@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from unittest.mock import Mock
@@ -13,7 +12,6 @@ import pytest
 from console.cluster import fold_all
 from console.detect.detection import Detection
 from console.model.observation import Observation
-from console.observe import direct_probe
 from console.observe.clock import Clock
 from console.observe.direct_probe import DirectProbe, HeldConnection
 
@@ -134,8 +132,7 @@ async def serve_keep_alive(
     writer.close()
 
 
-async def test_probe_reuses_connection_and_reads_kernel_rtt() -> None:
-    """Network latency is measured separately from the server's response time."""
+async def test_probe_reuses_connection() -> None:
     connection_numbers: list[int] = []
     server = await asyncio.start_server(lambda r, w: serve_keep_alive(r, w, connection_numbers), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -144,8 +141,7 @@ async def test_probe_reuses_connection_and_reads_kernel_rtt() -> None:
     assert [response["status"] for response in answers] == [200, 200, 200]
     assert connection_numbers == [1, 1, 1]
 
-    if direct_probe.read_tcp_info(socket.socket()) is not None:  # None for unconnected and loopback sockets
-        assert all(response["resent"] == 0 and response["path_ms"] < 50 for response in answers)
+    assert all("path_ms" not in response for response in answers)  # A loopback RTT says nothing about the network.
     server.close()
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -66,6 +67,7 @@ def test_simulated_page_has_all_metrics_that_distinguish_faults() -> None:
 
 
 @given(st.text(max_size=300))
+@pytest.mark.thorough
 def test_arbitrary_text_does_not_raise(text: str) -> None:
     assert all(isinstance(v, float) for v in reduce_metrics(text).values())
     reduce_metrics("tikv_grpc_msg_duration_seconds_sum{" + text)

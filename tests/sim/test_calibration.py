@@ -203,6 +203,7 @@ def test_clients_recover_with_the_new_leaders(flight: str) -> None:
     _check_signal(flight, "in:workload back", earliest_s=11.0, latest_s=22.0)
 
 
+@pytest.mark.thorough
 def test_a_silent_store_is_noticed_by_its_client_after_fourteen_seconds() -> None:
     """Keepalive takes 10 + 3 + 1 s (docs/facts/tikv.md 0.5); clients wait that long although leaders were elected."""
     _check_signal("pause_store_leader", "in:client keepalive failed", earliest_s=13.9, latest_s=14.3)
@@ -227,6 +228,7 @@ def test_stopped_pd_leader_is_replaced_in_about_a_second() -> None:
     _check_signal("stop_pd_leader", "in:PD leader new", earliest_s=0.3, latest_s=1.1)
 
 
+@pytest.mark.thorough
 def test_raw_load_does_not_depend_on_pd() -> None:
     """Its throughput does not change (docs/facts/tikv.md 4.4)."""
     for flight in ("kill_pd_leader", "pause_pd_leader", "stop_pd_leader"):
@@ -258,6 +260,7 @@ def test_a_restarted_store_is_never_disconnected() -> None:
         assert "in:workload at zero" not in signals
 
 
+@pytest.mark.thorough
 def test_reverted_stores_are_up_again() -> None:
     """TiKV sends a heartbeat at startup. The recordings are no reference here, because their mock stores did not."""
     _check_signal("kill_store_leader", "back:PD up", earliest_s=2.0, latest_s=5.0)

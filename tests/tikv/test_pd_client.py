@@ -62,9 +62,9 @@ async def test_timeout_and_refusal_are_distinguished() -> None:
     await client.close()
 
 
-@pytest.mark.parametrize(("regions", "space"), [(0, ""), (5, "\n  "), (100_000, "\n  "), (100_000, "")])
+@pytest.mark.parametrize(("regions", "space"), [(0, ""), (5, "\n  "), (150_000, "\n  "), (150_000, "")])
 async def test_count_is_read_from_a_list_of_any_length(regions: int, space: str) -> None:
-    """100,000 regions are several MB. `count_only` reads the leading count, from indented or compact JSON."""
+    """150,000 regions exceed the 8 MB cap. `count_only` reads the leading count, from indented or compact JSON."""
     listed = b",".join([b'{"id": 1, "start_key": "00", "epoch": {"version": 1}, "peers": []}'] * regions)
     body = f'{{{space}"count": {regions},{space}"regions": ['.encode() + listed + b"]}"
     async with serve_handler(answer_always(build_http_response(200, body))) as url:

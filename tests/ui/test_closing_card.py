@@ -88,6 +88,7 @@ def test_summary_separates_short_fault_from_external_incident() -> None:
     assert rows[6].startswith("latency pd2")
 
 
+@pytest.mark.thorough
 def test_ongoing_stall_is_shown_as_lower_bound() -> None:
     """6s after the kill, clients still wait for new leaders."""
     during = next(view for view in play(*STEPS) if view.latest_record and view.now - view.latest_record.began > 6)

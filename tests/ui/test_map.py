@@ -91,6 +91,7 @@ async def test_blind_mode_still_marks_fault_on_map() -> None:
     assert "◆" in await read_map(view)
 
 
+@pytest.mark.thorough
 async def test_drill_hides_the_link_and_the_state() -> None:
     """In a drill, the trainee finds the fault, so `remove_opinion` strips incidents and diagnoses from the view."""
     view = await play_to_end("isolate-peers tikv1", 25)

@@ -153,7 +153,7 @@ async def test_failed_revert_shows_no_countdown() -> None:
     text = await read_pane(fakes.build_stuck(), "#faults")
     assert "REVERT FAILED" in text
     assert "no such container" in text
-    assert "left" not in text.split("process")[0]
+    assert "left" not in text
 
 
 async def test_timer_has_a_lane_for_every_signal() -> None:

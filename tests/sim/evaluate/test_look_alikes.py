@@ -37,6 +37,7 @@ def simulate_fault(fault: FaultType, target: str = "store", lasts_s: float = 40.
     ],
 )
 def test_look_alike_gets_expected_diagnosis(fault: FaultType, diagnosis: FaultType) -> None:
+    """The score accepts another fault type if both have the same symptoms."""
     flight = simulate_fault(fault)
     for mode in MODES:
         scored = score_flight(flight, mode)
@@ -58,7 +59,10 @@ def test_invisible_fault_raises_no_incident(fault: FaultType) -> None:
 @pytest.mark.thorough
 def test_rolling_restart_is_a_planned_operation_in_every_mode() -> None:
     flight = simulate_fault(FaultType.ROLLING_RESTART, "all-stores", lasts_s=90.0)
-    assert all(score_flight(flight, mode).right for mode in MODES)
+    for mode in MODES:
+        scored = score_flight(flight, mode)
+        assert scored.right
+        assert scored.said == "planned"
 
 
 @pytest.mark.thorough
