@@ -334,7 +334,7 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
 
     # The active faults may be too recent for monitoring to show their effect.
     removed = [*_list_removed(situation), *(target.service for target in targets)]
-    if situation.alongside and (losses := quorums.find_losses(removed)):
+    if losses := quorums.find_losses(removed):
         return _describe_loss(situation.cluster, losses[0])
 
     stores = [target.service for target in targets if target.role is Role.STORE]

@@ -427,3 +427,9 @@ def test_confirmed_second_fault(targets: tuple[str, ...], alongside: tuple[str, 
     live = (build_live_injection("tikv0"),)
     situation = build_situation("kill", targets, live=live, exceed_limit=True, alongside=alongside)
     assert find_refusal_code(situation) == code
+
+
+def test_quorum_counts_an_undetected_fault_within_the_limit() -> None:
+    live = (build_live_injection("tikv0"),)  # tikv0 still looks healthy
+    assert find_refusal_code(build_situation("kill", ("tikv1",), live=live, limit=2)) == "QUORUM"
+    assert find_refusal_code(build_situation("kill", ("pd0",), live=live, limit=2)) is None
