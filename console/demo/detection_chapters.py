@@ -55,7 +55,7 @@ class DetectionChapters:
 
         self._print_detection_times()
         self._track_diagnosis()
-        if not self._list_detecting_sources() and not self._has_noted_timeout:
+        if self._stage.has_timed_out and not self._list_detecting_sources() and not self._has_noted_timeout:
             self._has_noted_timeout = True
             self._note_deviation(f"nothing was detected within {self._timeout_s:.0f}s")
         await self._stage.wait_for_presenter(chapter)
@@ -142,8 +142,10 @@ class DetectionChapters:
         """Reveal the diagnosis. If the model gives no answer, show the rule-based one."""
         self._session.hide_opinion(hidden=False)  # It may have been hidden for the audience's guess.
         run = await self._wait_for_diagnosis()
-        if run is None:
+        if run is None and self._stage.has_timed_out:
             self._note_deviation("no diagnosis")
+        elif run is None:
+            self.skipped.append("the demo continued before the diagnosis")
         elif diagnosis := run.diagnosis or self._session.view().verdicts.get(run.incident):
             self._present_diagnosis(chapter, run, diagnosis)
         else:

@@ -286,19 +286,21 @@ class GuidedDemo:
         return view.load_on is False or not has_client(view.cluster)
 
     async def _report_throughput(self) -> None:
-        has_enough_intervals = await self._stage.wait_until(
+        await self._stage.wait_until(
             lambda: len(self._session.view().cluster.workload.intervals) >= MIN_LOAD_INTERVALS, LOAD_TIMEOUT_S
         )
         intervals = self._session.view().cluster.workload.intervals[-AVERAGED_INTERVALS:]
         if intervals:
             mean_ops = sum(interval.ops for interval in intervals) / len(intervals)
             self._stage.print_line(f"throughput is {mean_ops:,.0f} ops/s")
-        if not has_enough_intervals:
+        if self._stage.has_timed_out:
             self._note_deviation("no load detected; the workload lane will stay empty")
 
     async def _wait_for_foreign_load(self) -> bool:
         """Return whether the servers report requests from clients that the console does not manage."""
-        await self._stage.wait_until(lambda: bool(self._session.view().cluster.workload.intervals), LOAD_TIMEOUT_S)
+        await self._stage.wait_until(
+            lambda: bool(self._session.view().cluster.workload.intervals), LOAD_TIMEOUT_S, is_skippable=False
+        )
         return is_serving_load(self._session.view().cluster)
 
     async def _inject_fault(self, chapter: ScriptChapter) -> int | None:

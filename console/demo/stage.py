@@ -58,6 +58,7 @@ class DemoStage:
         self._failed_index: int | None = None
         # `_is_waiting` is set while waiting for the presenter, and `_skip` asks to end a wait for the cluster.
         self._is_aborted = self._going_back = self._skip = self._is_waiting = False
+        self.has_timed_out = False  # The latest `wait_until` failed, and the presenter did not cut it short.
         self._continue = asyncio.Event()
         self._wait_deadline: float | None = None  # When the current wait for the cluster times out.
 
@@ -185,7 +186,9 @@ class DemoStage:
             self._wait_deadline = None
             self._publish_chapter()
         self._raise_if_stopped()
-        return condition()
+        is_met = condition()
+        self.has_timed_out = not is_met and not (is_skippable and self._skip)
+        return is_met
 
     def _raise_if_stopped(self) -> None:
         if self._is_aborted:

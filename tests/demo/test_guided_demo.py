@@ -489,3 +489,18 @@ def test_caption_and_result_follow_a_recovery_whose_wait_was_skipped() -> None:
             assert demo.summarize_end(await running).code == ExitCode.OK
 
     run_in_virtual_time(present())
+
+
+def test_skipping_every_wait_is_not_a_deviation() -> None:
+    async def present() -> GuidedDemo:
+        async with open_virtual_session(seed=1) as session:
+            demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda *_: None))
+            running = asyncio.create_task(demo.run())
+            while not running.done():
+                demo.next_chapter()
+                await asyncio.sleep(0.1)
+            await running
+            return demo
+
+    demo = run_in_virtual_time(present())
+    assert demo.deviations == []
