@@ -317,7 +317,9 @@ class Recorder:
         is_done = operation.outcome is OperationOutcome.DONE
         if is_done:
             self.served.add(operation.node)
-        if is_done or not response.is_from_former_leader:  # a former leader is expected to reject reads
+        if response.is_declined:  # it had no effect on the data, but the cluster served it
+            self._tick_operations.append(replace(operation, outcome=OperationOutcome.DONE))
+        elif is_done or not response.is_from_former_leader:  # a former leader is expected to reject reads
             self._tick_operations.append(operation)
         if response.result.code:
             self._error_codes[response.result.code] += 1

@@ -53,7 +53,8 @@ class BankWorkload(Workload):
         assert context.sql is not None
         table = f"{context.sql.database}.bank"
         if request.function == "transfer":
-            return Response(await context.sql.run(partial(_transfer, table, request.value), commits=True))
+            result = await context.sql.run(partial(_transfer, table, request.value), commits=True)
+            return Response(result, is_declined=result.outcome is OperationOutcome.NOT_DONE and not result.code)
         result = await context.sql.run(partial(_read_balances, table))
         return Response(result, result.found[0] if result.found else None)
 
