@@ -539,3 +539,9 @@ async def test_errors_are_shown_with_their_time_window() -> None:
 
     assert "7 failed in 1s" in text
     assert "errors in the last 10s: refused or reset" in text
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
+async def test_first_screen_says_why_the_simulator_is_used(size: tuple[int, int]) -> None:
+    view = replace(fakes.build_view(), why_simulated="no Docker engine found")
+    assert "Simulated: no Docker" in await read_pane(view, "#diagnosis", size)
