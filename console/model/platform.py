@@ -78,6 +78,7 @@ class Traits(Struct, frozen=True):
     commands: Mapping[Action, str] = field(default_factory=dict)
     place: str = ""
     unlisted_reason: str = ""  # why PD may list a server that the platform cannot see, if applicable
+    balancer_advice: str = ""  # how to speed up SQL failover, if the platform has its own load balancer
     wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # texts by signature topic
     describe_nearby: Callable[[], str] = str  # explains how to open a locally running cluster; may block
     options: tuple[ClusterOption, ...] = ()

@@ -44,6 +44,11 @@ TRAITS = Traits(
         Action.START: "kubectl describe pod {container}{place}",  # pods start automatically, so show what blocks it
     },
     place=" -n {namespace}",
+    balancer_advice=(
+        "A Kubernetes Service uses a failed pod until its readiness probe fails, and never closes its connections. "
+        "Set the TiDB readiness probe's `periodSeconds` to 2, give your applications a read timeout, and pass it as "
+        "`--client-timeout`. To test the Service, pass its NodePort or load balancer address as `--sql`."
+    ),
     wording={
         "network": {
             "action": "Check for a NetworkChaos or NetworkPolicy on {c}, then check the node network.",

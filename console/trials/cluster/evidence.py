@@ -21,6 +21,7 @@ class ScenarioEvidence(Evidence):
     client_timeout_s: float | None = None  # The read timeout that the user's applications are assumed to have.
     has_tidb: bool = False
     has_tiproxy: bool = False
+    balancer_advice: str = ""  # See `Traits`.
     is_simulated: bool = False
     is_scratch: bool = False
     is_tool_external: bool = False  # A real load tool runs beside the simulator, which cannot count its requests.

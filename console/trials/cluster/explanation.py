@@ -45,6 +45,8 @@ def _recommend_proxy_setting(evidence: ScenarioEvidence) -> str:
             "TiProxy cannot migrate the sessions of a server that fails abruptly. Make your applications reconnect, "
             "give them a read timeout, and pass it as `--client-timeout`."
         )
+    if evidence.balancer_advice:
+        return evidence.balancer_advice
     if evidence.scenario.kind is FaultType.KILL:
         return "Use a proxy with health checks. In HAProxy, add `check inter 2000 rise 2 fall 3` to each server."
     advice = (

@@ -13,7 +13,7 @@ from console.model.component import Role
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.fault import Injection, InjectionRequest, Outcome
 from console.model.health.membership import list_components
-from console.model.platform import PlatformError
+from console.model.platform import PlatformError, load_traits
 from console.model.session_api import RefusedError
 from console.model.view import ChartMark
 from console.observe.supervised_source import run_meanwhile
@@ -52,6 +52,7 @@ class ScenarioTrial(Trial):
             client_timeout_s=report.client_timeout_s,
             has_tidb=report.through_sql,
             has_tiproxy=bool(list_components(self.session.cluster, Role.TIPROXY)),
+            balancer_advice=load_traits(harness.actor.lab.platform).balancer_advice,
             is_simulated=harness.is_embedded,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,
         )

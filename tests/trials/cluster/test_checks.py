@@ -14,6 +14,7 @@ from xml.etree.ElementTree import fromstring
 import pytest
 
 from console.model.load_tool import ToolDowntime, ToolFailure
+from console.model.platform import load_traits
 from console.reports.result_page import build_page
 from console.reports.results import Results, build_junit
 from console.trials.cluster.hung_requests import RequestWaits
@@ -263,3 +264,18 @@ def test_reports_keep_outside_text_as_text() -> None:
 
     failure = fromstring(build_junit(results)).find(".//testcase[@name='zone-kill']/failure")
     assert failure.get("message").startswith(result.explanation)
+
+
+@pytest.mark.parametrize(
+    ("platform", "has_tiproxy", "balancer"),
+    [("docker", False, "HAProxy"), ("kubernetes", False, "Kubernetes Service"), ("kubernetes", True, "TiProxy")],
+)
+def test_advice_for_stuck_clients_fits_the_load_balancer(platform, has_tiproxy, balancer) -> None:
+    judgment = judge(
+        measure([50] * 60),
+        sql_targets=("tidb0",),
+        is_storage_available=True,
+        has_tiproxy=has_tiproxy,
+        balancer_advice=load_traits(platform).balancer_advice,
+    )
+    assert balancer in judgment.next_step
