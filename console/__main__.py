@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import sys
 
+from console.util.own_process import pause_garbage_collection
+
 
 def main() -> None:
     """Run the CLI and exit with its exit code."""
-    from console.cli.main import run
+    with pause_garbage_collection():
+        from console.cli.main import run
 
     sys.exit(run(sys.argv[1:]))
 

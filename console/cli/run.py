@@ -113,10 +113,11 @@ async def _start_simulated_clients(session: Session) -> None:
 
 def _log_in_before_screen(address: str) -> None:
     """Let the platform prompt for credentials before the UI takes over the terminal. Raises CommandError."""
-    from console.faults.platform import find_platform
-
     try:
-        platform = find_platform(address)
+        with pause_garbage_collection():
+            from console.faults.platform import find_platform
+
+            platform = find_platform(address)
     except PlatformError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     try:
