@@ -62,8 +62,8 @@ async def test_syncs_fail_and_the_revert_restarts_the_store_with_its_data(
         assert await kind.check_effect(lab, undo) == f"{STORE} exited"
 
         # `verify` checks a revert, so it must fail while the fault is active.
-        helper_removed, store_running, *_ = await kind.verify(lab, undo)
-        assert not (helper_removed.ok and store_running.ok)
+        helper_and_process_checks = (await kind.verify(lab, undo))[:2]
+        assert not all(check.ok for check in helper_and_process_checks)
     finally:
         await kind.revert(lab, undo)
     await wait_for_log("synced after start 2")
