@@ -144,8 +144,9 @@ async def test_stale_monitoring_refuses_injection(bed: Bed, injector: Injector) 
 async def test_missing_or_production_label_refuses_injection(bed: Bed, injector: Injector) -> None:
     """Injection is refused if the target lacks the allow label, or another container is labeled as production."""
     await bed.add_guest("tikv7", labels={})
+    began = await bed.read_time()
     assert (await injector.inject("kill", "tikv7")).code == "NOT_ALLOWED"
-    assert (await bed.inspect("tikv7"))["State"]["Status"] == "running"
+    assert await bed.list_changes(began) == []
 
     await bed.add_guest("tikv8", {ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "Production"})
     began = await bed.read_time()
