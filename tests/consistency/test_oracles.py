@@ -28,6 +28,7 @@ from console.storage import Database
 from console.tikv.grpc_channel import Endpoint
 from console.tikv.timestamp_client import TimestampClient
 from console.util.structs import replace
+from tests.support.marks import parametrize_first_quick
 
 from .staged_faults import FAULT_S, SIMULATED_FAULTS, TARGETS_BY_ACT, count_zones, keep_advancing, stage_fault
 
@@ -81,7 +82,9 @@ def run_check(tmp_path: Path) -> Check:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("fault", ["kill", *sorted(SIMULATED_FAULTS - {"kill"})])
+@parametrize_first_quick(
+    "fault", sorted(SIMULATED_FAULTS), longest=SIMULATED_FAULTS - {"kill", "pause", "partition", "isolate-peers"}
+)
 def test_faults_cause_no_false_positives(run_check: Check, fault: str) -> None:
     results = run_check(fault, zones=count_zones(fault)).oracles
     assert {result.oracle: result.violations for result in results} == dict.fromkeys(Oracle, 0), results

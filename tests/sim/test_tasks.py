@@ -21,6 +21,7 @@ import pytest
 
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
+from tests.support.marks import parametrize_first_quick
 
 from .sql_oracle import OracleRun, Request, run_with_oracle
 
@@ -80,7 +81,7 @@ def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) 
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", range(6))
+@parametrize_first_quick("seed", range(6), longest=range(2, 6))
 def test_verdicts_match_the_oracle_on_random_clusters(seed: int) -> None:
     rng = Random(seed)
     options = [

@@ -211,7 +211,7 @@ def overload_host(view: View) -> View:
 
 
 @pytest.mark.thorough
-@parametrize_first_quick("seed", range(1, 25), longest=range(5, 25))
+@parametrize_first_quick("seed", range(1, 25), longest=range(3, 25))
 async def test_panes_agree_and_layout_is_stable(seed: int) -> None:
     views = await asyncio.to_thread(play, *choose_steps(seed), seed=seed)
     await check_views(views[3:])
@@ -313,7 +313,7 @@ def check_all_times(views: Sequence[View]) -> None:
     check_summary(views[-1])
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("kind", [kind for kind in FAULTS if kind not in NOT_SIMULATED])
 def test_every_fault_type_has_one_record_and_the_same_times_everywhere(kind: str) -> None:
     views = play(f"{kind} {choose_target(kind)}", 24, "revert", 14, seed=3)
@@ -323,7 +323,7 @@ def test_every_fault_type_has_one_record_and_the_same_times_everywhere(kind: str
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("strain", [0.0, 1.0], ids=["quiet host", "busy host"])
-@parametrize_first_quick("seed", range(1, 25), longest=set(range(7, 25)) - {21})
+@parametrize_first_quick("seed", range(1, 25), longest=set(range(3, 25)) - {21})
 def test_back_to_back_faults_have_the_same_times_everywhere(seed: int, strain: float) -> None:
     """With seed 21 on a busy host, a symptom opens its incident only after the revert."""
     rng = random.Random(seed)

@@ -143,7 +143,7 @@ async def wait_for_operator(ui):
         await ui.wait_until_idle()
 
 
-@parametrize_first_quick("seed", range(2 * len(OPENING_KEYS)))
+@parametrize_first_quick("seed", range(2 * len(OPENING_KEYS)), longest=range(len(OPENING_KEYS), 2 * len(OPENING_KEYS)))
 async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, gate, tmp_path):
     rng = random.Random(seed)
     opening_key = OPENING_KEYS[seed % len(OPENING_KEYS)]

@@ -49,7 +49,7 @@ def run_flaky_app(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("before", "after"), [(0, 0.1), (0, 0.15), (0, 0.3), (0.05, 0.4)])
-@pytest.mark.parametrize("seed", range(2))
+@parametrize_first_quick("seed", range(2), longest=[1])
 def test_errors_above_baseline_mean_app_never_recovered(tmp_path, monkeypatch, seed, before, after) -> None:
     trial = run_flaky_app(tmp_path, monkeypatch, seed, before=before, after=after, restarted=before)
     assert trial.verdict is Survival.NEVER, trial
@@ -58,7 +58,7 @@ def test_errors_above_baseline_mean_app_never_recovered(tmp_path, monkeypatch, s
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("rate", [0.01, 0.05, 0.1])
-@pytest.mark.parametrize("seed", range(3))
+@parametrize_first_quick("seed", range(3), longest=[1, 2])
 def test_errors_at_the_baseline_rate_are_not_blamed(tmp_path, monkeypatch, seed, rate) -> None:
     trial = run_flaky_app(tmp_path, monkeypatch, seed, before=rate, after=rate, restarted=rate)
     assert trial.verdict is Survival.SURVIVED, trial
