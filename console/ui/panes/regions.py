@@ -94,7 +94,8 @@ class RegionTable(Listing):
         parts = []
         if has_list and region_list.at is not None:
             age_s = self.view.now - region_list.at
-            if region_list.error or age_s > STALE_LIST_S:
+            has_lost_pd_leader = cluster.leader in build_cluster_status(self.view).lost
+            if region_list.error or has_lost_pd_leader or age_s > STALE_LIST_S:
                 parts.append(line((f"as of {format_age(age_s)} ago", "warn")))
 
         total = region_list.total if has_list else cluster.regions.total
