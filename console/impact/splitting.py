@@ -22,7 +22,7 @@ def split_period(period: ImpactPeriod, t: float, impact: ClientImpact) -> tuple[
     samples = _list_samples(period, impact)
     earlier_samples = [sample for sample in samples if sample.t <= t]
     earlier = replace(_clip(period, Period(period.began, t), samples), is_ongoing=False)
-    later = _clip(period, Period(t, period.ended), samples)
+    later = replace(_clip(period, Period(t, period.ended), samples), is_continuation=True)
     if period.tool_failure is not None:  # Its errors are those that made the tool exit.
         return earlier, replace(later, errors=0, error_codes=())
 

@@ -211,6 +211,8 @@ def _describe_stalls(stalls: list[ImpactPeriod], source: Source, *, mentions_rec
         return f"Store metrics show that clients stalled for about {length}."
     subject = _SUBJECT_BY_SOURCE[source]
     verb = "has" if source is Source.APPLICATION else "have"
+    if stalls[-1].is_ongoing and stalls[-1].is_continuation:
+        return f"{subject} stalled before this fault, and {verb} been stalled for another {length}."
     if stalls[-1].is_ongoing:
         return f"{subject} {verb} been stalled for {length}."
     if mentions_recovery:
