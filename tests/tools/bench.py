@@ -66,7 +66,7 @@ def main() -> int:
             figures = measure_metrics_page(env)
             print(json.dumps(figures, indent=2))
             return 0 if figures[WITHIN_LIMITS] else 1
-        columns = measure_programs(env | {"HOME": home}, is_alone=options.is_strong)
+        columns = measure_programs(env | {"HOME": home}, is_alone=options.alone)
         code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
         code |= _measure_cluster_tests(env) | measure_metrics_page(env)
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
