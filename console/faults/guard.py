@@ -333,8 +333,8 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
         return _describe_loss(situation.cluster, losses[0])
 
     # The active faults may be too recent for monitoring to show their effect.
-    removed = [*_list_removed(situation), *(target.service for target in targets)]
-    if losses := quorums.find_losses(removed):
+    removed = _list_removed(situation)
+    if removed and (losses := quorums.find_losses([*removed, *(target.service for target in targets)])):
         return _describe_loss(situation.cluster, losses[0])
 
     stores = [target.service for target in targets if target.role is Role.STORE]
