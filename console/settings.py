@@ -149,11 +149,12 @@ class TlsSettings(msgspec.Struct, forbid_unknown_fields=True):
 class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
     """The `[sql]` table: how clients connect to TiDB.
 
-    `password` is a secret reference: `env:NAME`, `secret:PATH` or `vault:PATH#KEY`.
+    `password` is a secret reference: `env:NAME`, `secret:PATH` or `vault:PATH#KEY`. If it is not set, tests and
+    workloads log in without a password, and monitoring logs in only to the console's own labs.
     """
 
     user: str = "root"
-    password: str = ""
+    password: str | None = None
     tls: bool = False  # encrypt the connection
     ca: str = ""  # path of the CA certificate that signed TiDB's certificate; implies `tls`
     address: str = ""  # `HOST:PORT` of the endpoint that the user's clients use, such as a load balancer

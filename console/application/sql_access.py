@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from typing import Any
 
 from console.consistency import sql_errors
@@ -12,14 +13,16 @@ from console.consistency.sql_connection import open_connection
 from console.consistency.sql_identity import verify_cluster
 from console.consistency.sql_pool import SqlSession, read_login
 from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE, describe_code
-from console.model.sql_evidence import ConnectResult, SqlInspection
+from console.model.sql_evidence import ConnectResult, InspectionTopic, SqlInspection
 from console.settings import SqlSettings
 from console.tikv.address import split_address
 from console.tikv.pd_client import PdClient
 
-from .sql_inspection import MISSING_GRANT, QUERY_TIMEOUT_S, inspect_sessions
+from .login_history import RETRY_ADVICE, LoginHistory, LoginRecord
+from .sql_inspection import QUERY_TIMEOUT_S, SessionInspector
 
 CONNECT_TIMEOUT_S = 2.5
+FIRST_LOGIN_TIMEOUT_S = 30.0  # A slow server may still reject the credentials, and that response must not be missed.
 _GREETING_BYTES = 5  # the packet header, and the protocol version or an error marker
 _RESULT_BY_CODE = {
     TIMEOUT_CODE: ConnectResult.SILENT,
@@ -28,30 +31,38 @@ _RESULT_BY_CODE = {
     sql_errors.CANNOT_CONNECT_CODE: ConnectResult.REFUSED,
 }
 # These say nothing about the credentials.
-_OVERLOAD_CODES = ("1040", "1053", "1105", "1203", "1226", "8027", "9001", "9002", "9003", "9005")
+_OVERLOAD_CODES = ("1040", "1053", "1105", "1203", "1226", "8027", *map(str, range(9001, 9020)))
+_LoginResult = tuple[ConnectResult, str]  # with the error code of a failed login
 
 
 class SqlAccess:
-    """Tests addresses and inspects TiDB. After one rejected login it never logs in again, so it cannot lock an account.
+    """Tests addresses and inspects TiDB. It does not repeat a rejected login, so it cannot lock an account.
 
     Args:
         connect_simulated: Replaces the network with the simulator.
+        history: Stores rejections across runs. Without it, they last until `reload_credentials`.
     """
 
     def __init__(
-        self, settings: SqlSettings, pd: PdClient, connect_simulated: Callable[[str], Awaitable[Any]] | None = None
+        self,
+        settings: SqlSettings,
+        pd: PdClient,
+        connect_simulated: Callable[[str], Awaitable[Any]] | None = None,
+        history: LoginHistory | None = None,
     ) -> None:
         self._settings = settings
         self._pd = pd
         self._connect_simulated = connect_simulated
+        self._history = history
+        self._inspector = SessionInspector()
         self._login: dict[str, Any] = {}
         self._login_lock = asyncio.Lock()
         self._inspection_lock = asyncio.Lock()
+        self._slow_login: asyncio.Task[_LoginResult] | None = None
         self._has_logged_in = False
         self._is_cluster_verified = False
-        self._lacks_grant = False
-        self.is_wrong_cluster = False
-        self.login_problem = ""  # why the console no longer logs in
+        self._is_blocked = False
+        self.login_problem = ""  # why the console cannot log in, if the cause is not an outage
 
     async def read_greeting(self, address: str) -> ConnectResult:
         """Test whether a MySQL server answers at an address, without sending anything."""
@@ -70,78 +81,139 @@ class SqlAccess:
             return _RESULT_BY_CODE.get(sql_errors.classify_error(error), ConnectResult.ACCEPTED)
         return ConnectResult.ACCEPTED
 
-    async def probe_endpoint(self, address: str) -> tuple[ConnectResult, str]:
-        """Return the result of a login and its error code. TiDB enforces `max_connections` only after the greeting."""
+    async def probe_endpoint(self, address: str) -> _LoginResult:
+        """Read the greeting, and then log in. TiDB enforces `max_connections` only after the greeting."""
         result = await self.read_greeting(address)
-        if result is not ConnectResult.ACCEPTED:
-            return result, ""
-        try:
-            async with self._log_in(address):
-                return result, ""
-        except TimeoutError:
-            return ConnectResult.LOGIN_HANGS, ""
-        except Exception as error:  # noqa: BLE001 - the driver can raise any exception on malformed input
-            code = sql_errors.classify_error(error)
-            return (result, "") if self.login_problem else (_RESULT_BY_CODE.get(code, ConnectResult.REJECTED), code)
+        return await self.probe_login(address) if result is ConnectResult.ACCEPTED else (result, "")
 
-    async def inspect(self, address: str) -> SqlInspection:
-        """Run the fixed queries. Only one inspection runs at a time."""
+    async def probe_login(self, address: str) -> _LoginResult:
+        """Log in and out. A problem with the credentials is no outage, so it only sets `login_problem`.
+
+        A slow login continues in the background, and the next call waits for it instead of starting another.
+        """
+        with contextlib.suppress(sql_errors.SqlSetupError):  # This is not timed, because it may wait for PD or Vault.
+            await self._load_credentials()
+        login = self._slow_login or asyncio.create_task(self._try_login(address))
+        self._slow_login = None
+        try:
+            await asyncio.wait({login}, timeout=CONNECT_TIMEOUT_S)
+        finally:
+            if not login.done():
+                self._slow_login = login
+        return login.result() if login.done() else (ConnectResult.LOGIN_HANGS, "")
+
+    def reload_credentials(self) -> None:
+        """Let the next login read the credentials and their history again, in case the user has changed either."""
+        if self._is_blocked:
+            self._is_blocked = False
+            self._login = {}
+
+    async def inspect(
+        self, address: str, topics: Collection[InspectionTopic] = tuple(InspectionTopic)
+    ) -> SqlInspection:
+        """Run the fixed queries for these topics. Only one inspection runs at a time."""
         async with self._inspection_lock:
-            if self._lacks_grant:
-                return SqlInspection(problem=MISSING_GRANT)
             try:
                 async with self._log_in(address) as session:
                     await self._verify_cluster(session)
-                    inspection = await inspect_sessions(session)
-            except Exception as error:  # noqa: BLE001 - as above
+                    return await self._inspector.inspect(session, topics)
+            except sql_errors.SqlSetupError as error:
+                return SqlInspection(problem=str(error))
+            except Exception as error:  # noqa: BLE001 - the driver can raise any exception on malformed input
                 reason = f"login failed ({describe_code(sql_errors.classify_error(error))})"
                 return SqlInspection(problem=self.login_problem or reason)
-            self._lacks_grant = inspection.problem == MISSING_GRANT
-            return inspection
+
+    async def close(self) -> None:
+        """Abandon a login that is still in flight."""
+        if self._slow_login is not None:
+            self._slow_login.cancel()
+            await asyncio.wait({self._slow_login})
+
+    async def _try_login(self, address: str) -> _LoginResult:
+        try:
+            async with self._log_in(address):
+                return ConnectResult.ACCEPTED, ""
+        except TimeoutError:
+            return ConnectResult.LOGIN_HANGS, ""
+        except Exception as error:  # noqa: BLE001 - as above
+            if self.login_problem:
+                return ConnectResult.ACCEPTED, ""
+            code = sql_errors.classify_error(error)
+            return _RESULT_BY_CODE.get(code, ConnectResult.REJECTED), code
 
     async def _verify_cluster(self, session: SqlSession) -> None:
-        if self._is_cluster_verified:
-            return
-        try:
+        """Only a success is cached, because PD can briefly lack the registration of a TiDB server."""
+        if not self._is_cluster_verified:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
                 await verify_cluster(session, self._pd)
+            self._is_cluster_verified = True
+
+    async def _load_credentials(self) -> None:
+        """Raises SqlSetupError."""
+        if self._is_blocked:
+            raise sql_errors.SqlSetupError(self.login_problem)
+        try:
+            login = self._login or await asyncio.to_thread(read_login, self._settings)
+            if self._history is not None:
+                # TLS is included, because TiDB also rejects a correct password if the account requires it.
+                await self._history.select_credentials((login["user"], login["password"], bool(login["ssl"])))
         except sql_errors.SqlSetupError as error:
-            self.login_problem = str(error)
-            self.is_wrong_cluster = True
+            self._block_logins(str(error))
             raise
-        self._is_cluster_verified = True
+        self._login = login
 
     @contextlib.asynccontextmanager
     async def _log_in(self, address: str) -> AsyncIterator[SqlSession]:
-        async with self._login_lock:
-            if self.login_problem:
-                raise sql_errors.SqlSetupError(self.login_problem)
-            try:
-                session = SqlSession(address, await self._connect(address))
-            except Exception as error:
-                self.login_problem = self._find_login_problem(error)
-                raise
-        self._has_logged_in = True
+        timeout_s = CONNECT_TIMEOUT_S if self._has_logged_in else FIRST_LOGIN_TIMEOUT_S
+        session = SqlSession(address)
         with contextlib.closing(session):
+            await self._load_credentials()
+            async with asyncio.timeout(timeout_s), self._login_lock:
+                await self._connect_unless_rejected(session)
             yield session
-            with contextlib.suppress(OSError):
-                await session.connection.ensure_closed()
+            if session.connection is not None:
+                with contextlib.suppress(OSError):
+                    await session.connection.ensure_closed()
 
-    async def _connect(self, address: str) -> Any:
-        host, port = split_address(address)
-        self._login = self._login or await asyncio.to_thread(read_login, self._settings)
-        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+    async def _connect_unless_rejected(self, session: SqlSession) -> None:
+        await self._load_credentials()  # The login that held the lock may have been rejected.
+        self.login_problem = ""
+        attempt = contextlib.nullcontext(LoginRecord()) if self._history is None else self._history.attempt()
+        try:
+            async with attempt as record:
+                await self._connect(session, record)
+        except sql_errors.SqlSetupError as error:
+            self._block_logins(str(error))
+            raise
+
+    async def _connect(self, session: SqlSession, record: LoginRecord) -> None:
+        host, port = split_address(session.host)
+        try:
             if self._connect_simulated is not None:
-                return await self._connect_simulated(host)
-            return await open_connection(host, port, self._login)
+                session.connection = await self._connect_simulated(host)
+            else:
+                session.connection = await open_connection(host, port, self._login)
+        except Exception as error:
+            code = sql_errors.classify_error(error)
+            if code != TIMEOUT_CODE:
+                record.unanswered -= 1
+            self._note_failure(session.host, code, record)
+            raise
+        self._has_logged_in = True
+        record.was_accepted = True
+        record.unanswered = 0
 
-    def _find_login_problem(self, error: Exception) -> str:
-        """Describe a login failure that a retry cannot fix, or return an empty string."""
-        if isinstance(error, sql_errors.SqlSetupError):
-            return str(error)
-        code = sql_errors.classify_error(error)
-        # TiDB rejects some authentication methods by closing the connection.
+    def _note_failure(self, address: str, code: str, record: LoginRecord) -> None:
+        login = f"the SQL login of {self._login['user']} at {address}"
+        cause = f"({describe_code(code)}); {sql_errors.suggest_login_remedy(code)}"
+        # TiDB rejects some authentication methods by closing the connection, but so does a proxy during a failover.
         is_closed_at_first_login = _RESULT_BY_CODE.get(code) is ConnectResult.CLOSED and not self._has_logged_in
-        if code in (*_RESULT_BY_CODE, *_OVERLOAD_CODES) and not is_closed_at_first_login:
-            return ""
-        return f"the SQL login was rejected ({describe_code(code)}); {sql_errors.suggest_login_remedy(code)}"
+        if is_closed_at_first_login or code == sql_errors.TLS_FAILED_CODE:
+            self.login_problem = f"{login} failed {cause}"
+        elif code not in (*_RESULT_BY_CODE, *_OVERLOAD_CODES):
+            record.rejection = f"{login} was rejected on {time.strftime('%Y-%m-%d %H:%M')} {cause}; {RETRY_ADVICE}"
+            self._block_logins(record.rejection)
+
+    def _block_logins(self, problem: str) -> None:
+        self._is_blocked = True
+        self.login_problem = problem

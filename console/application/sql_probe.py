@@ -73,6 +73,15 @@ class SqlProbe:
         async with self.inspect() as session:
             await verify_cluster(session, self._lab.pd)
 
+    async def choose_address(self) -> str:
+        """Return the endpoint, or else the address of a TiDB server. Raises `PlatformError`."""
+        if self.endpoint:
+            return self.endpoint
+        for server in await self.list_servers():
+            if server.state == "running":
+                return await find_server_address(self._lab, server)
+        raise PlatformError("no TiDB server is running")
+
     @contextlib.asynccontextmanager
     async def inspect(self, server: InstanceFacts | None = None) -> AsyncIterator[SqlSession]:
         """Yield a time-limited connection to `server`, or to the endpoint by default. Raises `PlatformError`."""

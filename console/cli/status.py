@@ -31,6 +31,10 @@ from console.model.observation import Reach, name_engine_source
 from console.model.view import View
 from console.observe.supervised_source import HealthReporter
 from console.session.service_checks import ServiceChecks
+from console.storage.audit import AuditTrail
+from console.storage.database import open_database
+from console.util.own_process import describe_operator
+from console.util.structs import replace
 
 from .common import Seconds, build_options, cluster_options, emit_json, print_table, run_async, run_session
 from .observation import (
@@ -86,9 +90,15 @@ def services(as_json: bool) -> int:
     default=0.0,
     help="Observe for this long first, to catch intermittent problems.",
 )
-def status(as_json: bool, workload: bool, seconds: float, least_s: float, cluster_args: ClusterArgs) -> int:
+@click.option("--retry-login", is_flag=True, help="Try a SQL login again that was rejected in an earlier run.")
+def status(
+    as_json: bool, workload: bool, seconds: float, least_s: float, retry_login: bool, cluster_args: ClusterArgs
+) -> int:
     """Show cluster status. Exit 0: healthy, 1: degraded, 5: unreachable."""
     options = build_options(cluster_args, read_only=True, record=False)
+    if retry_login:
+        options = replace(options, should_retry_login=True)
+        run_async(_audit_login_retry(options))
     view, complete = run_async(_observe_cluster(options, least_s, seconds, workload))
     check_answered(view)
     if as_json:
@@ -96,6 +106,11 @@ def status(as_json: bool, workload: bool, seconds: float, least_s: float, cluste
     else:
         _print_status(view)
     return ExitCode.OK if complete and view.level is Level.GREEN else ExitCode.CHECK_FAILED
+
+
+async def _audit_login_retry(options: Options) -> None:
+    async with open_database(options.home) as db:
+        await AuditTrail(db, describe_operator()).append("retry-login", {"sql": options.settings.sql.address})
 
 
 async def _observe_cluster(options: Options, least_s: float, timeout_s: float, workload: bool) -> tuple[View, bool]:

@@ -38,7 +38,7 @@ from console.model.observation import (
 )
 from console.model.platform import PLATFORM_BY_SOURCE
 from console.model.reads import PAUSE_KIND, READER, ROUND_KIND
-from console.model.sql_evidence import INSPECTION_KIND, PROBE_KIND, SQL_MONITOR
+from console.model.sql_evidence import INSPECTION_KIND, LOGIN_KIND, PROBE_KIND, SQL_MONITOR
 from console.tikv.names import find_role
 from console.util.finite_number import read_finite
 from console.util.structs import replace
@@ -214,7 +214,11 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
         VERIFY_KIND: application.fold_verification,
         SQL_ROUND_KIND: application.fold_sql_round,
     },
-    SQL_MONITOR: {PROBE_KIND: sql_evidence.fold_probe, INSPECTION_KIND: sql_evidence.fold_inspection},
+    SQL_MONITOR: {
+        PROBE_KIND: sql_evidence.fold_probe,
+        INSPECTION_KIND: sql_evidence.fold_inspection,
+        LOGIN_KIND: sql_evidence.fold_login,
+    },
     BUILTIN_LOAD: {"state": builtin_load.fold_state},
     YCSB: _FOLDERS_OF_LOAD_OUTPUT,
     LOAD_TOOL: {**_FOLDERS_OF_LOAD_OUTPUT, STATE_KIND: load_tool.fold_state},

@@ -7,6 +7,7 @@ import msgspec
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.observation import Observation
 from console.model.sql_evidence import (
+    MAX_PROBLEM_LENGTH,
     MIN_SUSTAINED_SAMPLES,
     SqlEvidence,
     SqlInspection,
@@ -16,6 +17,7 @@ from console.model.sql_evidence import (
     scale_max_age,
 )
 from console.util.finite_number import is_in_counter_range
+from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 SAMPLE_RETENTION_S = 12.0
@@ -60,3 +62,9 @@ def fold_inspection(cluster: Cluster, obs: Observation) -> Cluster:
     except msgspec.ValidationError:
         return cluster
     return replace(cluster, sql=replace(cluster.sql, inspection=inspection))
+
+
+def fold_login(cluster: Cluster, obs: Observation) -> Cluster:
+    if not isinstance(obs.data, str):
+        return cluster
+    return replace(cluster, sql=replace(cluster.sql, login_problem=clean_line(obs.data, MAX_PROBLEM_LENGTH)))

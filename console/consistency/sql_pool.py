@@ -170,7 +170,7 @@ async def _retire(session: SqlSession) -> None:
 def read_login(settings: SqlSettings) -> dict[str, Any]:
     """Return the connection arguments that come from the settings. Raises SqlSetupError."""
     try:
-        password = os.environ.get(SQL_PASSWORD_VARIABLE) or resolve_secret(settings.password)
+        password = os.environ.get(SQL_PASSWORD_VARIABLE) or resolve_secret(settings.password or "")
     except MissingSecretError as error:
         raise SqlSetupError(f"sql.password: {error}; see [sql] in the config file") from error
     # aiomysql encodes passwords as Latin-1, so pass each UTF-8 byte as one character.

@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 SQL_MONITOR = "sql monitor"  # source name; the space keeps it distinct from component names
 PROBE_KIND = "probe"
 INSPECTION_KIND = "inspection"
+LOGIN_KIND = "login"
 WINDOW_S = 4.0  # Rates are averaged over this long.
 MAX_EVIDENCE_AGE_S = 8.0
 MAX_SQL_PERIOD_S = 10.0  # the scrape interval for the largest metrics pages
@@ -20,6 +21,7 @@ SCRAPE_JITTER = 0.4  # how late a scrape may finish, as a fraction of the interv
 MIN_SUSTAINED_SAMPLES = 3
 MIN_SUSTAINED_S = 2.5  # from the first of these samples to the last
 MAX_ITEMS = 16
+MAX_PROBLEM_LENGTH = 400
 Text = Annotated[str, Meta(max_length=400)]
 Count = Annotated[int, Meta(ge=0, le=10**12)]
 
@@ -124,6 +126,14 @@ class SqlProbeRound(Struct, frozen=True, omit_defaults=True):
         return self.result is not ConnectResult.ACCEPTED
 
 
+class InspectionTopic(StrEnum):
+    """What an inspection reads from TiDB's system tables."""
+
+    STATEMENTS = "statements"
+    LOCKS = "locks"
+    DDL = "DDL jobs"
+
+
 class OpenTransaction(Struct, frozen=True):
     """A long-running transaction."""
 
@@ -169,6 +179,7 @@ class SqlEvidence(Struct, frozen=True):
     samples: tuple[SqlSample, ...] = ()
     rounds: tuple[SqlProbeRound, ...] = ()
     inspection: SqlInspection | None = None
+    login_problem: str = ""  # why the console monitors without a login, and what to do about it
 
     def find_round(self, now: float) -> SqlProbeRound | None:
         """Return the latest probe round, or None if it is stale."""
@@ -214,3 +225,8 @@ class SqlEvidence(Struct, frozen=True):
 
 def _lacks_timestamps(samples: list[SqlSample]) -> bool:
     return all(sample.increases.get(SqlMetric.TIMESTAMPS) == 0 for sample in samples)
+
+
+def describe_login_problem(problem: str) -> str:
+    """Return a note that says what the console cannot see without a login, and why it has none."""
+    return f"connection limits, locks and running statements are not monitored: {problem}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -86,7 +86,9 @@ class ApplicationController:
         changes: ChangeCounter,
         feed: Emit,
         emit: Callable[[SessionEvent], None],
+        check_sql_credentials: Callable[[str], Awaitable[None]],
     ) -> None:
+        self._check_sql_credentials = check_sql_credentials
         self._resources = resources
         self._sources = sources
         self._changes = changes
@@ -240,6 +242,8 @@ class ApplicationController:
             probe = await build_sql_probe(lab, settings, resources.settings.sql)
             if probe is None:
                 return
+            if resources.monitors_sql and not asks_for_sql(settings):  # The user has not asked for a SQL login.
+                await self._check_sql_credentials(await probe.choose_address())
             await probe.check_login()
         except PlatformError as error:
             if asks_for_sql(settings):

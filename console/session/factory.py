@@ -104,6 +104,8 @@ async def open_on_lab(
         keeps_history=keeps_history,
         is_short=options.is_short,  # the command exits soon
         monitors_sql=not options.own,
+        home=options.home,
+        should_retry_login=options.should_retry_login,
         load_command=options.load_command,
         closers=(*closers, db.close),
     )
@@ -214,6 +216,8 @@ async def _open_pd_only(options: Options) -> Session:
         recording=recording,
         no_record_reason=no_record_reason,
         is_short=options.is_short,
+        home=options.home,
+        should_retry_login=options.should_retry_login,
     )
     return _build_with_application(resources, options)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -19,7 +20,7 @@ from console.model.election_settings import RaftSettings
 from console.model.view import ExperimentEntry, ExperimentRun, Mode
 from console.observe.clock import Clock
 from console.observe.plan import Plan
-from console.settings import ApplicationSettings, Settings
+from console.settings import ApplicationSettings, Settings, get_state_dir
 from console.storage import Database
 
 from .flight_recorder import Recording
@@ -68,6 +69,8 @@ class SessionResources:
     is_virtual: bool = False  # it runs in virtual time, and the simulator emits the observations
     keeps_history: bool = True  # write tickets; short commands leave that to the open console
     monitors_sql: bool = True  # False in tests, where more connections would change the proxy's balancing
+    home: Path = field(default_factory=get_state_dir)
+    should_retry_login: bool = False
     is_short: bool = False  # short-lived, so read probes are not started
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
     start_load: Callable[[LoadConfig], RunningClient[BuiltinLoadState]] = start_load_process

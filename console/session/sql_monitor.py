@@ -20,28 +20,33 @@ from console.model.platform import PlatformError
 from console.model.session_events import Noted, SessionEvent
 from console.model.sql_evidence import (
     INSPECTION_KIND,
+    LOGIN_KIND,
     MAX_ITEMS,
+    MAX_PROBLEM_LENGTH,
     PROBE_KIND,
     SQL_MONITOR,
     ConnectResult,
     SqlInspection,
     SqlProbeRound,
+    describe_login_problem,
 )
 from console.model.traffic_source import has_tidb
 from console.observe.plan import Sources
 from console.observe.supervised_source import Emit
-from console.settings import SqlSettings
-from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE
+from console.util.safe_output import clean_line
+from console.util.secrets import SQL_PASSWORD_VARIABLE
+from console.util.structs import replace
 
 from .resources import SessionResources
+from .sql_schedule import InspectionSchedule, LoginSchedule, choose_topics
 
 if TYPE_CHECKING:
     from console.application.sql_access import SqlAccess
 
 PROBE_PERIOD_S = 1.5
 INCIDENT_CHECK_S = 0.5
-INSPECTION_PERIOD_S = 10.0  # `data_lock_waits` queries every store, and the statements count as TiDB traffic.
-NO_LOGIN = "there is no SQL endpoint to log in to; pass --sql HOST:PORT, and set `user` and `password` under [sql]"
+NO_ENDPOINT = "there is no SQL endpoint to log in to; pass --sql HOST:PORT"
+NO_PASSWORD = f"no SQL password was given; set {SQL_PASSWORD_VARIABLE} (it may be empty), or `password` under [sql]"
 
 
 class SqlMonitor:
@@ -60,6 +65,9 @@ class SqlMonitor:
         self._has_answered: dict[str, bool] = {}  # by server; the console may have no route to a server's SQL port
         self.endpoint = self._settings.address
         self._is_paused = False
+        self._logins = LoginSchedule()
+        self._login_result = (ConnectResult.ACCEPTED, "")
+        self._problem = ""  # why the console cannot log in
 
     @contextlib.contextmanager
     def pause(self) -> Iterator[None]:
@@ -72,25 +80,32 @@ class SqlMonitor:
 
     @cached_property
     def _access(self) -> SqlAccess:
+        from console.application.login_history import LoginHistory
         from console.application.sql_access import SqlAccess
 
-        if self._lab is None:
-            return SqlAccess(self._settings, self._sources.pd)
-        return SqlAccess(self._settings, self._lab.pd, self._lab.connect_simulated_sql)
+        pd = self._sources.pd if self._lab is None else self._lab.pd
+        if self._lab is not None and self._lab.connect_simulated_sql is not None:
+            return SqlAccess(self._settings, pd, self._lab.connect_simulated_sql)
+        history = LoginHistory(self._resources.home, pd, should_retry=self._resources.should_retry_login)
+        return SqlAccess(self._settings, pd, history=history)
 
     async def run(self) -> None:
         """Monitor until canceled."""
         while not self.endpoint and not has_tidb(self._resources.pipeline.cluster):
             await self._clock.sleep_until_due(self._clock.now(), 2 * INCIDENT_CHECK_S)
         await asyncio.to_thread(importlib.import_module, "console.application.sql_access")
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._probe_repeatedly())
-            group.create_task(self._inspect_incidents())
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._probe_repeatedly())
+                group.create_task(self._inspect_incidents())
+        finally:
+            await self._access.close()
 
-    def _has_incident(self) -> bool:
+    def _list_incidents(self) -> list[str]:
+        """Return the IDs of the ongoing SQL incidents, oldest first."""
         pipeline = self._resources.pipeline
         active = (each for each in pipeline.detection.incidents if each.cause_ended is None and each.is_confirmed)
-        return any(is_sql_incident(incident, pipeline.cluster) for incident in active)
+        return [incident.id for incident in active if is_sql_incident(incident, pipeline.cluster)]
 
     async def _find_endpoint(self) -> str:
         while True:
@@ -101,15 +116,13 @@ class SqlMonitor:
     async def _probe_repeatedly(self) -> None:
         self.endpoint = await self._find_endpoint()
         has_failed = False
-        reported_problem = ""
-        while self.endpoint and not self._access.is_wrong_cluster:
+        while self.endpoint:
             if self._is_paused:
                 await self._clock.sleep(PROBE_PERIOD_S)
                 continue
             began = self._clock.now()
             (result, code), servers = await asyncio.gather(
-                self._access.probe_endpoint(self.endpoint),
-                self._probe_servers(includes_known=has_failed or self._has_incident()),
+                self._probe_endpoint(), self._probe_servers(includes_known=has_failed or bool(self._list_incidents()))
             )
             latest = SqlProbeRound(self.endpoint, result, round(self._clock.now() - began, 2), code, servers)
             has_failed = latest.has_failed
@@ -117,10 +130,58 @@ class SqlMonitor:
             # Otherwise, the configured endpoint probably belongs to another cluster.
             if not has_failed or cluster.sql.rounds or has_tidb(cluster):
                 self._record(PROBE_KIND, latest)
-            if self._access.login_problem != reported_problem:
-                reported_problem = self._access.login_problem
-                self._emit(Noted(self._clock.now(), "console", f"probing without a login: {reported_problem}", "warn"))
             await self._clock.sleep(began + PROBE_PERIOD_S - self._clock.now())
+
+    async def _probe_endpoint(self) -> tuple[ConnectResult, str]:
+        """Read the greeting, and log in if that is due. Between logins, the result of the last one holds."""
+        result = await self._access.read_greeting(self.endpoint)
+        if result is not ConnectResult.ACCEPTED:
+            self._logins.request_login()
+            return result, ""
+        rates = self._resources.pipeline.cluster.sql.measure_rates(self._clock.now())
+        if self._logins.is_due(self._clock.now(), rates):
+            self._login_result = await self._probe_login(self.endpoint)
+            has_failed = self._login_result[0] is not ConnectResult.ACCEPTED
+            self._logins.note_login(self._clock.now(), rates, has_failed=has_failed, has_problem=bool(self._problem))
+        return self._login_result
+
+    async def _probe_login(self, address: str) -> tuple[ConnectResult, str]:
+        if not await self._may_log_in():
+            self._report_login_problem(NO_PASSWORD)
+            return ConnectResult.ACCEPTED, ""
+        self._access.reload_credentials()
+        result = await self._access.probe_login(address)
+        self._report_login_problem(self._access.login_problem)
+        return result
+
+    async def check_credentials(self, address: str) -> None:
+        """Raise PlatformError unless other probes can log in at this address without locking the account."""
+        await self._probe_login(address)
+        if self._problem:
+            raise PlatformError(self._problem)
+
+    async def _may_log_in(self) -> bool:
+        """Return whether the user gave a password, or the console created the cluster and so knows that it has none."""
+        if self._settings.password is not None or SQL_PASSWORD_VARIABLE in os.environ:
+            return True
+        if self._lab is None:
+            return False
+        if self._lab.connect_simulated_sql is not None:
+            return True
+        try:
+            scratch = await self._lab.find_scratch()
+        except PlatformError:
+            return False
+        return scratch is not None and self._settings.address in ("", scratch.sql_endpoint)
+
+    def _report_login_problem(self, problem: str) -> None:
+        if problem == self._problem:
+            return
+        self._problem = problem
+        self._feed(Observation(self._clock.now(), SQL_MONITOR, LOGIN_KIND, problem))
+        if problem:
+            level = "info" if problem == NO_PASSWORD else "warn"
+            self._emit(Noted(self._clock.now(), "console", describe_login_problem(problem), level))
 
     async def _probe_servers(self, *, includes_known: bool) -> dict[str, ConnectResult]:
         """Probe new servers, or all. Return the results of those that have ever answered."""
@@ -151,24 +212,40 @@ class SqlMonitor:
         return ""
 
     async def _inspect_incidents(self) -> None:
+        schedule = InspectionSchedule()
         while True:
             await self._clock.sleep_until_due(self._clock.now(), INCIDENT_CHECK_S)
-            if self._has_incident() and not self._is_paused:
+            incidents = self._list_incidents()
+            if not incidents or self._is_paused:
+                continue
+            topics = choose_topics(self._resources.pipeline.cluster.sql.measure_rates(self._clock.now()))
+            if schedule.is_due(self._clock.now(), incidents[-1], topics):
                 await self.inspect()
-                await self._clock.sleep(INSPECTION_PERIOD_S)
+                schedule.note_inspection(self._clock.now(), incidents[-1], topics)
 
     async def inspect(self) -> SqlInspection:
-        """Run the fixed queries through the endpoint, or else on a server that the platform lists, and record them."""
-        has_variable = any(os.environ.get(name) for name in (SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE))
-        has_login = has_variable or self._settings != SqlSettings()
-        address = self.endpoint
-        latest = self._resources.pipeline.cluster.sql.find_round(self._clock.now())
-        needs_server = not address or (latest is not None and latest.has_failed)
-        if needs_server and has_login and self._lab is not None and (servers := self._list_servers()):
-            address = await self._find_address(servers[0]) or address
-        inspection = await self._access.inspect(address) if address else SqlInspection(problem=NO_LOGIN)
-        self._record(INSPECTION_KIND, inspection)
+        """Run the queries that the metrics call for, and record the result."""
+        topics = choose_topics(self._resources.pipeline.cluster.sql.measure_rates(self._clock.now()))
+        if not topics:
+            inspection = SqlInspection()
+        elif not await self._may_log_in():
+            inspection = SqlInspection(problem=NO_PASSWORD)
+        elif address := await self._choose_inspection_address():
+            self._access.reload_credentials()
+            inspection = await self._access.inspect(address, topics)
+            self._report_login_problem(self._access.login_problem)
+        else:
+            inspection = SqlInspection(problem=NO_ENDPOINT)
+        self._record(INSPECTION_KIND, replace(inspection, problem=clean_line(inspection.problem, MAX_PROBLEM_LENGTH)))
         return inspection
+
+    async def _choose_inspection_address(self) -> str:
+        """Prefer the endpoint, unless it is failing and the platform lists a server."""
+        latest = self._resources.pipeline.cluster.sql.find_round(self._clock.now())
+        needs_server = not self.endpoint or (latest is not None and latest.has_failed)
+        if needs_server and self._lab is not None and (servers := self._list_servers()):
+            return await self._find_address(servers[0]) or self.endpoint
+        return self.endpoint
 
     def _record(self, kind: str, evidence: msgspec.Struct) -> None:
         self._feed(

@@ -10,7 +10,7 @@ from console.model.cluster import Cluster
 from console.model.sql_evidence import MAX_ITEMS, SqlInspection
 from console.util.safe_output import clean_line
 
-from .sql_monitor import INSPECTION_PERIOD_S
+from .sql_schedule import INSPECTION_PERIOD_S
 
 
 class SqlTool:

@@ -91,7 +91,7 @@ def build_session(resources: SessionResources) -> Session:
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
     consistency = CheckController(resources, feed, sinks.emit)
     builtin_load = LoadController(resources, feed, sinks.emit)
-    application = ApplicationController(resources, sources, changes, feed, sinks.emit)
+    application = ApplicationController(resources, sources, changes, feed, sinks.emit, sql_monitor.check_credentials)
     load_tool = None
     if resources.load_command:
         load_tool = LoadToolController(resources, feed, application.wait_for_pd_endpoints)

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import re
+from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import aiomysql
 import pytest
 
 from console.application import sql_access
+from console.application.login_history import LoginHistory
 from console.application.sql_access import SqlAccess
-from console.application.sql_inspection import MISSING_GRANT, inspect_sessions
-from console.model.sql_evidence import ConnectResult
+from console.application.sql_inspection import MISSING_GRANT, STILL_RUNNING, SessionInspector
+from console.model.sql_evidence import ConnectResult, InspectionTopic
 from console.settings import SqlSettings
+from console.util.secrets import SQL_PASSWORD_VARIABLE
 
 GREETING = b"\x01\x00\x00\x00\x0a"  # a MySQL packet header and protocol version 10
+ADDRESS = "127.0.0.1:4000"  # never contacted
+DIGEST = "ab" * 32
+ALL_TOPICS = tuple(InspectionTopic)
 
 
 async def serve(greeting: bytes) -> tuple[asyncio.Server, str]:
@@ -63,14 +69,14 @@ async def test_only_an_overloaded_server_gets_another_login(monkeypatch, code: i
 
 async def test_queries_are_limited_and_select_no_literals() -> None:
     session = Mock(execute=AsyncMock(return_value=[]))
-    inspection = await inspect_sessions(session)
+    inspection = await SessionInspector().inspect(session, ALL_TOPICS)
     assert inspection.problem == ""
-    assert session.execute.call_count == 3  # transactions, running statements and DDL jobs
+    assert session.execute.call_count == 4  # earlier queries, running statements, transactions and DDL jobs
     for (query,), _ in session.execute.call_args_list:
         assert query.startswith("SELECT /*+ MAX_EXECUTION_TIME(3000) */")
-        assert "LIMIT 5" in query
+        assert re.search(r"LIMIT [15]$", query)
         # These columns can hold user data. Only the database and table names in `key_info` are safe.
-        assert not re.search(r"\b(info|query|key|key_info(?!->>'\$\.(db|table)_name'))\b", query)
+        assert not re.search(r"\b((?<!INSTR\()info|query|key|key_info(?!->>'\$\.(db|table)_name'))\b", query)
 
 
 @pytest.mark.parametrize(
@@ -81,5 +87,114 @@ async def test_queries_are_limited_and_select_no_literals() -> None:
 async def test_failed_query_is_reported_without_its_message(code: int, problem: str) -> None:
     """The server's message can quote user data."""
     session = Mock(execute=AsyncMock(side_effect=aiomysql.OperationalError(code, "near 'secret'")))
-    inspection = await inspect_sessions(session)
+    inspection = await SessionInspector().inspect(session, ALL_TOPICS)
     assert inspection.problem == problem
+
+
+async def test_inspection_does_not_add_to_a_query_that_is_still_running() -> None:
+    session = Mock(execute=AsyncMock(return_value=[(1,)]))
+    inspection = await SessionInspector().inspect(session, ALL_TOPICS)
+    assert inspection.problem == STILL_RUNNING
+    assert session.execute.call_count == 1
+
+
+async def test_digest_is_looked_up_once_and_a_slow_store_keeps_the_statements() -> None:
+    lookups = []
+
+    async def execute(query: str, *values: str) -> list[tuple]:
+        if "data_lock_waits" in query:
+            raise TimeoutError
+        if "TIDB_DECODE_SQL_DIGESTS" in query:
+            lookups.append(values)
+            return [('["select ?"]',)]
+        return [(DIGEST, "app", 4, 9)] if "GROUP BY" in query else []
+
+    inspector = SessionInspector()
+    for _ in range(2):
+        inspection = await inspector.inspect(Mock(execute=execute), ALL_TOPICS)
+        assert [each.text for each in inspection.statements] == ["select ?"]
+        assert inspection.problem.startswith("query failed")
+    assert lookups == [(f'["{DIGEST}"]',)]
+
+
+@pytest.fixture
+def log_in(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
+    """Replaces the driver. By default, it rejects the password."""
+    mock = AsyncMock(side_effect=aiomysql.OperationalError(1045, "denied"))
+    monkeypatch.setattr(sql_access, "open_connection", mock)
+    monkeypatch.setenv(SQL_PASSWORD_VARIABLE, "first-password")
+    return mock
+
+
+async def run_console(home: Path, address: str = ADDRESS, cluster_id: int | None = 7) -> str:
+    """Probe the login once, as a new process would, and return the reported problem."""
+    pd = Mock(request_any=AsyncMock(return_value=Mock(body={"header": {"cluster_id": cluster_id}})))
+    access = SqlAccess(SqlSettings(), pd, history=LoginHistory(home, pd))
+    await access.probe_login(address)
+    await access.close()
+    return access.login_problem
+
+
+async def test_rejection_holds_for_concurrent_runs_and_other_addresses(log_in: AsyncMock, tmp_path: Path) -> None:
+    problems = await asyncio.gather(*(run_console(tmp_path, f"127.0.0.1:{4000 + index}") for index in range(3)))
+    assert log_in.call_count == 1
+    assert all("was rejected" in problem for problem in problems)
+    (record,) = (tmp_path / "sql-logins").iterdir()
+    assert "first-password" not in record.name + record.read_text()
+
+
+async def test_other_credentials_or_cluster_get_a_login(log_in: AsyncMock, tmp_path: Path, monkeypatch) -> None:
+    await run_console(tmp_path)
+    await run_console(tmp_path, cluster_id=8)
+    monkeypatch.setenv(SQL_PASSWORD_VARIABLE, "second-password")
+    await run_console(tmp_path)
+    assert log_in.call_count == 3
+
+
+async def test_no_login_is_sent_if_its_rejection_cannot_be_recorded(log_in: AsyncMock, tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    assert "could not be recorded" in await run_console(tmp_path / "file")
+    assert "cluster ID" in await run_console(tmp_path, cluster_id=None)
+    log_in.assert_not_called()
+
+
+@pytest.mark.parametrize(("was_accepted", "logins"), [(False, 2), (True, 3)])
+async def test_unanswered_logins_count_until_one_is_accepted(log_in, tmp_path: Path, was_accepted, logins) -> None:
+    """A slow TiDB can count a wrong password after the console has stopped waiting."""
+    if was_accepted:
+        log_in.side_effect = [Mock(ensure_closed=AsyncMock())]
+        await run_console(tmp_path)
+        log_in.reset_mock()
+    log_in.side_effect = TimeoutError
+    for _ in range(3):
+        await run_console(tmp_path)
+    assert log_in.call_count == logins
+
+
+async def test_slow_login_is_awaited_instead_of_repeated(log_in: AsyncMock, monkeypatch) -> None:
+    answered = asyncio.Event()
+
+    async def reject_late(*_args) -> None:
+        await answered.wait()
+        raise aiomysql.OperationalError(1045, "denied")
+
+    log_in.side_effect = reject_late
+    monkeypatch.setattr(sql_access, "CONNECT_TIMEOUT_S", 0.01)
+    access = SqlAccess(SqlSettings(), Mock())
+    for _ in range(3):
+        assert await access.probe_login(ADDRESS) == (ConnectResult.LOGIN_HANGS, "")
+
+    monkeypatch.setattr(sql_access, "CONNECT_TIMEOUT_S", 60)
+    answered.set()
+    await access.probe_login(ADDRESS)
+    assert "was rejected" in access.login_problem
+    assert log_in.call_count == 1
+
+
+async def test_login_that_is_cut_off_is_retried(log_in: AsyncMock) -> None:
+    log_in.side_effect = [aiomysql.OperationalError(2013, "lost"), aiomysql.OperationalError(1040, "too many")]
+    access = SqlAccess(SqlSettings(), Mock())
+    assert await access.probe_login(ADDRESS) == (ConnectResult.ACCEPTED, "")
+    assert "2013" in access.login_problem
+    assert await access.probe_login(ADDRESS) == (ConnectResult.REJECTED, "1040")
+    assert access.login_problem == ""

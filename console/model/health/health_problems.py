@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from console.model.cluster import Cluster, Instance, PdStore
 from console.model.component import PLAIN_ROLES, VOTING_ROLES, Role, natural_sort_key
+from console.model.sql_evidence import describe_login_problem
 from console.model.store_return import SERVING_STATES
 from console.util.quantity import format_size, parse_size
 
@@ -238,6 +239,8 @@ def list_notes(cluster: Cluster) -> list[str]:
     for name, server in cluster.sql_servers.items():
         if server.is_scaled_in:
             notes.append(f"PD still lists SQL server {name}, which is not running")
+    if cluster.sql.login_problem:
+        notes.append(describe_login_problem(cluster.sql.login_problem))
     return notes
 
 

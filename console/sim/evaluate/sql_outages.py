@@ -80,6 +80,8 @@ async def _make_read_only(client: OutsideClient) -> None:
 
 
 async def _exhaust_connections(client: OutsideClient) -> None:
+    for _ in range(CONNECTIONS):  # a leak
+        await client.connect()
     client.world.sql.shared.is_at_connection_limit = True
 
 

@@ -61,6 +61,7 @@ class SqlLayer:
         if self.shared.is_at_connection_limit:
             connection.is_closed = True
             raise SqlError(ErrorCode.TOO_MANY_CONNECTIONS)
+        connection.server.counters.connections.append(lambda: connection.is_open)
         return TidbSession(self.shared, connection)
 
     def _connect_directly(self, host: str) -> SqlConnection:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import uuid
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -37,6 +38,11 @@ class SqlCounters:
     errors: Counter[ErrorCode] = field(default_factory=Counter)
     store_requests: Counter[int] = field(default_factory=Counter)
     summary: Counter[tuple[str, str]] = field(default_factory=Counter)  # executions by statement and table
+    connections: list[Callable[[], bool]] = field(default_factory=list)  # each returns whether it is still open
+
+    def count_connections(self) -> int:
+        self.connections = [is_open for is_open in self.connections if is_open()]
+        return len(self.connections)
 
 
 class TidbServer:

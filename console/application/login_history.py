@@ -1,0 +1,130 @@
+"""Remembers how monitoring logins ended, across runs, so that repeated commands cannot lock an account.
+
+TiDB counts failed logins per account, whichever server or proxy they reach. There is therefore one file for each
+combination of cluster and credentials. Its name is a salted, slow hash, and it holds no secret.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import os
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import BinaryIO
+
+import msgspec
+
+from console.consistency.sql_errors import SqlSetupError
+from console.faults.scratch.record import try_lock
+from console.model.platform import PlatformError
+from console.tikv.pd_client import PdClient, read_cluster_id
+from console.util.data_folder import make_private_folder
+
+FOLDER_NAME = "sql-logins"
+MAX_UNANSWERED = 2  # TiDB may have counted each as a failure, and three is the usual lockout limit.
+MAX_RECORD_BYTES = 4096
+LOCK_POLL_S = 0.05
+RETRY_ADVICE = "to try the same credentials again, add --retry-login to `chaos-console status`"
+
+
+@dataclass
+class LoginRecord:
+    """What a cluster has said about one set of credentials."""
+
+    was_accepted: bool = False
+    rejection: str = ""  # the message to show instead of logging in
+    unanswered: int = 0  # consecutive logins that timed out, or were in flight when the console exited
+
+
+class LoginHistory:
+    """Decides whether a login may be sent, and stores its result. Consoles that share a data directory take turns.
+
+    Example::
+
+        await history.select_credentials((user, password))
+        async with history.attempt() as record:
+            await log_in()
+            record.was_accepted = True
+
+    Args:
+        should_retry: Allow one login despite earlier results.
+    """
+
+    def __init__(self, home: Path, pd: PdClient, *, should_retry: bool = False) -> None:
+        self._folder = home / FOLDER_NAME
+        self._pd = pd
+        self._should_retry = should_retry
+        self._cluster_id = ""
+        self._credentials: Sequence[object] = ()
+        self._file_name = ""
+
+    async def select_credentials(self, credentials: Sequence[object]) -> None:
+        """Set the credentials of the following attempts. Raises SqlSetupError if the cluster cannot be identified."""
+        if credentials == self._credentials:
+            return
+        if not self._cluster_id:
+            with contextlib.suppress(PlatformError):
+                self._cluster_id = read_cluster_id((await self._pd.request_any("GET", "/members")).body)
+        if not self._cluster_id:
+            raise SqlSetupError("PD has not reported the cluster ID, which is needed to look up rejected logins")
+        digest = await asyncio.to_thread(
+            hashlib.scrypt, ascii(credentials).encode(), salt=self._cluster_id.encode(), n=2**14, r=8, p=1, dklen=16
+        )
+        self._file_name = f"{digest.hex()}.json"
+        self._credentials = credentials
+
+    @contextlib.asynccontextmanager
+    async def attempt(self) -> AsyncIterator[LoginRecord]:
+        """Yield the record for the block to update. Raises SqlSetupError if the login could lock the account.
+
+        The attempt is stored as unanswered before the block, so it also counts if the console is killed.
+        """
+        with await asyncio.to_thread(self._open_file) as file:
+            while not try_lock(file.fileno()):  # noqa: ASYNC110 - another process holds the lock
+                await asyncio.sleep(LOCK_POLL_S)
+            record = LoginRecord() if self._should_retry else await asyncio.to_thread(_read_record, file)
+            self._should_retry = False
+            _check_record(record)
+
+            record.unanswered += 1
+            await asyncio.to_thread(self._write_record, file, record)
+            try:
+                yield record
+            finally:
+                await asyncio.to_thread(self._write_record, file, record)
+
+    def _open_file(self) -> BinaryIO:
+        try:
+            path = make_private_folder(self._folder) / self._file_name
+            return open(os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b", buffering=0)
+        except OSError as error:
+            raise self._build_storage_error(error) from error
+
+    def _write_record(self, file: BinaryIO, record: LoginRecord) -> None:
+        try:
+            file.seek(0)
+            file.write(msgspec.json.encode(record))
+            file.truncate()
+        except OSError as error:
+            raise self._build_storage_error(error) from error
+
+    def _build_storage_error(self, error: OSError) -> SqlSetupError:
+        return SqlSetupError(f"a rejected login could not be recorded in {self._folder} ({error.strerror})")
+
+
+def _read_record(file: BinaryIO) -> LoginRecord:
+    try:
+        return msgspec.json.decode(file.read(MAX_RECORD_BYTES) or b"{}", type=LoginRecord)
+    except (OSError, ValueError):
+        return LoginRecord(rejection=f"the result of the last SQL login is unreadable; {RETRY_ADVICE}")
+
+
+def _check_record(record: LoginRecord) -> None:
+    if record.rejection:
+        raise SqlSetupError(record.rejection)
+    if record.unanswered >= MAX_UNANSWERED and not record.was_accepted:
+        reason = f"{record.unanswered} SQL logins with untested credentials got no response, and may have failed"
+        raise SqlSetupError(f"{reason}; {RETRY_ADVICE}")
