@@ -24,10 +24,15 @@ class RepositoryEvent(Struct, frozen=True):
 
     at_wall: float  # Unix seconds
     repository: str
-    kind: str  # pull_request, push, release or workflow_run
+    kind: str  # pull_request, push, release or workflow_run; empty for a receipt
     text: str  # one untrusted line
     who: str
     url: str = ""
+
+    @property
+    def is_receipt(self) -> bool:
+        """Whether this only records a delivery, so that a replay is recognized. Receipts are never shown or sent."""
+        return not self.kind
 
     @property
     def failed(self) -> bool:

@@ -49,7 +49,7 @@ async def find_newest_number(db: Database) -> int:
 async def list_events_after(db: Database, number: int, limit: int = 50) -> list[tuple[int, RepositoryEvent]]:
     """Return the events after `number`, oldest first, paired with their numbers. Raises StorageError."""
     rows = await db.fetch_rows(
-        "SELECT * FROM repository_events WHERE number > ? ORDER BY number LIMIT ?", (number, limit)
+        "SELECT * FROM repository_events WHERE number > ? AND kind != '' ORDER BY number LIMIT ?", (number, limit)
     )
     return [(r["number"], RepositoryEvent(*tuple(r)[2:])) for r in rows]
 
@@ -63,7 +63,8 @@ async def find_event(db: Database, number: int) -> RepositoryEvent | None:
 async def list_events_before(db: Database, wall: float, seconds: float, limit: int = 8) -> list[RepositoryEvent]:
     """Return the events in the `seconds` before `wall`, newest first. Raises StorageError."""
     rows = await db.fetch_rows(
-        "SELECT * FROM repository_events WHERE at_wall <= ? AND at_wall > ? ORDER BY at_wall DESC LIMIT ?",
+        "SELECT * FROM repository_events WHERE at_wall <= ? AND at_wall > ? AND kind != '' "
+        "ORDER BY at_wall DESC LIMIT ?",
         (wall, wall - seconds, limit),
     )
     return [RepositoryEvent(*tuple(r)[2:]) for r in rows]

@@ -34,7 +34,7 @@ async def build_webhook(settings: GitHubSettings, home: Path, queue_alert: Calla
     async def save_event(name: str, event: RepositoryEvent) -> bool:
         async with open_database(home, repair=True) as db:
             new = await watch_news.add_event(db, name, event)
-        if new:
+        if new and not event.is_receipt:
             await asyncio.to_thread(queue_alert, _build_alert(name, event))
         return new
 

@@ -50,7 +50,7 @@ class Webhook:
         self._review = review
 
     async def handle_request(self, headers: Mapping[str, str], body: bytes) -> Reply:
-        """Verify and handle a delivery. Responds with 204 if the event is ignored.
+        """Verify and handle a delivery. Responds with 204 if it is not reported. A replay does nothing.
 
         Raises:
             ForbiddenError: If the signature is invalid or the event is too old.
@@ -60,17 +60,27 @@ class Webhook:
         check_hmac(self._secret, body, signature.removeprefix("sha256="))
         content = await asyncio.to_thread(json_text.decode_json, body, caps.GITHUB_DELIVERY)  # slow for large payloads
         delivery = read_mapping(content)
-        event = parse_event(delivery, time.time())
         if self._repository.lower() not in ("", _read_repository(delivery).lower()):
             return Reply(204)
-        if event is not None and time.time() - event.at_wall > MAX_EVENT_AGE_S:
-            raise ForbiddenError("the event is too old")
-        if self._review is not None and (pull := find_pull_request(delivery)) is not None:
-            self._review(pull)
+        pull = None if self._review is None else find_pull_request(delivery)
+        event = parse_event(delivery, time.time())
+        if event is None and pull is not None:
+            event = _build_receipt(delivery)
         if event is None:
             return Reply(204)
-        new = await self._save_event(hashlib.sha256(body).hexdigest(), event)
-        return Reply(body={"new": new})  # `new` is false for a redelivery
+
+        if time.time() - event.at_wall > MAX_EVENT_AGE_S:
+            raise ForbiddenError("the event is too old")
+        is_new = await self._save_event(hashlib.sha256(body).hexdigest(), event)
+        if is_new and self._review is not None and pull is not None:
+            self._review(pull)
+        return Reply(204) if event.is_receipt else Reply(body={"new": is_new})
+
+
+def _build_receipt(body: Mapping[str, Any]) -> RepositoryEvent:
+    """Return what is stored for new commits in a pull request, which start a review but are not reported."""
+    updated_at = read_mapping(body.get("pull_request")).get("updated_at")
+    return RepositoryEvent(at_wall=_parse_time(updated_at, time.time()), repository="", kind="", text="", who="")
 
 
 def _read_repository(body: Mapping[str, Any]) -> str:
@@ -123,14 +133,14 @@ def _read_pull_request(body: Mapping[str, Any]) -> EventDetails | None:
 
 def _read_push(body: Mapping[str, Any]) -> EventDetails | None:
     branch = str(body.get("ref") or "").removeprefix("refs/heads/").removeprefix("refs/tags/")
+    pushed_at = read_mapping(body.get("repository")).get("pushed_at")  # Commit timestamps can be much older.
     if body.get("deleted"):
-        return f"{branch} deleted", None, None
+        return f"{branch} deleted", pushed_at, None
     head = read_mapping(body.get("head_commit"))
     commits = read_list(body.get("commits"))
     first = (str(head.get("message") or "").splitlines() or [""])[0]
     commit_count = pluralize(len(commits), "commit")
-    # Commit timestamps can be much older than the push, so use the current time.
-    return f"{commit_count} to {branch}: {first}", None, body.get("compare")
+    return f"{commit_count} to {branch}: {first}", pushed_at, body.get("compare")
 
 
 def _read_release(body: Mapping[str, Any]) -> EventDetails | None:
@@ -151,6 +161,8 @@ def _read_workflow(body: Mapping[str, Any]) -> EventDetails | None:
 
 def _parse_time(text: Any, now: float) -> float:
     """Parse an event timestamp, capped at `now`. Returns `now` if the timestamp is missing or invalid."""
+    if isinstance(text, int) and text > 0:  # A push has Unix seconds.
+        return min(now, text)
     try:
         return min(now, datetime.fromisoformat(str(text)).timestamp()) if text else now
     except (ValueError, OverflowError):

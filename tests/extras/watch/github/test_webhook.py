@@ -17,7 +17,11 @@ import pytest
 from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.github.pull_review import PullRequest
 from console.extras.watch.github.webhook import Webhook, parse_event
+from console.extras.watch.repository_hook import PullReviews, build_webhook
 from console.model.session_events import RepositoryEvent
+from console.settings import GitHubSettings
+from console.storage import watch_news
+from console.storage.database import open_database
 
 from .payloads import EVENT_SOURCE, PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
 
@@ -165,6 +169,32 @@ async def test_rejected_or_other_repository_delivery_starts_no_review() -> None:
     assert reply.status == 204
     assert not started
 
-    # "synchronize" (new commits) is not stored as an event, so its age is not checked.
-    await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "synchronize", "pull_request": pull}))
-    assert started == [PullRequest(7, "c0ffee")]
+    with pytest.raises(ForbiddenError, match="too old"):
+        await webhook.handle_request(*sign_delivery({**EVENT_SOURCE, "action": "synchronize", "pull_request": pull}))
+    assert not started
+
+
+async def test_old_push_is_refused() -> None:
+    push = {**PUSH_EVENT, "repository": {"full_name": "ann/shop", "pushed_at": int(time.time()) - 9 * 86400}}
+    with pytest.raises(ForbiddenError, match="too old"):
+        await Webhook(WEBHOOK_SECRET, "", EventStore().keep).handle_request(*sign_delivery(push))
+
+
+@pytest.mark.parametrize(("action", "event_count"), [("opened", 1), ("synchronize", 0)])
+async def test_replay_does_nothing_even_after_a_restart(tmp_path, monkeypatch, action: str, event_count: int) -> None:
+    """New commits are reviewed, but are neither listed nor sent as alerts."""
+    started: list[PullRequest] = []
+    alerts: list[object] = []
+    monkeypatch.setenv("GITHUB_SECRET", WEBHOOK_SECRET)
+    monkeypatch.setattr(PullReviews, "start", started.append)
+    delivery = sign_delivery({**EVENT_SOURCE, "action": action, "pull_request": {"number": 7, "head": {"sha": "c0"}}})
+    for _ in range(2):
+        settings = GitHubSettings("ann/shop", "env:GITHUB_SECRET", review=True)
+        webhook = await build_webhook(settings, tmp_path, alerts.append)
+        await webhook.handle_request(*delivery)
+
+    assert started == [PullRequest(7, "c0")]
+    assert len(alerts) == event_count
+    async with open_database(tmp_path) as db:
+        assert len(await watch_news.list_events_after(db, 0)) == event_count
+        assert len(await watch_news.list_events_before(db, time.time(), 3600)) == event_count
