@@ -15,7 +15,7 @@ from console.observe.record import RecordError, read_record
 from console.storage import Database, StorageError
 from console.storage import tickets as stored
 from console.storage.fault_times import SIMULATED_PLACES
-from console.util.data_folder import make_private_folder, refuse_link
+from console.util.data_folder import claim_path, make_private_folder, refuse_link
 from console.util.structs import replace
 
 from .resources import SessionResources
@@ -68,7 +68,8 @@ def _read_incident(ticket: Ticket) -> IncidentReport:
 
 
 def _write_text(to: Path | None, folder: Path, ticket: str, text: str) -> Path:
-    path = to or make_private_folder(folder) / f"{ticket}-{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}.md"
+    timestamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime())
+    path = to or claim_path(make_private_folder(folder) / f"{ticket}-{timestamp}.md")
     refuse_link(path).write_text(text, encoding="utf-8")
     return path
 

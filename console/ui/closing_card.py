@@ -31,7 +31,7 @@ from console.model.impact_periods import Source
 from console.model.view import Mode, View
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.ui.styled_text import wrap_after
-from console.util.data_folder import make_private_folder, refuse_link
+from console.util.data_folder import claim_path, make_private_folder, refuse_link
 from console.util.formatting import format_duration, format_table_head, join_words, pluralize
 from console.util.private_text import hide_private
 from console.util.safe_output import clean_line, escape_markdown, escape_markdown_cell
@@ -135,10 +135,9 @@ class ClosingCard:
 
     def save(self, folder: Path) -> Path:
         """Write the SVG and Markdown files and return the Markdown path. Raises OSError on failure."""
-        stem = make_private_folder(folder) / f"card-{datetime.now(UTC):%Y%m%dT%H%M%S}"
-        picture = refuse_link(stem.with_suffix(".svg"))
+        picture = claim_path(make_private_folder(folder) / f"card-{datetime.now(UTC):%Y%m%dT%H%M%S}.svg")
         picture.write_text(self.draw_svg(), encoding="utf-8")
-        page = refuse_link(stem.with_suffix(".md"))
+        page = refuse_link(picture.with_suffix(".md"))
         page.write_text(self.format_markdown(picture.name), encoding="utf-8")
         return page
 

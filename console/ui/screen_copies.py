@@ -10,7 +10,7 @@ from typing import Any
 from textual.app import App
 
 from console.model.view import View
-from console.util.data_folder import make_private_folder, refuse_link
+from console.util.data_folder import claim_path, make_private_folder, refuse_link
 from console.util.secrets import redact_secrets
 
 
@@ -30,9 +30,8 @@ def copy_text(app: App[Any], text: str, file: Path | None) -> str:
 
 def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
     """Save an SVG screenshot and return a (message, tone) pair for the footer."""
-    path = directory / f"chaos-console-{datetime.now(UTC):%Y%m%dT%H%M%S}.svg"
     try:
-        make_private_folder(directory)
+        path = claim_path(make_private_folder(directory) / f"chaos-console-{datetime.now(UTC):%Y%m%dT%H%M%S}.svg")
         path.write_text(redact_secrets(app.export_screenshot()), encoding="utf-8")
     except OSError as error:
         return (f"failed to save screenshot: {error.strerror or error} ({directory})", "bad")

@@ -38,6 +38,26 @@ def make_private_folder(path: Path) -> Path:
     return path
 
 
+def claim_path(wanted: Path, *, is_folder: bool = False) -> Path:
+    """Create an empty file or private directory, and return its path. Raises OSError.
+
+    If the name is taken, a number is added, as in `report-2.html`. This is atomic, so two processes that name their
+    results after the same time never get the same path.
+    """
+    path = wanted
+    number = 1
+    while True:
+        try:
+            if is_folder:
+                path.mkdir(mode=0o700)
+            else:
+                path.touch(exist_ok=False)
+            return path
+        except FileExistsError:
+            number += 1
+            path = wanted.with_stem(f"{wanted.stem}-{number}")
+
+
 @contextlib.contextmanager
 def keep_owner(folder: Path) -> Iterator[None]:
     """When running as root, transfer the files written during the block to the user who owns the directory.

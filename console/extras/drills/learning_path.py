@@ -12,7 +12,7 @@ from msgspec import Struct
 from console.extras.synthesis import checksums
 from console.storage import Database
 from console.storage.drill_attempts import PASSING_POINTS, REPEAT_AFTER_S, Attempt, list_repeats
-from console.util.data_folder import make_private_folder, refuse_link
+from console.util.data_folder import claim_path, make_private_folder
 from console.util.formatting import format_table_head, format_utc, format_utc_date
 from console.util.safe_output import escape_markdown
 
@@ -58,12 +58,12 @@ async def write_certificate(db: Database, home: Path, user: str, page: str, leve
     user_slug = re.sub(r"[^a-z0-9]+", "-", user.lower()).strip("-") or "somebody"
     date = time.strftime("%Y%m%d", time.gmtime())
     parent = make_private_folder(home / CERTIFICATE_FOLDER)
-    folder = make_private_folder(parent / f"{user_slug}-{LEVEL_NAMES[level]}-{date}")
+    folder = claim_path(parent / f"{user_slug}-{LEVEL_NAMES[level]}-{date}", is_folder=True)
 
     path = folder / PAGE_FILE
     sums = folder / checksums.SUMS_FILE
-    refuse_link(path).write_text(page, encoding="utf-8")
-    refuse_link(sums).write_text(checksums.build_sums([path], folder), encoding="utf-8")
+    path.write_text(page, encoding="utf-8")
+    sums.write_text(checksums.build_sums([path], folder), encoding="utf-8")
     await checksums.seal_session(db, user, folder.name, sums, path)
     return path
 

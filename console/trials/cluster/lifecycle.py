@@ -17,7 +17,7 @@ from console.reports.results import Results
 from console.trials.checklist import finish_checklist
 from console.trials.progress import Progress, ProgressListener
 from console.trials.runner import TrialError
-from console.util.data_folder import make_private_folder
+from console.util.data_folder import claim_path, make_private_folder
 
 from .plan import PlannedScenario, UnknownLocationError, plan_test
 from .report import ClusterOverview
@@ -121,7 +121,7 @@ async def prepare_test(
 def save_page(report: ClusterReport, home: Path) -> Path:
     """Save the HTML report in the data directory, so that getting it never requires a rerun. Raises OSError."""
     timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(report.began_wall))
-    path = make_private_folder(home / REPORTS_FOLDER) / f"{timestamp}.html"
+    path = claim_path(make_private_folder(home / REPORTS_FOLDER) / f"{timestamp}.html")
     path.write_text(build_page(Results("cluster test", overview=ClusterOverview(report))), encoding="utf-8")
     return path
 

@@ -1,0 +1,45 @@
+"""Test that results named after the same time do not overwrite each other."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+import console
+from console.trials.cluster.lifecycle import save_page
+from console.trials.cluster.results import ClusterReport
+from console.util.data_folder import claim_path
+
+# These add a random ID, or create their files exclusively.
+UNIQUE_BY_OTHER_MEANS = {
+    "cli/backup.py",
+    "consistency/config.py",
+    "experiments/runs/experiment.py",
+    "extras/assessment/asked_world.py",
+    "session/flight_recorder.py",
+}
+
+
+@pytest.mark.parametrize("is_folder", [False, True])
+def test_taken_name_gets_a_number(tmp_path: Path, is_folder: bool) -> None:
+    (tmp_path / "a-2.md").symlink_to("missing")
+    names = [claim_path(tmp_path / "a.md", is_folder=is_folder).name for _ in range(2)]
+    assert names == ["a.md", "a-3.md"]
+
+
+def test_tests_that_start_in_the_same_second_keep_both_reports(tmp_path: Path) -> None:
+    reports = [ClusterReport(project=name, mode="SIMULATED", began_wall=1000, rto_s=30) for name in ("east", "west")]
+    east, west = [save_page(report, tmp_path) for report in reports]
+    assert "cluster east" in east.read_text()
+    assert "cluster west" in west.read_text()
+
+
+def test_every_name_with_a_timestamp_is_claimed() -> None:
+    root = Path(console.__file__).parent
+    unclaimed = set()
+    for path in root.rglob("*.py"):
+        source = path.read_bytes()
+        if b"%Y%m%d" in source and b"claim_path(" not in source:
+            unclaimed.add(str(path.relative_to(root)))
+    assert unclaimed == UNIQUE_BY_OTHER_MEANS
