@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import PurePath
 
+from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_secrets
 
@@ -57,8 +58,15 @@ class LoadCommand:
 
     @property
     def redacted(self) -> str:
-        """The command with secrets redacted, for logs and reports."""
+        """The command with recognized secrets redacted. Only the syntax of the load tools is fully known."""
         return shlex.join(redact_secrets(self.redact(word)) for word in shlex.split(self._passwords.masked_command))
+
+    @property
+    def summary(self) -> str:
+        """The program without its arguments, for storing a command in which any argument could be a secret."""
+        count = len(self.words) - self.words.index(self.executable) - 1
+        program = clean_line(self._program, MAX_NAME_LENGTH)
+        return f"{program} ({pluralize(count, 'argument')} not recorded)" if count else program
 
     def redact(self, text: str) -> str:
         """Return the text without the command's passwords."""

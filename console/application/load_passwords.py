@@ -20,6 +20,12 @@ _GO_DSN_PASSWORD = re.compile(r"^[^:\s]*:(.+)@(?:tcp|unix)?[(/]")
 _YCSB_PROPERTY = re.compile(
     r"(?:(?:mysql|tikv)\.[\w.]+|[a-z]+(?:count|proportion|distribution|length)|workload|target|silence)=[^=]"
 )
+# Text that ends with a `-p` that is a port, a project or a flag. Only options may come between it and the program.
+_HARMLESS_P_OPTION = re.compile(
+    r"(?<![\w.-])(?:ssh|docker[ -]compose|tiup cluster [\w-]+)(?: +-\S+(?: +[^\s-]\S*)?)* +-p *$"
+)
+_PIPED_PASSWORD = re.compile(r"\s*\|\s*sudo\s+(?:-\w+\s+)*(?:-[a-z]*S|--stdin)")  # what follows it
+_SQL_PASSWORD = re.compile(r"""(?i:\bSET PASSWORD\b[^=]*=|\bIDENTIFIED (?:WITH \S+ )?BY)\s*['"](.+)['"]""")
 _SEPARATOR = re.compile(r"[;&|<>)]")
 _DOUBLE_QUOTED_ESCAPE = re.compile(r"\\([$`])")  # A shell removes these backslashes, but `shlex` keeps them.
 
@@ -28,8 +34,8 @@ class LoadPasswords:
     """The passwords of one command, including those in nested commands such as `sh -c '...'`.
 
     A wrapper or a renamed binary can hide the tool, so the value of `-p` counts as a password unless it is a go-ycsb
-    property. Passwords are not registered as process-wide secrets, because a benchmark password is often a word like
-    `tidb`, which would then be redacted from every component name.
+    property or belongs to ssh, Compose or `tiup cluster`. Passwords are not registered as process-wide secrets, because
+    a benchmark password is often a word like `tidb`, which would then be redacted from every component name.
 
     Attributes:
         masked_command: The command with a marker at the position of each password.
@@ -55,7 +61,13 @@ class LoadPasswords:
             nonlocal previous
             word = _remove_quotes(match[0])
             is_quoted = word != match[0]
-            masked = self._mask_argument(previous, word, is_quoted=is_quoted)
+            if _PIPED_PASSWORD.match(match.string, match.end()):
+                self._values.update(_list_spellings(word))
+                masked = REDACTED_TEXT
+            elif previous == "-p" and _HARMLESS_P_OPTION.search(match.string, 0, match.start()):
+                masked = self._mask_argument("", word, is_quoted=is_quoted)
+            else:
+                masked = self._mask_argument(previous, word, is_quoted=is_quoted)
             previous = word
             if masked == word:
                 return match[0]
@@ -88,6 +100,8 @@ class LoadPasswords:
             starts.append(0)
         if previous == "-P" and self._is_ipmitool:
             starts.append(0)
+        if word.startswith("-P") and self._is_ipmitool:
+            starts.append(len("-P"))
         if previous in ("-u", "--user") and re.match(r"[A-Za-z][^:]*:", word):  # as in curl
             starts.append(word.index(":") + 1)
         attached = word.removeprefix("-p").removeprefix("=")
@@ -95,7 +109,7 @@ class LoadPasswords:
             starts.append(len(word) - len(attached))
 
         spans = [(start, len(word)) for start in starts]
-        if match := _URL_PASSWORD.search(word) or _GO_DSN_PASSWORD.search(word):
+        if match := _URL_PASSWORD.search(word) or _GO_DSN_PASSWORD.search(word) or _SQL_PASSWORD.search(word):
             spans.append(match.span(1))
         return spans
 

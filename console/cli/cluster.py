@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shlex
 import shutil
 import sys
 from collections.abc import Callable, Sequence
@@ -192,6 +193,8 @@ async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _Te
         emit_json({**plan_to_data(test.report, test.plan, args.repeat), "problem": test.problem or None})
     else:
         click.echo(format_plan(test.report, test.plan, args.repeat, options))
+        if command := scenarios[0].command:  # A pipe may be a CI log.
+            click.echo(f"\nCommand: {shlex.join(command.words) if sys.stdout.isatty() else command.redacted}")
     has_failure = any(each.result and each.result.verdict is ScenarioVerdict.FAIL for each in test.plan)
     if test.problem:
         raise CommandError(test.problem, ExitCode.CHECK_FAILED if has_failure else ExitCode.NOT_RUN)
@@ -240,7 +243,7 @@ async def _run_test(
         click.echo(format_plan(test.report, test.plan, args.repeat, options) + "\n", err=True)
         if test.running_names and test.problem:
             raise CommandError(test.problem, ExitCode.NOT_RUN)
-        if test.running_names and not args.yes and not await _confirm("Run the test?"):
+        if test.running_names and not args.yes and not await _confirm(_build_question(scenarios[0].command)):
             raise CommandError("nothing was run", ExitCode.USAGE)
 
         checklist = create_checklist(Task.CLUSTER_TEST, session.project, session.mode, session.clock.speed)
@@ -254,6 +257,11 @@ async def _run_test(
             raise CommandError(str(error), error.code) from error
         finally:
             keep_checklist(display.checklist)
+
+
+def _build_question(command: LoadCommand | None) -> str:
+    """Return the prompt. It shows the whole command of `--during`, because any hidden word could be its target."""
+    return "Run the test?" if command is None else f"Command: {shlex.join(command.words)}\n\nRun this command?"
 
 
 async def _confirm(question: str) -> bool:

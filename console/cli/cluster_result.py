@@ -104,7 +104,7 @@ def _planned_to_data(planned: PlannedScenario) -> dict[str, Any]:
     return {
         "name": planned.scenario.name,
         "fault": planned.scenario.kind if command is None else None,
-        **({} if command is None else {"command": command.redacted}),
+        **({} if command is None else {"command": command.summary}),
         "role": describe_role(planned.scenario),
         "target": target.title if target else None,
         "servers": list(target.servers) if target else [],

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 import subprocess
-import tempfile
 from collections import deque
-from pathlib import Path
 from typing import NamedTuple
 
-from console.application.load_command import LoadCommand
 from console.detect.crashes import ALL_SERVERS, OrderedEnd
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.impact.recovery import list_client_periods
@@ -20,10 +18,10 @@ from console.model.impact_periods import ImpactType
 from console.observe.supervised_source import run_meanwhile
 from console.trials.progress import Phase, Progress
 from console.trials.runner import InconclusiveError
-from console.util.data_folder import make_private_folder
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
+from .detached_command import start_detached
 from .measurement import keep_longest, measure_fault
 from .results import REPORTS_FOLDER, ClusterReport, CommandResult, MaintenanceOutage
 from .scenarios import Scenario
@@ -55,6 +53,19 @@ class MaintenanceTrial(ScenarioTrial):
         self._exited_at = math.inf
 
     async def run_steps(self) -> None:
+        """Measure the command, unless the kill switch is used. There is no fault whose revert would end the trial."""
+        measuring = asyncio.create_task(self._measure_command(), name=f"measure {self.name}")
+        try:
+            while not measuring.done():
+                if self.harness.actor.disarmed:
+                    raise InconclusiveError(self.find_stop_reason())
+                await asyncio.wait([measuring], timeout=POLL_S)
+        finally:
+            measuring.cancel()
+            await asyncio.wait([measuring])
+        measuring.result()
+
+    async def _measure_command(self) -> None:
         evidence = self.evidence
         self.progress.enter_phase(self.name, Phase.PREPARE)
         await self.prepare()
@@ -84,13 +95,13 @@ class MaintenanceTrial(ScenarioTrial):
         assert command is not None
         if reason := self.find_stop_reason():
             raise InconclusiveError(reason)
-        await self.harness.actor.record_action("cluster-test-command", command=command.redacted)
+        await self.harness.actor.record_action("cluster-test-command", command=command.summary)
         try:
             # Not in a thread, because an interrupt must not leave a command running that the report omits.
             process, log = start_detached(command, self.harness.home / REPORTS_FOLDER)
         except OSError as error:
             raise InconclusiveError(f"failed to start {command.name}: {error.strerror}") from error
-        self.evidence.command = CommandResult(command.redacted, process.pid, log)
+        self.evidence.command = CommandResult(command.summary, process.pid, log)
         self.progress.report("started", f"{command.name} (PID {process.pid}); output: {log}")
         return process
 
@@ -168,14 +179,3 @@ class MaintenanceTrial(ScenarioTrial):
 
     def list_expected_exits(self, fault: Period) -> list[OrderedEnd]:
         return [OrderedEnd(ALL_SERVERS, fault.began, self._exited_at + MIN_REJOIN_S, allows_oom=False)]
-
-
-def start_detached(command: LoadCommand, folder: Path) -> tuple[subprocess.Popen[bytes], str]:
-    """Start a command so that it survives Ctrl+C and the console's exit. Return it with the path of its output."""
-    with tempfile.NamedTemporaryFile(
-        dir=make_private_folder(folder), prefix="during-", suffix=".log", delete=False
-    ) as log:
-        process = subprocess.Popen(
-            command.words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-        )
-    return process, log.name

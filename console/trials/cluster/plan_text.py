@@ -44,7 +44,7 @@ def describe_step(planned: PlannedScenario) -> str:
     if planned.result is not None:
         return f"{planned.result.verdict.value}: {planned.result.explanation}"
     if planned.scenario.command is not None:
-        return f"run {planned.scenario.command.redacted}"
+        return f"run {planned.scenario.command.summary}"
     target = planned.target
     assert target is not None
     if planned.scenario.scope is Scope.EVERY_SERVER:

@@ -114,7 +114,7 @@ class MaintenanceOutage(Struct, frozen=True):
 class CommandResult(Struct, frozen=True):
     """What happened while the command of `--during` ran."""
 
-    command: str  # redacted
+    command: str  # without its arguments, which may be secret
     pid: int
     log: str  # the path of its output
     exit_code: int | None = None  # None if it is still running; negative if a signal ended it

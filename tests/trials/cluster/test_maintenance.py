@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -15,7 +14,7 @@ from console.cli import cluster
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from console.trials.cluster import maintenance
-from tests.trials.virtual_commands import SIGSEGV_EXIT_CODE, crash_server, use_virtual_time
+from tests.trials.virtual_commands import SIGSEGV_EXIT_CODE, crash_server, run_interruptibly, use_virtual_time
 
 
 @pytest.fixture
@@ -26,7 +25,13 @@ def run_during(monkeypatch, capsys):
     exits with `exit_code`. If that is None, it keeps running and the user presses Ctrl+C.
     """
 
-    def run_command(*servers: str, exit_code: int | None = 0, server_exit_code: int = 137, delay_s: int = 5) -> dict:
+    def run_command(
+        *servers: str,
+        exit_code: int | None = 0,
+        server_exit_code: int = 137,
+        delay_s: int = 5,
+        uses_kill_switch: bool = False,
+    ) -> dict:
         process = Mock(spec=["pid", "poll"], pid=4242, poll=Mock(return_value=None))
         start = Mock(return_value=(process, "during.log"))
 
@@ -34,6 +39,8 @@ def run_during(monkeypatch, capsys):
             while not start.called:  # noqa: ASYNC110 - virtual time
                 await asyncio.sleep(1)
             await asyncio.sleep(delay_s)
+            if uses_kill_switch:
+                await session.operations.revert_all("kill switch")
             for name in servers:
                 crash_server(session, name, server_exit_code)
             await asyncio.sleep(60)
@@ -91,17 +98,56 @@ def test_interrupt_reports_the_running_command(run_during) -> None:
     assert result["during"]["exit_code"] is None
 
 
-def test_command_is_out_of_reach_of_the_terminal(tmp_path: Path) -> None:
-    """Its own session shields it from Ctrl+C. Its stdin is empty, so `cat` returns immediately."""
-    process, log = maintenance.start_detached(LoadCommand("sh -c 'cat; echo done'"), tmp_path)
-    assert os.getsid(process.pid) != os.getsid(0)
-    assert process.wait(30) == 0
-    assert Path(log).read_text() == "done\n"
+@pytest.mark.thorough
+def test_kill_switch_ends_the_test_and_its_data_check(run_during) -> None:
+    result = run_during(uses_kill_switch=True)
+    assert result["result"] == "INCONCLUSIVE"
+    assert "kill switch" in result["explanation"]
+    assert result["during"]["exit_code"] is None
 
 
-@pytest.mark.parametrize("command", ["ipmitool -U admin -P hunter22 power cycle", "curl -u admin:hunter22 http://bmc/"])
-def test_power_control_passwords_are_redacted(command: str) -> None:
+@pytest.mark.thorough
+def test_no_argument_is_stored(tmp_path: Path, monkeypatch, capsys) -> None:
+    """The command really runs, and nothing marks its argument as a secret."""
+    monkeypatch.setattr(cluster, "run_async", run_interruptibly)
+    reports = [f"--junit={tmp_path}/junit.xml", f"--html={tmp_path}/report.html"]
+    run(["cluster", "test", "--sim", "--yes", "--during", "true login hunter22", *reports])
+    output = capsys.readouterr()
+    assert "true (2 arguments not recorded)" in (tmp_path / "report.html").read_text()
+    assert "hunter22" not in output.out + output.err
+    assert [path for path in tmp_path.rglob("*") if path.is_file() and b"hunter22" in path.read_bytes()] == []
+
+
+@pytest.mark.thorough
+def test_operator_confirms_the_whole_command(monkeypatch) -> None:
+    command = f"true -p prod --password=hunter22 {'x' * 3000}"
+    confirm = AsyncMock(return_value=False)
+    monkeypatch.setattr(cluster, "_confirm", confirm)
+    monkeypatch.setattr("sys.stdin", Mock(isatty=Mock(return_value=True)))
+    use_virtual_time(monkeypatch, cluster)
+    assert run(["cluster", "test", "--sim", "--during", command]) == ExitCode.USAGE
+    assert command in confirm.call_args.args[0]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "ipmitool -U admin -P hunter22 power cycle",
+        "ipmitool -Phunter22 power cycle",
+        "curl -u admin:hunter22 http://bmc/",
+        "sh -c 'echo hunter22 | sudo -S systemctl restart tikv'",
+        "mysql -e \"SET PASSWORD FOR app = 'hunter22'\"",
+        "ssh -p 22 host ./bench -p hunter22",
+        "sshpass -p hunter22 ssh host reboot",
+    ],
+)
+def test_passwords_are_redacted(command: str) -> None:
     assert "hunter22" not in LoadCommand(command).redacted
+
+
+@pytest.mark.parametrize("command", ["docker compose -f a.yml -p prod restart", "ssh -p 22 192.0.2.22 reboot"])
+def test_targets_are_not_redacted(command: str) -> None:
+    assert LoadCommand(command).redacted == command
 
 
 @pytest.mark.parametrize(
