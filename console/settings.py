@@ -362,23 +362,36 @@ def remove_cluster_settings(settings: Settings) -> Settings:
 def get_config_path() -> Path:
     """Return the path of the config file."""
     given_path = os.environ.get("CHAOS_CONSOLE_CONFIG")
-    return Path(given_path) if given_path else Path(platformdirs.user_config_path(APP_NAME)) / "config.toml"
+    return Path(os.path.expanduser(given_path or platformdirs.user_config_path(APP_NAME) / "config.toml"))
+
+
+def describe_missing_config() -> str:
+    """Return a message if the user named a config file that does not exist, or an empty string."""
+    if not os.environ.get("CHAOS_CONSOLE_CONFIG") or os.path.exists(get_config_path()):
+        return ""
+    return f"the config file {get_config_path()}, named by CHAOS_CONSOLE_CONFIG, was not found"
 
 
 def get_state_dir() -> Path:
     """Return the data directory (mode 0700), which contains the journal, the audit log and the recordings."""
     given_path = os.environ.get("CHAOS_CONSOLE_HOME")
-    return Path(given_path) if given_path else Path(platformdirs.user_state_path(APP_NAME))
+    return Path(os.path.expanduser(given_path or platformdirs.user_state_path(APP_NAME)))
 
 
-def load_settings(path: Path | None = None) -> Settings:
-    """Load the config file, or return the defaults if it does not exist. Raises SettingsError."""
+def load_settings(path: Path | None = None, *, is_required: bool = False) -> Settings:
+    """Load the config file, or return the defaults if it does not exist. Raises SettingsError.
+
+    Args:
+        is_required: Fail if the user named the file and it is missing. Set this before changing a cluster.
+    """
     from console.boundary import caps, text_file, toml_text
 
     path = path or get_config_path()
     try:
         raw = text_file.read_file(path, caps.SETTINGS_FILE)
     except FileNotFoundError:
+        if is_required and (problem := describe_missing_config()):
+            raise SettingsError(f"{problem}; correct the path, or unset the variable to use the defaults") from None
         return Settings()
     except OSError as error:
         raise SettingsError(f"{path}: {error.strerror}") from error
@@ -391,7 +404,18 @@ def load_settings(path: Path | None = None) -> Settings:
     except ValueError as error:
         raise SettingsError(f"{path}: {error}") from error
     check_settings(settings, str(path))
+    _expand_paths(settings)
     return settings
+
+
+def _expand_paths(settings: Settings) -> None:
+    """Expand `~` in place. Paths with a prefix, such as `secret:PATH` and `@FILE`, are expanded when they are read."""
+    tls = settings.tls
+    tls.ca = tls.ca and os.path.expanduser(tls.ca)
+    tls.cert = tls.cert and os.path.expanduser(tls.cert)
+    tls.key = tls.key and os.path.expanduser(tls.key)
+    settings.advisor.recorded = settings.advisor.recorded and os.path.expanduser(settings.advisor.recorded)
+    settings.app.command = [os.path.expanduser(word) for word in settings.app.command]
 
 
 def _convert_quantities(tables: dict[str, object]) -> None:

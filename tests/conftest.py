@@ -90,7 +90,9 @@ class SmallDisk:
 @pytest.fixture(autouse=True)
 def _own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path / "state"))
-    monkeypatch.setenv("CHAOS_CONSOLE_CONFIG", str(tmp_path / "config.toml"))
+    config = tmp_path.with_name(f"{tmp_path.name}.toml")  # Outside `tmp_path`, which tests expect to be empty.
+    config.touch()
+    monkeypatch.setenv("CHAOS_CONSOLE_CONFIG", str(config))
     for name in _HIDDEN_VARIABLES:
         if name in os.environ:
             monkeypatch.delenv(name)

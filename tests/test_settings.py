@@ -1,6 +1,6 @@
 """Test the settings file: an error is one line that names file and field, and a missing file means the defaults.
 
-An autouse fixture points `get_config_path()` at a temporary file that does not exist yet.
+An autouse fixture points `get_config_path()` at an empty temporary file.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from console.settings import SettingsError, get_config_path, load_settings
 
 
 def test_no_file_means_defaults() -> None:
+    get_config_path().unlink()
     settings = load_settings()
     assert settings.observe.poll == 2.0
     assert settings.safety.limit == 1

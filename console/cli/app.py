@@ -127,7 +127,7 @@ def _test_and_print(
     if options.pd:
         raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
     if options.read_only:
-        raise CommandError("READ_ONLY: cannot inject faults in read-only mode", ExitCode.REFUSED)
+        raise CommandError(f"READ_ONLY: cannot inject faults: {options.read_only_reason}", ExitCode.REFUSED)
     needs_sql = bool(args.only) and any(fault.needs_sql for fault in faults)
     lab = None
     if options.sim:

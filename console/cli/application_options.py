@@ -15,6 +15,7 @@ from console.util.structs import replace
 
 from .common import ClusterCommand, CommandError, Seconds
 from .option_groups import Callback, group_options
+from .option_types import FREE_TEXT
 
 if TYPE_CHECKING:
     from console.session.application_controller import NotReadyError
@@ -73,9 +74,20 @@ def application_options(command: Callback) -> Callback:
     for option in reversed(
         (
             click.option("--url", metavar="URL", help="Probe the app with this URL, which must use the cluster."),
-            click.option("-X", "--request", metavar="METHOD", help="HTTP method (default GET, or POST with --data)."),
             click.option(
-                "-d", "--data", multiple=True, metavar="BODY", help="Request body, or @FILE. {id} is the probe ID."
+                "-X",
+                "--request",
+                metavar="METHOD",
+                type=FREE_TEXT,
+                help="HTTP method (default GET, or POST with --data).",
+            ),
+            click.option(
+                "-d",
+                "--data",
+                multiple=True,
+                metavar="BODY",
+                type=FREE_TEXT,
+                help="Request body, or @FILE. {id} is the probe ID.",
             ),
             click.option("-H", "--header", "headers", multiple=True, metavar="'NAME: VALUE'", help="Request header."),
             click.option("--check", metavar="COMMAND", help="Probe the app with this command's exit code."),
@@ -193,8 +205,6 @@ def _replace_probe(application: ApplicationSettings, url: str, check: str) -> Ap
 
 def _apply_args(application: ApplicationSettings, args: ApplicationArgs) -> ApplicationSettings:
     """Override the app's settings with the command-line options. Raises CommandError."""
-    if args.verify == "":  # An unset shell variable must not turn the check off.
-        raise CommandError("--verify must contain a command", ExitCode.USAGE)
     if len(args.data) > 1 and any(part.startswith("@") for part in args.data):
         raise CommandError("--data @FILE cannot be combined with another --data", ExitCode.USAGE)
     return replace(

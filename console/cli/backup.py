@@ -17,10 +17,11 @@ from console.storage.backup import create_private_file, export_tables
 from console.util.data_folder import make_private_folder
 
 from .common import CommandError, emit_json, query_database, run_async
+from .option_types import UserPath
 
 
 @click.command()
-@click.argument("file", required=False, type=click.Path(path_type=Path))
+@click.argument("file", required=False, type=UserPath(path_type=Path))
 def backup(file: Path | None) -> int:
     """Back up the database to FILE. Safe while consoles are running. Defaults to a new file under `backups` in the
     data directory.
@@ -52,7 +53,7 @@ def _choose_free_name(name: Path) -> Path:
 
 
 @click.command()
-@click.option("--out", type=click.Path(path_type=Path), help="Write to this new file instead of stdout.")
+@click.option("--out", type=UserPath(path_type=Path), help="Write to this new file instead of stdout.")
 def export(out: Path | None) -> int:
     """Export the database as JSON. Includes injections, steps, audit log, runs and campaigns; secrets are redacted."""
     if out is not None:

@@ -27,6 +27,7 @@ from console.util.virtual_time import run_in_virtual_time
 
 from .argument_aliases import RenamedOption
 from .help_text import WholeNumber, describe_range
+from .missing_config import mark_config_reported, warn_about_missing_config
 from .option_groups import DEFAULT_CLUSTER, Callback, ClusterArgs, PlatformValue, collect_options, group_options
 from .standard_streams import get_exit_decision, set_exit_code
 
@@ -282,7 +283,7 @@ def build_options(
 
     Args:
         simulate: Fall back to a simulated cluster if none is specified or found. In contrast, `args.sim` requires one.
-        read_only: Refuse all injections.
+        read_only: Refuse all injections. Without this, a config file that the user named must exist.
         detached: Let injected faults outlive this process. The watchdog reverts them.
         detaches_if_locked: If another console has locked the lab, behave as with `detached` instead of becoming
             read-only.
@@ -296,8 +297,7 @@ def build_options(
     if args.pd and (args.sim or args.project):
         raise CommandError("--pd cannot be combined with --sim or --project", ExitCode.USAGE)
     stores, zones = read_simulated_size(sim=args.sim, stores=args.stores, zones=args.zones, tidb=args.tidb)
-    settings = _load_config_file()
-    _reject_blank_values(args)
+    settings = load_config_file(is_required=not (read_only or args.pd))
     if args.sql is not None:
         _set_sql_address(settings, args.sql, is_simulated=bool(args.sim))
     address = build_platform_address(
@@ -332,17 +332,15 @@ def build_options(
     )
 
 
-def _load_config_file() -> Settings:
+def load_config_file(*, is_required: bool = False) -> Settings:
+    """Return the settings. Raises CommandError if the file is invalid, or if it is required, named and missing."""
     try:
-        return load_settings()
+        settings = load_settings(is_required=is_required)
     except SettingsError as error:
+        mark_config_reported()
         raise CommandError(str(error), ExitCode.USAGE) from error
-
-
-def _reject_blank_values(args: ClusterArgs) -> None:
-    for name, value in (("--project", args.project), ("--docker-host", args.docker_host), ("--sql", args.sql)):
-        if value is not None and not value.strip():
-            raise CommandError(f"{name} {value!r} must not be empty", ExitCode.USAGE)
+    warn_about_missing_config()
+    return settings
 
 
 def _parse_pd_urls(text: str | None) -> tuple[str, ...]:
@@ -398,14 +396,17 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
     assert main_task is not None
     received_signals = list[int]()
 
+    def is_stopping() -> bool:
+        return bool(received_signals or main_task.cancelling())
+
     def cancel_task(number: int) -> None:
         # A closing terminal sends SIGHUP twice, through the shell and the kernel. That must not cancel the cleanup.
-        is_stopping = received_signals or main_task.cancelling()
-        if number == signal.SIGHUP and is_stopping:
+        if number == signal.SIGHUP and is_stopping():
             return
         received_signals.append(number)
         task.cancel()
 
+    get_exit_decision().is_stopping = is_stopping
     handled_signals = list_termination_signals()
     for number in handled_signals:
         loop.add_signal_handler(number, cancel_task, number)

@@ -21,8 +21,9 @@ from console.sim.evaluate.record_score import RecordScore
 from console.sim.scenarios import Scenario, load_scenarios
 
 from .argument_aliases import RenamedOption
-from .common import CommandError, Number, build_options, emit_json, run_async
+from .common import CommandError, Number, emit_json, load_config_file, run_async
 from .help_text import WholeNumber
+from .option_types import UserPath
 
 if TYPE_CHECKING:
     from console.sim.evaluate.eval_case import EvalCase
@@ -68,7 +69,7 @@ _STEADY_SEED_SPACING = 10_000  # Keeps the fault-free cases of different seeds d
     "records",
     cls=RenamedOption,
     multiple=True,
-    type=click.Path(path_type=Path, exists=True),
+    type=UserPath(path_type=Path, exists=True),
     help="Evaluate recordings instead: a file, or a directory with expected.toml.",
 )
 @click.option(
@@ -80,7 +81,7 @@ _STEADY_SEED_SPACING = 10_000  # Keeps the fault-free cases of different seeds d
 )
 @click.option("--processes", type=WholeNumber(1, 64), default=2, show_default=True, help="Number of worker processes.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON instead of Markdown.")
-@click.option("--out", type=click.Path(path_type=Path), help="Output directory for eval.json and eval.md.")
+@click.option("--out", type=UserPath(path_type=Path), help="Output directory for eval.json and eval.md.")
 def evaluate(
     seed: int,
     seeds: int | None,
@@ -178,7 +179,7 @@ def _print_progress(done: int, total: int, flight: FlightResult) -> None:
 
 
 def _require_model() -> ModelSettings:
-    model = build_model_settings(build_options().settings.diagnose)
+    model = build_model_settings(load_config_file().diagnose)
     if not model.is_available:
         raise CommandError(f"the model is unavailable: {NO_MODEL_REASON}", ExitCode.UNREACHABLE)
     return model

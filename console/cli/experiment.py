@@ -59,6 +59,7 @@ from .help_text import CommandGroup, WholeNumber
 from .history_record import raw_option
 from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs, group_options
+from .option_types import FREE_TEXT
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
 from .result_summary import print_summary
@@ -171,6 +172,7 @@ def read_clean_text(path: Path) -> str:
 @click.option("--limit", type=WholeNumber(1, 50), help="Maximum number of concurrent fault targets.")
 @click.option(
     "--approve",
+    type=FREE_TEXT,
     metavar="NAME",
     default="",
     help="Approver of an experiment that modifies data. Recorded in the audit log.",

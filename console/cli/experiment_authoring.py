@@ -19,6 +19,7 @@ from console.storage.database import DATABASE_FILE
 
 from .common import CommandError, query_database, run_async
 from .experiment_files import load_experiment, read_or_fail
+from .option_types import UserPath
 
 
 @click.command("brief")
@@ -43,8 +44,8 @@ def print_brief(name: str, previous: str | None) -> int:
 
 
 @click.command("new")
-@click.argument("prompt", type=click.Path(dir_okay=False))
-@click.option("--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file instead of stdout.")
+@click.argument("prompt", type=UserPath(dir_okay=False))
+@click.option("--out", type=UserPath(dir_okay=False), help="Write the experiment to this new file instead of stdout.")
 def write_draft(prompt: str, out: str | None) -> int:
     """Draft an experiment file from a Markdown PROMPT in the format that `brief` prints.
 
@@ -70,8 +71,8 @@ def write_draft(prompt: str, out: str | None) -> int:
 
 
 @click.command("import")
-@click.argument("file", type=click.Path(dir_okay=False))
-@click.option("--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file instead of stdout.")
+@click.argument("file", type=UserPath(dir_okay=False))
+@click.option("--out", type=UserPath(dir_okay=False), help="Write the experiment to this new file instead of stdout.")
 def import_experiment(file: str, out: str | None) -> int:
     """Import a FILE from another tool.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
@@ -99,7 +100,7 @@ def _list_complaints(data: Mapping[str, Any], runtime_fields: Mapping[str, Any])
 
 def find_file(name: str, find: Callable[[str], Path | None], what: str, list_command: str) -> Path:
     """Resolve `name` as a file path, or else as a library name. Raises CommandError for an unknown name."""
-    path = Path(name)
+    path = Path(os.path.expanduser(name))
     if has_file(path):
         return path
     library_file = find(name)

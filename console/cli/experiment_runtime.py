@@ -17,6 +17,7 @@ from console.model.experiment import DRY_RUNS, HYPOTHESIS_STRATEGIES, ROLLBACK_S
 
 from .common import CommandError, Seconds
 from .option_groups import Callback, group_options
+from .option_types import UserPath
 
 
 class RuntimeArgs(Struct, frozen=True, kw_only=True):
@@ -38,7 +39,7 @@ def variable_options(command: Callback) -> Callback:
         "--var-file",
         "var_files",
         multiple=True,
-        type=click.Path(exists=True, dir_okay=False),
+        type=UserPath(exists=True, dir_okay=False),
         help="Read configuration and secrets from this YAML, JSON or .env file.",
     )(command)
     return click.option(

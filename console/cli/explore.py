@@ -40,6 +40,7 @@ from .common import (
 from .history_record import raw_option
 from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
+from .option_types import UserPath
 
 if TYPE_CHECKING:
     from console.experiments.runs.exploration import ExplorationPlan, ExplorationResult
@@ -68,9 +69,7 @@ EXPLORED_KINDS = (
     help="Use only this fault type. Repeatable.",
 )
 @click.option("--budget", metavar="CAMPAIGN", help="Also enforce this campaign's budget.")
-@click.option(
-    "--out", type=click.Path(dir_okay=False, path_type=Path), help="Save a failing schedule to this new file."
-)
+@click.option("--out", type=UserPath(dir_okay=False, path_type=Path), help="Save a failing schedule to this new file.")
 @raw_option
 @click.option(
     "--oracle",

@@ -21,6 +21,7 @@ from console.util.safe_output import clean_line
 from .common import CommandError, emit_json, print_table
 from .help_text import CommandGroup
 from .history_record import EXIT_CODE_BY_VERDICT, record
+from .option_types import UserPath
 
 MAX_SHOWN_ELEMENTS = 1_000  # Limit for a set value in the evidence.
 
@@ -45,7 +46,7 @@ def _parse_initial(_context: click.Context, _option: click.Parameter, text: str 
 
 
 @history.command("check")
-@click.argument("file", type=click.Path(path_type=Path))
+@click.argument("file", type=UserPath(path_type=Path))
 @click.option(
     "--model",
     type=click.Choice([model.value for model in Model]),

@@ -6,6 +6,7 @@ import contextlib
 import errno
 import logging
 import resource
+import sys
 from functools import partial
 from pkgutil import resolve_name
 
@@ -16,12 +17,15 @@ from console import __version__
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
-from console.util.own_process import pause_garbage_collection
+from console.util.own_process import expand_path_variables, pause_garbage_collection
 from console.util.safe_output import clean_line
 from console.util.secrets import register_environment_secrets
 
 from .argument_aliases import correct_order, describe_misplaced
-from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLostError, open_standard_streams
+from .missing_config import warn_about_missing_config
+from .option_types import check_values
+from .stale_reports import replace_stale_reports
+from .standard_streams import SIGNAL_CODE_BASE, ExitDecision, OutputLostError, open_standard_streams
 
 CORE_SECTION = "Core"
 MORE_HELP = "Use `help --all` to list all commands, `help COMMAND` for options."
@@ -145,12 +149,15 @@ class LazyGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Resolve a command, with a suggestion in the error if it is unknown."""
+        """Resolve a command and check its values. The error for an unknown command includes a suggestion."""
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
             from .usage_hints import describe_unknown_command
 
             raise click.UsageError(describe_unknown_command(args, COMMANDS, partial(self.get_command, ctx)))
-        return super().resolve_command(ctx, args)
+        name, command, arguments = super().resolve_command(ctx, args)
+        if command is not None and not ctx.resilient_parsing:
+            check_values(command, arguments)
+        return name, command, arguments
 
 
 @click.group(
@@ -178,6 +185,7 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
     except OSError as error:
         if debug:
             raise click.UsageError(f"--debug: failed to write the log: {error}") from error
+    ctx.call_on_close(warn_about_missing_config)  # A command that loads the file reports it earlier.
     if ctx.invoked_subcommand is None:
         from .run import run as command
 
@@ -186,22 +194,32 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
 
 def run(arguments: list[str]) -> int:
     """Run a command line and return its exit code. Expected failures print one line on stderr, not a traceback."""
+    expand_path_variables()
     arguments = correct_order(arguments, COMMANDS, lambda: resolve_name("console.cli.run:run"))
     register_environment_secrets()
     out, err = open_standard_streams()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         decision = ExitDecision()
-        try:
-            code = _run_click(arguments, decision)
-            out.flush()
-            if code and (hint := describe_misplaced(arguments, COMMANDS)):
-                _print_error(hint)
-        except OutputLostError as lost:
-            if lost.reader_closed:
-                return decision.code or SIGPIPE_CODE
+        code = _run_and_flush(arguments, decision)
+        if code and not decision.has_written_reports:
+            replace_stale_reports(arguments, code)
+        err.finish()
+        return code
+
+
+def _run_and_flush(arguments: list[str], decision: ExitDecision) -> int:
+    code = 0
+    try:
+        code = _run_click(arguments, decision)
+        sys.stdout.flush()
+        if code and (hint := describe_misplaced(arguments, COMMANDS)):
+            _print_error(hint)
+    except OutputLostError as lost:
+        if not lost.reader_closed:
             _print_error(str(lost))
-            return decision.code or ExitCode.CHECK_FAILED
-        return ExitCode.ROLLBACK if decision.code == ExitCode.ROLLBACK else code
+        if code <= SIGNAL_CODE_BASE:  # Ctrl+C also ends the reader of a pipe, and remains the cause.
+            return decision.code or lost.exit_code
+    return ExitCode.ROLLBACK if decision.code == ExitCode.ROLLBACK else code
 
 
 def _run_click(arguments: list[str], decision: ExitDecision) -> int:

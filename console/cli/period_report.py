@@ -23,6 +23,7 @@ from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
 from .experiment_runs import list_stored_runs
 from .help_text import CommandGroup
+from .option_types import UserPath
 from .result_output import find_route, send_report
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
@@ -138,6 +139,7 @@ def _parse_day(text: str, option: str) -> float:
     "output",
     cls=RenamedOption,
     metavar="FILE",
+    type=UserPath(),
     help="Write the report as an email file (.eml); - for stdout.",
 )
 @click.option("--route", metavar="NAME", help="Send the report to this alert route, such as email or chat.")

@@ -27,6 +27,7 @@ from .common import (
 from .console_screen import require_terminal, show_console
 from .observation import wait_until_observed
 from .option_groups import ClusterArgs
+from .option_types import FREE_TEXT, UserPath
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
@@ -34,10 +35,16 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.argument("file", type=click.Path(path_type=Path))
+@click.argument("file", type=UserPath(path_type=Path))
 @click.option("--json", "as_json", is_flag=True, help="Analyze the recording and print JSON.")
 @click.option("--blind", is_flag=True, help="Diagnose without platform events, except server state and exit codes.")
-@click.option("--without", default="", metavar="A,B", help="Ignore these sources: docker, probe, pd or workload.")
+@click.option(
+    "--without",
+    multiple=True,
+    metavar="A,B",
+    type=FREE_TEXT,
+    help="Ignore these sources: docker, probe, pd or workload.",
+)
 @click.option("--reveal", is_flag=True, help="Reveal hidden faults and score the diagnosis.")
 @click.option("--speed", type=Number(0.25, 60), default=1.0, help="Playback speed multiplier.")
 @click.option("--theme", type=click.Choice(THEME_NAMES), help="Initial color theme.")
@@ -45,18 +52,26 @@ if TYPE_CHECKING:
     "--record",
     "tape",
     metavar="[OUT.cast]",
+    type=UserPath(),
     is_flag=False,
     flag_value="",
     default=None,
     help="Write an asciicast file instead; requires no terminal.",
 )
-@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Asciicast terminal size.")
+@click.option(
+    "--size",
+    default="120x40",
+    show_default=True,
+    metavar="COLUMNSxROWS",
+    type=FREE_TEXT,
+    help="Asciicast terminal size.",
+)
 @click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Asciicast format version.")
 def replay(
     file: Path,
     as_json: bool,
     blind: bool,
-    without: str,
+    without: tuple[str, ...],
     reveal: bool,
     speed: float,
     theme: str | None,
@@ -75,7 +90,7 @@ def replay(
     from console.reports.incident_report import find_vantage
     from console.session.replay.json_report import ALL_VANTAGES, build_report
 
-    hidden = [v.strip() for v in without.split(",") if v.strip()]
+    hidden = [v.strip() for v in ",".join(without).split(",") if v.strip()]
     unknown = [v for v in hidden if v not in ALL_VANTAGES]
     if unknown:
         raise CommandError(
@@ -107,7 +122,7 @@ def _read_record(file: Path) -> FlightRecord:
 
 def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: float, theme: str | None) -> int:
     require_terminal()
-    options = build_options(record=False)
+    options = build_options(read_only=True, record=False)
 
     async def connect() -> SessionApi:
         from console.session.replay.playback import ReplaySession

@@ -13,7 +13,8 @@ from console.model.exit_codes import ExitCode
 from console.settings import AlertRoute
 from console.util.secrets import redact_known_secrets
 
-from .common import CommandError, F, build_not_found_failure, build_options
+from .common import CommandError, F, build_not_found_failure, load_config_file
+from .option_types import UserPath
 from .standard_streams import get_exit_decision
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ UNFINISHED = "the command has not finished: it is still running or was killed"
 
 def result_options(command: F) -> F:
     """Add `--junit` and `--html`."""
-    file = click.Path(dir_okay=False, path_type=Path)
+    file = UserPath(dir_okay=False, path_type=Path)
     click.option("--html", type=file, help="Also write an HTML report: verdict, chart, timeline.")(command)
     return click.option("--junit", type=file, help="Also write the result as JUnit XML, for CI.")(command)
 
@@ -42,9 +43,10 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
     if junit is not None and html is not None and junit.resolve() == html.resolve():
         raise CommandError(f"--junit and --html both point to {junit}", ExitCode.USAGE)
     try:
-        _write_files(Results(title, problem=UNFINISHED), junit, html)
+        write_reports(Results(title, problem=UNFINISHED), junit, html)
     except OSError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
+    get_exit_decision().has_written_reports = True
     results = Results(title)
     try:
         code = work(results)
@@ -57,7 +59,7 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
             results.problem_code = ExitCode.ROLLBACK
         write_code = ExitCode.OK
         try:
-            _write_files(results, junit, html)
+            write_reports(results, junit, html)
         except OSError as error:
             click.echo(f"chaos-console: {error}", err=True)
             write_code = ExitCode.NOT_RUN
@@ -75,7 +77,7 @@ def describe_ending(ending: BaseException) -> tuple[str, int]:
     return f"{type(ending).__name__}: {ending}", ExitCode.NOT_RUN
 
 
-def _write_files(results: Results, junit: Path | None, html: Path | None) -> None:
+def write_reports(results: Results, junit: Path | None, html: Path | None) -> None:
     """Write each requested file. Raises OSError listing the files that could not be written."""
     from console.reports.result_page import build_page
     from console.reports.results import build_junit
@@ -94,7 +96,7 @@ def _write_files(results: Results, junit: Path | None, html: Path | None) -> Non
 
 def find_route(name: str) -> AlertRoute:
     """Return the alert route with this name. Raises CommandError if there is none."""
-    routes = {r.name: r for r in build_options().settings.alerts}
+    routes = {r.name: r for r in load_config_file().alerts}
     if name not in routes:
         raise build_not_found_failure("route", name, routes)
     return routes[name]

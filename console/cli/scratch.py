@@ -41,6 +41,7 @@ from console.util.structs import replace
 
 from .common import CommandError
 from .option_groups import Callback
+from .option_types import UserPath
 
 PROCESS_PLATFORM = "processes"
 MAX_KEY_LIST_LENGTH = 4000
@@ -101,11 +102,26 @@ _LAB_OPTIONS = (
         metavar=SETTING_FORM,
         help="Scratch lab config value for all stores or SERVER.",
     ),
-    click.option("--config", "store_files", multiple=True, metavar="FILE", help="A tikv.toml for the scratch lab."),
-    click.option("--pd-config", "member_files", multiple=True, metavar="FILE", help="A pd.toml for the scratch lab."),
+    click.option(
+        "--config",
+        "store_files",
+        multiple=True,
+        metavar="FILE",
+        type=UserPath(),
+        help="A tikv.toml for the scratch lab.",
+    ),
+    click.option(
+        "--pd-config",
+        "member_files",
+        multiple=True,
+        metavar="FILE",
+        type=UserPath(),
+        help="A pd.toml for the scratch lab.",
+    ),
     click.option(
         "--programs",
         metavar="[DIR]",
+        type=UserPath(),
         is_flag=False,
         flag_value="",
         help="Run the scratch lab as bare processes, using the server binaries from DIR or TiUP.",
@@ -203,7 +219,7 @@ def request_own_lab(experiment: Experiment, options: Options, lab_args: LabArgs)
     if options.sim or options.project or options.address:
         raise CommandError("cannot specify a cluster: the run starts its own scratch lab", ExitCode.USAGE)
     if options.read_only:
-        raise CommandError("READ_ONLY: cannot start a scratch lab in read-only mode", ExitCode.REFUSED)
+        raise CommandError(f"READ_ONLY: cannot start a scratch lab: {options.read_only_reason}", ExitCode.REFUSED)
     return lab_args.build_request(experiment.lab or ScratchSpec())
 
 

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import codecs
+import contextlib
 import errno
 import io
 import os
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TextIO
 
 import click
 
+from console.model.exit_codes import ExitCode
 from console.util.safe_output import CleanStream
 
+SIGNAL_CODE_BASE = 128  # A process that a signal ends exits with this plus the signal's number.
 SIGPIPE_CODE = 141  # 128 + SIGPIPE, which a shell reports when the reader has closed the pipe.
 PLAIN_ERROR_HANDLER = "plainer"  # The codec error handler for unencodable characters.
 # ASCII replacements for characters that carry meaning.
@@ -37,6 +41,7 @@ class OutputLostError(Exception):
     def __init__(self, error: OSError) -> None:
         super().__init__(f"failed to write to standard output: {error.strerror or error}")
         self.reader_closed = error.errno == errno.EPIPE
+        self.exit_code = SIGPIPE_CODE if self.reader_closed else ExitCode.CHECK_FAILED
 
 
 @dataclass
@@ -45,6 +50,8 @@ class ExitDecision:
 
     code: int = 0
     revert_errors: tuple[str, ...] = ()  # One message per revert that was incomplete when a session closed.
+    has_written_reports: bool = False  # Whether the `--junit` and `--html` files describe this run.
+    is_stopping: Callable[[], bool] = lambda: False  # Whether a signal has canceled the command's event loop task.
 
 
 def get_exit_decision() -> ExitDecision:
@@ -63,7 +70,8 @@ class OutputStream(CleanStream):
     """A stdout wrapper that raises OutputLostError when a write fails.
 
     The distinct exception type keeps commands from mistaking it for a file or engine error. Every later use raises it
-    again, because a caller may swallow the first one.
+    again, because a caller may swallow the first one. It is not raised while an interrupt is being handled: Ctrl+C
+    also ends the reader of a pipe, and the command must still finish its cleanup.
     """
 
     def __init__(self, stream: TextIO) -> None:
@@ -72,31 +80,28 @@ class OutputStream(CleanStream):
 
     def write(self, text: str) -> int:
         """Write text. Raises OutputLostError on failure."""
-        self._check_writable()
         try:
-            return super().write(text)
+            super().write(text)
         except OSError as error:
-            raise self._discard_output(error) from error
+            self._record_error(error)
+        self._check_writable()
+        return len(text)
 
     def flush(self) -> None:
         """Flush the stream. Raises OutputLostError on failure."""
-        self._check_writable()
         try:
             self._stream.flush()
         except OSError as error:
-            raise self._discard_output(error) from error
+            self._record_error(error)
+        self._check_writable()
 
-    def _discard_output(self, error: OSError) -> OutputLostError:
-        """Redirect the stream to the null device so that Python does not report the failed buffer again at exit."""
-        nowhere = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(nowhere, self._stream.fileno())
-        os.close(nowhere)
+    def _record_error(self, error: OSError) -> None:
+        _discard_output(self._stream)
         self._error = error
-        return OutputLostError(error)
 
     def _check_writable(self) -> None:
-        if self._error is not None:
-            raise OutputLostError(self._error)
+        if self._error is not None and not _is_interrupted():
+            raise OutputLostError(self._error) from self._error
 
 
 class ErrorStream(CleanStream):
@@ -109,10 +114,26 @@ class ErrorStream(CleanStream):
             return len(text)
 
     def flush(self) -> None:
+        with contextlib.suppress(OSError):
+            self._stream.flush()
+
+    def finish(self) -> None:
+        """Flush the stream for the last time, and drop what cannot be written."""
         try:
             self._stream.flush()
         except OSError:
-            return
+            _discard_output(self._stream)
+
+
+def _is_interrupted() -> bool:
+    return isinstance(sys.exception(), (KeyboardInterrupt, SystemExit)) or get_exit_decision().is_stopping()
+
+
+def _discard_output(stream: TextIO) -> None:
+    """Redirect a failed stream to the null device. Otherwise Python fails to flush it at exit, and exits with 120."""
+    nowhere = os.open(os.devnull, os.O_WRONLY)
+    os.dup2(nowhere, stream.fileno())
+    os.close(nowhere)
 
 
 def open_standard_streams() -> tuple[Any, Any]:

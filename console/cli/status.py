@@ -64,7 +64,7 @@ def services(as_json: bool) -> int:
 
     Exit 1 if a configured service does not respond.
     """
-    options = build_options()
+    options = build_options(read_only=True)
     statuses = run_async(ServiceChecks(options.settings, options.home).check_all())
     if as_json:
         emit_json([to_builtins(service) for service in statuses])

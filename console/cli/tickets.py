@@ -25,6 +25,7 @@ from console.util.formatting import format_utc_minute, format_utc_second, plural
 from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
 from .help_text import CommandGroup
+from .option_types import UserPath
 
 STILL_INJECTED = "yes; the fault is revealed after it is reverted"
 _COLUMNS = (
@@ -171,6 +172,7 @@ def add_note(ticket: str, text: tuple[str, ...], as_json: bool) -> int:
     "output",
     cls=RenamedOption,
     metavar="FILE",
+    type=UserPath(),
     help="Output file (default: in the data directory); - for stdout.",
 )
 @_json

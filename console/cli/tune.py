@@ -34,6 +34,7 @@ from .common import CommandError, build_options, emit_json, run_async, run_sessi
 from .experiment_files import ask_for_approval, load_experiment
 from .help_text import WholeNumber
 from .option_groups import group_options
+from .option_types import UserPath
 from .result_output import collect_results
 from .run_harness import require_harness
 from .scratch import LabArgs, apply_to_simulator, build_request, lab_options, lab_size_options, open_own_lab
@@ -63,7 +64,7 @@ class _TuneArgs(Struct, frozen=True, kw_only=True):
 @lab_size_options
 @click.option("--sim", "is_simulated", is_flag=True, help="Use simulated clusters instead of scratch labs.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
-@click.option("--html", type=click.Path(dir_okay=False, path_type=Path), help="Also write an HTML report.")
+@click.option("--html", type=UserPath(dir_okay=False, path_type=Path), help="Also write an HTML report.")
 @group_options("args", _TuneArgs)
 def tune(name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
     """Measure whether other settings shorten an experiment's outage, and what they cost.
@@ -100,7 +101,7 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
         raise CommandError(f"{name} injects no fault, so it has no outage to shorten; try domain-n-1", ExitCode.USAGE)
     options = build_options(reverts_own_only=True)
     if options.read_only:
-        raise CommandError("READ_ONLY: cannot start a scratch lab in read-only mode", ExitCode.REFUSED)
+        raise CommandError(f"READ_ONLY: cannot start a scratch lab: {options.read_only_reason}", ExitCode.REFUSED)
     options.settings.safety.limit = experiment.max_targets  # These labs have no other users.
     approver = ask_for_approval([experiment], required=options.settings.safety.ask_person)
     experiment = experiment.add_approver(approver)

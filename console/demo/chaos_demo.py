@@ -79,7 +79,7 @@ class ChaosDemo:
     async def run(self) -> Run:
         """Run the demo and return the stored run.
 
-        Raises DemoFailedError, OpenError, StorageError or OSError.
+        Raises DemoFailedError, OpenError, SettingsError, StorageError or OSError.
         """
         if self._is_simulated:
             play = self._options
@@ -90,9 +90,11 @@ class ChaosDemo:
             for _, chapter, line in played_demo.lines:
                 play.print_line(chapter, line)
             return _check_run(played_demo.code, await store_simulated_demo(played_demo, script, get_state_dir()))
-        settings = load_settings()
+        settings = load_settings(is_required=True)
         settings.safety.limit = max(settings.safety.limit, self._script.blast_radius)
-        options = Options(project=self._project, simulate=False, own=True, settings=settings)
+        options = Options(
+            project=self._project, simulate=False, own=True, settings=settings, read_only=settings.safety.read_only
+        )
         session = await open_session(options)
         await session.start()
         try:

@@ -27,6 +27,7 @@ from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.load_option import add_load_command, load_option
 from console.cli.option_groups import ClusterArgs
+from console.cli.option_types import FREE_TEXT, UserPath
 from console.cli.result_output import send_run_report
 from console.cli.task_launcher import install_launcher
 from console.model.application import SIMULATED_SCHEME
@@ -153,10 +154,12 @@ NOTES_INDENT = 9  # Indent for the continuation lines of a note.
     "--record",
     "tape",
     metavar="FILE.cast",
-    type=click.Path(path_type=Path),
+    type=UserPath(path_type=Path),
     help="Record the demo as an asciicast on a simulated cluster; needs no terminal.",
 )
-@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Asciicast size.")
+@click.option(
+    "--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", type=FREE_TEXT, help="Asciicast size."
+)
 @click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Asciicast format version.")
 @cluster_options
 @load_option
@@ -198,6 +201,8 @@ def demo(
     if notes:
         return _follow_notes()
 
+    if name and scenario and name != scenario:
+        raise CommandError(f"--scenario {scenario} conflicts with {name}; specify only one", ExitCode.USAGE)
     script = _load_script(name or scenario or "store-kill")
     if script.needs_simulator and not cluster_args.sim:
         if cluster_args.names_cluster:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from enum import StrEnum
 from functools import cache
 from pathlib import Path
@@ -212,7 +213,7 @@ def _find_mistake(part: ScriptChapter) -> str | None:
 def find_script(scenario: str) -> Script:
     """Return a built-in script by name, or a script file by path. Raises ScriptError."""
     if "/" in scenario or scenario.endswith(".toml"):
-        return read_script(Path(scenario), name=scenario)
+        return read_script(Path(os.path.expanduser(scenario)), name=scenario)
     if scenario not in load_scripts():
         raise ScriptError(describe_not_found("scenario", scenario, load_scripts()))
     return load_scripts()[scenario]

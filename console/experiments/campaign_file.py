@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import itertools
+import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -236,7 +237,7 @@ class _Validator:
 
     def _find_experiment(self, path: str, name: str, *, library_only: bool) -> Experiment | None:
         """Find an experiment by library name, or by path relative to the campaign file."""
-        local_file = Path(self.document.source).parent / name
+        local_file = Path(self.document.source).parent / os.path.expanduser(name)
         file = library.find_experiment(name)
         if file is None and not library_only:
             file = local_file

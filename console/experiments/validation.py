@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
@@ -149,7 +150,7 @@ class _Validator:
         self._read_lab()
         self._read_online_settings()
         for n, file in enumerate(self._read_texts("files")):
-            if not text_file.has_file(Path(self.document.source).parent / file):
+            if not text_file.has_file(Path(self.document.source).parent / os.path.expanduser(file)):
                 self.add_problem("files", f"entry {n + 1}: {file} does not exist")
 
     def _check_safety_rules(self) -> None:

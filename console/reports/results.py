@@ -101,9 +101,9 @@ def build_junit(results: Results) -> str:
         suites.append(build_suite(results.title, [build_case(results.title, "runs to completion", problem)]))
 
     totals = {}
-    for key in ("tests", "failures", "errors"):
+    for key in ("tests", "failures", "errors", "skipped"):
         totals[key] = sum(int(suite.attrib[key]) for suite in suites)
-    root = tag("testsuites", *suites, name=results.title, **totals)
+    root = tag("testsuites", *suites, name=results.title, **totals, time=_sum_times(suites))
     indent(root)
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{tostring(root, encoding="unicode")}\n'
 
@@ -117,8 +117,7 @@ def _build_run_suite(name: str, run: StoredRun) -> Element:
         build_case(name, "verdict", build_problem(get_exit_code(run), verdict), output, seconds=seconds),
         *(_build_check_case(name, check) for check in (*list_criteria(run), *list_mandatory_gates(run))),
     ]
-    began = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(run.began_wall))
-    suite = build_suite(name, cases, time=f"{seconds:.3f}", timestamp=began)
+    suite = build_suite(name, cases, run.began_wall)
     suite.insert(0, _build_properties(run))
     return suite
 
@@ -131,12 +130,18 @@ def _build_properties(run: StoredRun) -> Element:
     return tag("properties", *properties)
 
 
-def build_suite(name: str, cases: Sequence[Element], **attributes: str) -> Element:
-    """Return a JUnit suite that counts the outcomes of its cases."""
+def build_suite(name: str, cases: Sequence[Element], began_wall: float | None = None) -> Element:
+    """Return a JUnit suite with the outcomes and total time of its cases. `began_wall` defaults to now."""
     counts = {}
     for attribute, child_tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         counts[attribute] = sum(case.find(child_tag) is not None for case in cases)
-    return tag("testsuite", *cases, name=name, tests=len(cases), **counts, **attributes)
+    began = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(began_wall))
+    return tag("testsuite", *cases, name=name, tests=len(cases), **counts, time=_sum_times(cases), timestamp=began)
+
+
+def _sum_times(elements: Sequence[Element]) -> str:
+    seconds = sum(float(element.attrib["time"]) for element in elements)
+    return f"{seconds:.3f}"
 
 
 def build_case(suite: str, name: str, *content: Element | None, seconds: float = 0.0) -> Element:

@@ -88,7 +88,7 @@ async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
         owner=owner,
         limit=options.settings.safety.limit,
         reverts_only_own=options.own,
-        read_only="started with --read-only" if options.read_only else "",
+        read_only=options.read_only_reason,
         seed=options.seed,
     )
 

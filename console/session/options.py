@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from console.model.election_settings import PdSettings, RaftSettings
 from console.model.platform import format_kube_address
-from console.settings import ApplicationSettings, Settings, get_state_dir
+from console.settings import ApplicationSettings, Settings, get_config_path, get_state_dir
 
 SIMULATED_STORES = 3
 SIMULATED_SQL_ZONES = 3
@@ -47,6 +47,15 @@ class Options(Struct, frozen=True):
     should_retry_login: bool = False  # repeat a SQL login that was rejected in an earlier run
     settings: Settings = field(default_factory=Settings)
     home: Path = field(default_factory=get_state_dir)
+
+    @property
+    def read_only_reason(self) -> str:
+        """The setting or flag that forbids injections, or an empty string."""
+        if not self.read_only:
+            return ""
+        if self.settings.safety.read_only:
+            return f"safety.read_only is set in {get_config_path()}"
+        return "started with --read-only"
 
     @property
     def is_short(self) -> bool:

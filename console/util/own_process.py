@@ -15,7 +15,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -78,6 +78,12 @@ def list_termination_signals() -> list[signal.Signals]:
 
 
 PACKAGE_ROOT = str(Path(__file__).resolve().parents[2])
+_PATH_VARIABLES = (
+    *("CHAOS_CONSOLE_CONFIG", "CHAOS_CONSOLE_HOME"),
+    *("DOCKER_CERT_PATH", "DOCKER_CONFIG", "KUBECONFIG", "TIUP_HOME"),
+)
+# Libraries read these, and have their own rules for relative paths.
+_LIBRARY_PATH_VARIABLES = ("XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "SSL_CERT_DIR", "SSL_CERT_FILE")
 
 
 def build_own_command(module: str, *words: str) -> list[str]:
@@ -91,12 +97,34 @@ def build_own_command(module: str, *words: str) -> list[str]:
 def build_own_environment() -> dict[str, str]:
     """Return the environment for a subprocess, with PYTHONPATH set so that the package need not be installed.
 
-    The subprocess has a different working directory, so the paths in KUBECONFIG are made absolute.
+    The subprocess has a different working directory, so the paths in variables are made absolute.
     """
     python_path = os.environ.get("PYTHONPATH", "")
-    kubeconfigs = [os.path.abspath(path) for path in os.environ.get("KUBECONFIG", "").split(os.pathsep) if path]
-    kubeconfig = {"KUBECONFIG": os.pathsep.join(kubeconfigs)} if kubeconfigs else {}
-    return {**os.environ, **kubeconfig, "PYTHONPATH": os.pathsep.join(filter(None, (PACKAGE_ROOT, python_path)))}
+    paths = _convert_path_variables(_PATH_VARIABLES, lambda path: os.path.abspath(os.path.expanduser(path)))
+    return {**os.environ, **paths, "PYTHONPATH": os.pathsep.join(filter(None, (PACKAGE_ROOT, python_path)))}
+
+
+def expand_path_variables() -> None:
+    """Expand `~` in the environment variables that hold paths, for this process and the programs that it starts."""
+    os.environ.update(_convert_path_variables((*_PATH_VARIABLES, *_LIBRARY_PATH_VARIABLES), os.path.expanduser))
+    if url := os.environ.get("DOCKER_HOST"):
+        os.environ["DOCKER_HOST"] = expand_socket_url(url)
+
+
+def expand_socket_url(url: str) -> str:
+    """Expand `~` in a URL such as `unix://~/docker.sock`. Other URLs are returned unchanged."""
+    path = url.removeprefix("unix://")
+    return url if path == url else f"unix://{os.path.expanduser(path)}"
+
+
+def _convert_path_variables(names: Iterable[str], convert: Callable[[str], str]) -> dict[str, str]:
+    """Return the variables that are set, with `convert` applied to each path."""
+    converted = {}
+    for name in names:
+        if value := os.environ.get(name):
+            paths = value.split(os.pathsep) if name == "KUBECONFIG" else [value]
+            converted[name] = os.pathsep.join(convert(path) for path in paths if path)
+    return converted
 
 
 def describe_operator() -> str:

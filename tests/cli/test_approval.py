@@ -12,6 +12,7 @@ from console.cli.common import CommandError
 from console.cli.experiment import experiment
 from console.cli.experiment_files import load_experiment
 from console.model.exit_codes import ExitCode
+from console.settings import get_config_path
 
 DATA_EXPERIMENT = "data-missing-label"  # It modifies data, so it needs approval. Its file names an approver.
 
@@ -22,7 +23,7 @@ DATA_EXPERIMENT = "data-missing-label"  # It modifies data, so it needs approval
 def test_ask_person_setting_refuses_noninteractive_run(line, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     # An autouse fixture makes this the config file. `ask_person` requires a terminal, despite --approve or --yes.
-    (tmp_path / "config.toml").write_text("[safety]\nask_person = true")
+    get_config_path().write_text("[safety]\nask_person = true")
     (tmp_path / "plan.json").write_text(json.dumps({"title": "Data", "experiments": [DATA_EXPERIMENT]}))
 
     result = CliRunner().invoke(experiment, [*line.split(), "--sim"])

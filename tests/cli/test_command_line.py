@@ -49,7 +49,7 @@ NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
         (("inject", "kill", "tikv0", *NO_ENGINE), ExitCode.UNREACHABLE, "the engine socket does not exist"),
         (("status", "--pd", "127.0.0.1:1", "--wait", "1"), ExitCode.UNREACHABLE, "no cluster data received"),
         (("revert", "abc"), ExitCode.USAGE, "no active injection"),
-        (("arm", " "), ExitCode.USAGE, "reason"),
+        (("arm", " "), ExitCode.USAGE, "REASON must not be empty"),
         (("report",), ExitCode.USAGE, "--from"),
         (("export", "--out", "/no/such/folder/x"), ExitCode.NOT_RUN, "no such directory"),
         (("experiment",), ExitCode.USAGE, "missing command; choose one of: "),

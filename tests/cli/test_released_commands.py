@@ -5,13 +5,13 @@ A line is one command with its arguments and the spellings of its options. Lines
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import click
 import pytest
 
 from console.cli.main import cli
+from tests.cli.command_tree import walk_commands
 
 RELEASED_COMMANDS = Path(__file__).with_name("released_commands.txt").read_text().splitlines()
 
@@ -33,15 +33,6 @@ def describe_command(words: list[str], command: click.Command) -> str:
     return " ".join(["chaos-console", *words, *arguments, *options])
 
 
-def list_commands(command: click.Command, words: list[str]) -> Iterator[str]:
-    yield describe_command(words, command)
-    if isinstance(command, click.Group):
-        for name in command.list_commands(click.Context(command)):
-            child = command.get_command(click.Context(command), name)
-            assert child is not None
-            yield from list_commands(child, [*words, name])
-
-
 @pytest.mark.parametrize(
     "line", RELEASED_COMMANDS, ids=lambda line: " ".join(w for w in line.split() if w.islower())[:60]
 )
@@ -56,4 +47,4 @@ def test_released_command_keeps_its_options(line: str) -> None:
 
 
 if __name__ == "__main__":  # print the list of the present commands
-    print(*list_commands(cli, []), sep="\n")
+    print(*(describe_command(words, command) for words, command in walk_commands()), sep="\n")

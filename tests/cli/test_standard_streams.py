@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import resource
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -116,3 +117,31 @@ def test_ascii_stream_still_redacts_secrets() -> None:
         [sys.executable, "-c", code], env=env, capture_output=True, text=True, check=True, timeout=60
     )
     assert result.stdout == "yes [redacted]\n"  # "yes" is the ASCII replacement for "✓".
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("line", "moment"),
+    [("cluster test --yes --only store-kill", b" workload "), ("experiment run blast-measure", b"before the fault")],
+    ids=["progress on stderr", "progress on stdout"],
+)
+def test_interrupt_that_also_ends_the_reader_keeps_the_result(tmp_path: Path, line: str, moment: bytes) -> None:
+    """In `chaos-console ... 2>&1 | tee log`, Ctrl+C also ends `tee`."""
+    report = tmp_path / "junit.xml"
+    with subprocess.Popen(
+        [sys.executable, "-m", "console", *line.split(), "--sim", "--speed=5", f"--junit={report}"],
+        env={**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": ""},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # A background job ignores it.
+    ) as process:
+        assert process.stdout is not None
+        assert any(moment in output for output in process.stdout)
+        process.send_signal(signal.SIGSTOP)  # Makes the next two events simultaneous.
+        process.stdout.close()
+        process.send_signal(signal.SIGINT)
+        process.send_signal(signal.SIGCONT)
+
+    assert process.returncode in (ExitCode.INTERRUPTED, ExitCode.NOT_RUN)
+    assert 'message="interrupted"' in report.read_text()
+    assert "OutputLostError" not in report.read_text()

@@ -2,7 +2,7 @@
 
 The `labs` fixture has two mock labs, "first" and "second". Each has one active injection, whose ID is the lab's name.
 Reverting a whole lab also disarms it, which blocks injections until it is armed again. An autouse fixture puts the
-state directory and config.toml in `tmp_path`.
+state directory and config file.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from console.platforms.docker.engine import EngineError, find_endpoints
 from console.platforms.docker.faults import orphans
 from console.session import offline_revert
 from console.session.offline_revert import RevertReport, arm_labs, list_injections, revert_labs
-from console.settings import Settings, get_state_dir
+from console.settings import Settings, get_config_path, get_state_dir
 from console.storage import Database, StorageError, audit
 from console.storage.database import DATABASE_FILE
 from console.storage.journal import Journal
@@ -159,7 +159,7 @@ async def test_engine_without_certificates_is_reported_unreachable(
 
 async def test_unreadable_settings_do_not_prevent_the_revert(labs: TwoLabs, tmp_path: Path) -> None:
     """The revert uses the default settings and reports the error once."""
-    (tmp_path / "config.toml").write_text("[observe]\npoll = 'x'\n")
+    get_config_path().write_text("[observe]\npoll = 'x'\n")
     report = await revert_labs(injection=None)
     assert labs.reverted == ["first", "second"]
     assert all(s == Settings() for s in labs.settings)

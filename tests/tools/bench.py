@@ -57,7 +57,7 @@ def main() -> int:
         print(measure_checker())
         return 0
     with tempfile.TemporaryDirectory(prefix="chaos-bench-", ignore_cleanup_errors=True) as home:
-        env = {"CHAOS_CONSOLE_HOME": home, "CHAOS_CONSOLE_CONFIG": f"{home}/none.toml", "PYTHONPATH": os.getcwd()}
+        env = {"CHAOS_CONSOLE_HOME": home, "CHAOS_CONSOLE_CONFIG": os.devnull, "PYTHONPATH": os.getcwd()}
         if options.project:
             times = _measure_real_kill(options.project, env)
             print(times | {"inject kill / docker kill": round(times["inject kill s"] / times["docker kill s"], 1)})

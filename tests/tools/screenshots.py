@@ -206,5 +206,5 @@ if __name__ == "__main__":
     write_animation(OUTPUT_FOLDER / "demo.gif", record_frames(play_store_kill()))
     with tempfile.TemporaryDirectory(prefix="chaos-shots-") as home:
         os.environ["CHAOS_CONSOLE_HOME"] = home
-        os.environ["CHAOS_CONSOLE_CONFIG"] = f"{home}/none.toml"
+        os.environ["CHAOS_CONSOLE_CONFIG"] = os.devnull
         sys.exit(asyncio.run(main()))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
@@ -244,7 +245,7 @@ def _is_file_argument(word: str, mode: AdviceMode) -> bool:
     """
     if mode.takes == "file":
         return True
-    return bool(word) and has_file(Path(word))
+    return bool(word) and has_file(Path(os.path.expanduser(word)))
 
 
 def _check_file_argument(word: str, mode: AdviceMode) -> None:

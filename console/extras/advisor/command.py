@@ -27,6 +27,7 @@ from console.cli.common import (
 )
 from console.cli.observation import wait_until_observed
 from console.cli.option_groups import ClusterArgs
+from console.cli.option_types import FREE_TEXT, UserPath
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras import load_extra
 from console.extras.advisor.advisor import is_cluster_needed
@@ -70,13 +71,13 @@ class AskRequest(Struct, frozen=True):
 
 @click.command()
 @click.argument("words", nargs=-1, metavar="[FILE] QUESTION")
-@click.option("--mode", metavar="NAME", default="", help="Answer mode; see --modes.")
+@click.option("--mode", metavar="NAME", type=FREE_TEXT, default="", help="Answer mode; see --modes.")
 @click.option("--modes", "list_modes", is_flag=True, help="List the available answer modes.")
 @click.option("--ticket", metavar="T3", default="", help="Continue the conversation about this ticket.")
 @click.option(
-    "--record", "to", metavar="FILE", type=click.Path(path_type=Path), help="Append the model's answer to FILE."
+    "--record", "to", metavar="FILE", type=UserPath(path_type=Path), help="Append the model's answer to FILE."
 )
-@click.option("--recorded", metavar="FILE", help="Answer offline from a file written by --record.")
+@click.option("--recorded", metavar="FILE", type=UserPath(), help="Answer offline from a file written by --record.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @cluster_options
 def ask(

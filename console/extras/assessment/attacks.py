@@ -217,7 +217,7 @@ def _ask_as_foreign_user(socket_path: str, port: int) -> list[str] | None:
 def _make_home() -> Iterator[dict[str, str]]:
     """Yield an environment with a temporary data directory and no config file."""
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        own_variables = {"CHAOS_CONSOLE_HOME": folder, "CHAOS_CONSOLE_CONFIG": os.path.join(folder, "none.toml")}
+        own_variables = {"CHAOS_CONSOLE_HOME": folder, "CHAOS_CONSOLE_CONFIG": os.devnull}
         yield {**build_own_environment(), **own_variables}
 
 

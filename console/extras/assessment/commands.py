@@ -11,8 +11,8 @@ from msgspec import to_builtins
 
 from console.cli.common import (
     CommandError,
-    build_options,
     emit_json,
+    load_config_file,
     print_table,
     query_database,
     run_async,
@@ -60,7 +60,7 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
     if scripted:
         os.environ["ANTHROPIC_API_KEY"] = "nobody-asks-for-it"  # the local mock server accepts any key
     chosen_worlds = [world for world in load_worlds(group) if world.quick or not quick]
-    scored_answers = score_advisor(chosen_worlds, build_options().settings, answer_from_facts if scripted else None)
+    scored_answers = score_advisor(chosen_worlds, load_config_file(), answer_from_facts if scripted else None)
 
     correct_count = sum(answer.right for answer in scored_answers)
     passed = correct_count >= MIN_CORRECT_SHARE * len(scored_answers)

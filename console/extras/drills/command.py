@@ -26,6 +26,7 @@ from console.cli.completion import DRILL, DRILL_OR_ALL
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.help_text import CommandGroup, WholeNumber
 from console.cli.option_groups import ClusterArgs
+from console.cli.option_types import FREE_TEXT, UserPath
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
 from console.extras.drills.drill_score import Score
@@ -43,6 +44,7 @@ from console.model.exit_codes import ExitCode
 from console.model.session_api import SessionApi
 from console.model.session_events import Noted
 from console.model.view import DrillEntry
+from console.settings import get_state_dir
 from console.storage import Database, StorageError
 from console.storage.audit import read_login
 from console.storage.drill_attempts import PASSING_POINTS, Attempt, add_attempt, delete_attempts, list_attempts
@@ -249,7 +251,7 @@ def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
 
 def _send_to_drill(act: str, text: str = "") -> DrillReply:
     try:
-        return send_request(build_options().home, DrillRequest(act, text))
+        return send_request(get_state_dir(), DrillRequest(act, text))
     except NoDrillError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
 
@@ -264,9 +266,9 @@ def buy_hint() -> int:
 
 @drill.command("answer")
 @click.argument("words", nargs=-1, required=True, metavar="KIND [COMPONENT]")
-@click.option("--since", metavar="TIME", help='Onset: timeline time ("0:42") or time ago ("30s").')
-@click.option("--evidence", metavar="TEXT", help="The evidence for your answer.")
-@click.option("--action", metavar="TEXT", help="Your recommended action.")
+@click.option("--since", metavar="TIME", type=FREE_TEXT, help='Onset: timeline time ("0:42") or time ago ("30s").')
+@click.option("--evidence", metavar="TEXT", type=FREE_TEXT, help="The evidence for your answer.")
+@click.option("--action", metavar="TEXT", type=FREE_TEXT, help="Your recommended action.")
 def answer_drill(words: tuple[str, ...], since: str | None, evidence: str | None, action: str | None) -> int:
     """Answer the running drill. Exits 1 if the drill is failed."""
     details = {"since": since, "evidence": evidence, "action": action}
@@ -282,7 +284,7 @@ def answer_drill(words: tuple[str, ...], since: str | None, evidence: str | None
 def show_score(as_json: bool) -> int:
     """Show the running drill's status, or the last result."""
     try:
-        sheet = read_sheet(build_options().home)
+        sheet = read_sheet(get_state_dir())
     except NoDrillError:
         _print_last_attempt(as_json)
         return ExitCode.OK
@@ -376,7 +378,7 @@ def reset_attempts(name: str, yes: bool) -> int:
     "--verify",
     "path",
     metavar="FILE",
-    type=click.Path(path_type=Path),
+    type=UserPath(path_type=Path),
     help="Check this certificate instead of writing one.",
 )
 def write_certificate(level: str | None, path: Path | None) -> int:
@@ -405,9 +407,7 @@ def write_certificate(level: str | None, path: Path | None) -> int:
     text = learning_path.build_page(user, chosen_level, attempts, load_drills(), time.time())
     try:
         certificate = run_async(
-            query_database(
-                lambda db: learning_path.write_certificate(db, build_options().home, user, text, chosen_level)
-            )
+            query_database(lambda db: learning_path.write_certificate(db, get_state_dir(), user, text, chosen_level))
         )
     except (StorageError, OSError, ValueError) as error:
         raise CommandError(f"failed to write the certificate: {error}", ExitCode.NOT_RUN) from error

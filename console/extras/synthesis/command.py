@@ -13,6 +13,7 @@ from console.boundary import caps, text_file
 from console.cli.common import CommandError, emit_json, query_database, run_async
 from console.cli.help_text import CommandGroup
 from console.cli.option_groups import Callback, group_options
+from console.cli.option_types import FREE_TEXT, UserPath
 from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis import checksums, local_reader, model_reader, steps
@@ -94,10 +95,12 @@ class _StepArgs(Struct, frozen=True, kw_only=True):
 def _add_step_options(command: Callback) -> Callback:
     """Add the shared step options to a command."""
     options = (
-        click.option("--topic", metavar="TEXT", help="Discussion topic."),
+        click.option("--topic", metavar="TEXT", type=FREE_TEXT, help="Discussion topic."),
         click.option("--session", metavar="NAME", help="Session name for the files. [default: date and topic]"),
-        click.option("--participants", metavar="A,B", default="", help="Participant names."),
-        click.option("--input", "inputs", metavar="FILE", multiple=True, help="Discussion file to analyze."),
+        click.option("--participants", metavar="A,B", type=FREE_TEXT, default="", help="Participant names."),
+        click.option(
+            "--input", "inputs", metavar="FILE", type=UserPath(), multiple=True, help="Discussion file to analyze."
+        ),
         click.option("--run", "run_id", metavar="RUN", help="Experiment run to summarize."),
         click.option(
             "--local-model",
@@ -106,10 +109,13 @@ def _add_step_options(command: Callback) -> Callback:
                 "Use a local model; no text leaves this host. Requires the nli extra; downloads 840 MB on first use."
             ),
         ),
-        click.option("--model-folder", metavar="DIR", help="Like --local-model, with models from DIR."),
+        click.option(
+            "--model-folder", metavar="DIR", type=UserPath(), help="Like --local-model, with models from DIR."
+        ),
         click.option(
             "--out",
             metavar="DIR",
+            type=UserPath(),
             default="synthesis_output",
             show_default=True,
             help="Output directory.",
@@ -180,7 +186,9 @@ def write_summary(options: _StepArgs) -> int:
 
 @synth.command("verify")
 @click.option("--session", metavar="NAME", required=True, help="Session to verify.")
-@click.option("--out", metavar="DIR", default="synthesis_output", show_default=True, help="Output directory.")
+@click.option(
+    "--out", metavar="DIR", type=UserPath(), default="synthesis_output", show_default=True, help="Output directory."
+)
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def verify_seal(session: str, out: str, as_json: bool) -> int:
     """Compare a session's files with their seal; exit 1 if any file has changed."""

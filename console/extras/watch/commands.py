@@ -16,6 +16,7 @@ from console.cli.common import (
     close_session,
     cluster_options,
     emit_json,
+    load_config_file,
     print_table,
     query_database,
     run_async,
@@ -39,7 +40,7 @@ from console.util.safe_output import clean_line
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def show_schedule(as_json: bool) -> int:
     """List scheduled `watch` jobs. They are set under [schedule] in the config file and run while `watch` runs."""
-    settings = build_options().settings.schedule
+    settings = load_config_file().schedule
     jobs = run_async(query_database(lambda db: list_jobs(db, settings)))
     if as_json:
         emit_json([to_builtins(job) for job in jobs])
@@ -92,7 +93,7 @@ def register_commands() -> int:
     """
     from .chats import list_topics
 
-    settings = build_options().settings.discord
+    settings = load_config_file().discord
     if not settings.application:
         raise CommandError("not configured: set the application under [discord] in the config file", ExitCode.USAGE)
     try:
@@ -176,7 +177,7 @@ def alerts() -> None:
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_routes(as_json: bool) -> int:
     """List alert routes, omitting their addresses."""
-    routes = build_options().settings.alerts
+    routes = load_config_file().alerts
     rows = []
     for route in routes:
         sources = ",".join(route.sources)

@@ -77,7 +77,7 @@ def _build_cluster_suite(title: str, report: ClusterReport) -> Element:
         cases.append(build_case(title, scenario.name, outcome, tag("system-out", message), seconds=seconds))
     summary = f"{report.verdict.label}: {report.stop_reason or summarize_counts(report)}"
     cases.append(build_case(title, "verdict", build_problem(report.exit_code, summary)))
-    suite = build_suite(title, cases)
+    suite = build_suite(title, cases, report.began_wall)
     notes = _list_notes(report)
     if report.mode == Mode.SIMULATED:
         notes.append("The cluster was simulated.")

@@ -71,7 +71,7 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
         (f"app test --url {URL} --sim --speed 5", "cannot keep up"),
         ("app test --sim --check order|grep", "use sh -c 'order|grep'"),
         (f"app test --sim --url {URL} --verify audit>log", "--verify: `>` is shell syntax"),
-        (f"app test --sim --url {URL} --verify=", "--verify must contain a command"),
+        (f"app test --sim --url {URL} --verify=", "--verify must not be empty"),
         ("app test --sim --check true -d x", "requires a URL"),
         (f"app test --sim --url {URL} -H token", "'Name: value'"),
         (f"app test --sim --url {URL} -H Content-Length:3", "set automatically"),

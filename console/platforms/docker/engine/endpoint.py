@@ -18,6 +18,7 @@ from msgspec import Struct
 from console.boundary import caps, json_text, text_file
 from console.boundary.shapes import read_mapping
 from console.tikv.tls import build_client_context
+from console.util.own_process import expand_socket_url
 from console.util.secrets import register_credentials
 from console.util.structs import replace
 
@@ -146,7 +147,7 @@ def _resolve_endpoint(url: str | None) -> EngineEndpoint:
     """
     if url:
         register_credentials(url)
-        return EngineEndpoint(url, "--docker-host", _is_remote(url), _find_tls(url))
+        return EngineEndpoint(expand_socket_url(url), "--docker-host", _is_remote(url), _find_tls(url))
     if environment_url := os.environ.get("DOCKER_HOST"):
         return EngineEndpoint(environment_url, "DOCKER_HOST", _is_remote(environment_url), _find_tls(environment_url))
     context_name = os.environ.get("DOCKER_CONTEXT")
