@@ -13,6 +13,7 @@ from console.model.builtin_load import is_load_run
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import Role
 from console.model.crash import Crash, CrashLog
+from console.model.domains import select_site_labels
 from console.model.observation import Observation, read_network_event
 from console.tikv.names import extract_service_name, guess_role
 from console.util.finite_number import read_finite
@@ -127,6 +128,7 @@ def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], serv
         recreated_at=t if was_recreated else base.recreated_at,
         host=str(row.get("host") or base.host),
         zone=str(row.get("zone") or base.zone),
+        site_labels=select_site_labels(read_mapping(row.get("site_labels"))) or base.site_labels,
         namespace=str(row.get("namespace") or base.namespace),
         reason=reason,
     )

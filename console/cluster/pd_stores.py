@@ -8,8 +8,10 @@ from itertools import islice
 from typing import Any
 
 from console.boundary import caps
+from console.boundary.shapes import read_mapping
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.component import Role
+from console.model.domains import select_site_labels
 from console.model.health.health_problems import LEAVING_STATES, is_leaving
 from console.model.observation import Observation, Reach
 from console.tikv.address import AddressBook, name_by_address, replace_shared_names
@@ -249,6 +251,7 @@ def _build_pd_store(
         network_scores=_read_network_scores(row.get("net_slow")),
         status_address=read_text(row.get("status_addr")) or "",
         zone=read_text(row.get("zone")) or "",
+        site_labels=select_site_labels(read_mapping(row.get("site_labels"))),
         is_destroyed=row.get("destroyed") is True,
         started_at=start_s - clock_offset if start_s and clock_offset is not None else None,
     )

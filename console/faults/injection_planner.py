@@ -30,7 +30,7 @@ from console.model.fault import (
     Target,
 )
 from console.model.fault_catalogue import FAULTS
-from console.model.locations import map_locations
+from console.model.locations import apply_hierarchy, map_locations
 from console.model.measures import describe_load
 from console.model.placement import RegionPeers
 from console.model.platform import PlatformError
@@ -280,6 +280,7 @@ class InjectionPlanner:
             self._lab.pd_queries.read_placement(),
         )
 
+        cluster = apply_hierarchy(cluster, placement)
         is_builtin_load = isinstance(kind, BuiltinLoadKind)
         instances = self._substitute_builtin_load(lab_instances) if is_builtin_load else lab_instances
         if request.servers:

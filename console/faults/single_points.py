@@ -11,7 +11,7 @@ from console.model.component import VOTING_ROLES, Role, format_names, natural_so
 from console.model.domains import Domain, DomainType
 from console.model.failure_domains import list_failure_domains, list_location_labels
 from console.model.health.quorum import QuorumLoss, build_planned_quorums, build_quorums
-from console.model.locations import list_domains
+from console.model.locations import apply_hierarchy, list_domains, map_locations, map_platform_zones
 from console.model.placement import Placement, RegionPeers
 from console.model.sites import list_site_levels
 from console.model.sql_redundancy import find_lost_sql_tier
@@ -35,7 +35,7 @@ class SinglePointSearch:
     """
 
     def __init__(self, cluster: Cluster, placement: Placement, peers: RegionPeers) -> None:
-        self._cluster = cluster
+        self._cluster = apply_hierarchy(cluster, placement)
         self._placement = placement
         self._current = build_quorums(cluster, placement, peers)
         self._planned = build_planned_quorums(placement)
@@ -90,11 +90,13 @@ class SinglePointSearch:
 
     def _list_platform_locations(self, domain_type: DomainType) -> list[Domain]:
         """Return the hosts or zones that the platform reports. Unlike `list_domains`, this includes a sole location."""
+        if domain_type is DomainType.HOST:
+            place_by_server = map_locations(domain_type, self._cluster.instances.values(), self._cluster)
+        else:
+            place_by_server = map_platform_zones(self._cluster)
         servers_by_place: dict[str, set[str]] = {}
-        for name, instance in self._cluster.instances.items():
-            place = instance.host if domain_type is DomainType.HOST else instance.zone
-            if place:
-                servers_by_place.setdefault(place, set()).add(name)
+        for name, place in place_by_server.items():
+            servers_by_place.setdefault(place, set()).add(name)
         places = sorted(servers_by_place, key=natural_sort_key)
         return [Domain(domain_type, place, frozenset(servers_by_place[place])) for place in places]
 

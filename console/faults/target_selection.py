@@ -7,7 +7,7 @@
     hottest-store             the store with the most requests, according to PD
     store-of-region:7         the store that leads region 7; stores-of-region:7 selects all stores with a peer
     host:b, host:any          all eligible instances on that host, or on a random host
-    zone:a, zone:any          the same for a zone (see `model/locations.py`)
+    zone:a, zone:any          the same for a zone; zone:east/z1 if its name repeats (see `model/locations.py`)
     zone=a                    all eligible instances with that label
     n-1, n-2                  one or two random stores (PD members, if the fault cannot target stores)
     40%                       that percentage of the stores, rounded down, but at least one
@@ -33,7 +33,7 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
-from console.model.domains import DomainType, normalize_domain_name
+from console.model.domains import DomainType, describe_ambiguity, normalize_domain_name
 from console.model.locations import map_locations
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.names import (
@@ -214,7 +214,8 @@ def _select_domain(
         raise SelectorError(f"{domain_type}:{name}: {_REASON_WITHOUT_PLACES[domain_type]}")
     chosen = rng.choice(names) if name == ANY_PLACE else normalize_domain_name(domain_type, name)
     if chosen not in names:
-        raise SelectorError(f"{domain_type}:{name}: no such {domain_type} (available: {', '.join(names)})")
+        problem = describe_ambiguity(chosen, names) or f"no such {domain_type} (available: {', '.join(names)})"
+        raise SelectorError(f"{domain_type}:{name}: {problem}")
     return [each for each in candidates if locations.get(each.service) == chosen]
 
 

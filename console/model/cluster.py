@@ -16,6 +16,7 @@ from .application import ApplicationState
 from .component import Role
 from .consistency import CheckState
 from .crash import Crash
+from .domains import LabelPairs
 from .error_codes import ErrorCodes
 from .incident import Vantage
 from .load_tool import LoadToolState
@@ -153,6 +154,7 @@ class Instance(Struct, frozen=True):
     addresses: tuple[str, ...] = ()  # each is `host` or `host:port`
     host: str = ""  # set in multi-host labs
     zone: str = ""  # the host's zone
+    site_labels: LabelPairs = ()  # its own location labels, such as `dc` and `zone`
     namespace: str = ""  # Kubernetes namespace
     reason: str = ""  # why it is not running when there is no exit code, such as `is Pending: ...`
 
@@ -180,6 +182,7 @@ class PdStore(Struct, frozen=True):
     network_scores: Mapping[int, int] = EMPTY_MAPPING  # network slow scores above 1, by peer store ID
     status_address: str = ""  # as advertised to PD; may be unreachable from the console
     zone: str = ""  # value of the `zone` label
+    site_labels: LabelPairs = ()  # the labels that may be part of its zone path
     is_destroyed: bool = False  # declared physically destroyed, or replaced by another store at its address
     started_at: float | None = None  # `start_s` on the session clock; None while PD's clock is unknown
 

@@ -8,11 +8,12 @@ from itertools import chain
 
 from msgspec import Struct
 
+from .domains import LabelPairs
 from .placement import Placement
 
 # These labels name a location even if `location-labels` omits them. Their order varies between clusters.
-_SITE_LABELS = ("region", "dc", "datacenter", "site", "az", "zone")
-_CONVENTIONAL_PARENTS = {**dict.fromkeys(_SITE_LABELS, ()), "rack": _SITE_LABELS, "host": (*_SITE_LABELS, "rack")}
+SITE_LABELS = ("region", "dc", "datacenter", "site", "az", "zone")
+_CONVENTIONAL_PARENTS = {**dict.fromkeys(SITE_LABELS, ()), "rack": SITE_LABELS, "host": (*SITE_LABELS, "rack")}
 
 
 class FailureDomain(Struct, frozen=True):
@@ -21,6 +22,7 @@ class FailureDomain(Struct, frozen=True):
     name: str  # `rack=r1`, or `zone=east,rack=r1` if other locations use the same value
     label: str
     stores: frozenset[str]
+    path: LabelPairs  # its own label and those of its parents, in lowercase
 
 
 def list_failure_domains(placement: Placement) -> list[FailureDomain]:
@@ -37,11 +39,11 @@ def list_failure_domains(placement: Placement) -> list[FailureDomain]:
 
 def list_location_labels(placement: Placement) -> list[str]:
     """Return the labels that the configuration or a placement rule declares as locations."""
-    labels = chain.from_iterable(_list_hierarchies(placement))
+    labels = chain.from_iterable(list_hierarchies(placement))
     return list(dict.fromkeys(labels))
 
 
-def _list_hierarchies(placement: Placement) -> list[tuple[str, ...]]:
+def list_hierarchies(placement: Placement) -> list[tuple[str, ...]]:
     """Return the configured label hierarchy, followed by those of the placement rules, deepest first."""
     rule_hierarchies = {rule.location_labels for rule in chain.from_iterable(placement.layouts)}
     deepest_first = sorted(rule_hierarchies, key=lambda labels: (-len(labels), labels))
@@ -51,7 +53,7 @@ def _list_hierarchies(placement: Placement) -> list[tuple[str, ...]]:
 def _map_parent_labels(placement: Placement) -> dict[str, tuple[str, ...]]:
     """Map each location label to its parent labels. If several hierarchies have a label, the first one is used."""
     parents: dict[str, tuple[str, ...]] = {}
-    for hierarchy in _list_hierarchies(placement):
+    for hierarchy in list_hierarchies(placement):
         for depth, label in enumerate(hierarchy):
             undeclared = (parent for parent in _CONVENTIONAL_PARENTS.get(label, ()) if parent not in hierarchy)
             parents.setdefault(label, (*undeclared, *hierarchy[:depth]))
@@ -72,4 +74,5 @@ def _list_domains_at(placement: Placement, label: str, parents: tuple[str, ...])
         is_ambiguous = uses_by_value[path[-1]] > 1
         keys = (*parents, label) if is_ambiguous else (label,)
         domain_name = ",".join(f"{key}={labels[key]}" for key in keys if labels.get(key))
-        yield FailureDomain(domain_name, label, frozenset(names))
+        pairs = tuple((key, value) for key, value in zip((*parents, label), path, strict=True) if value)
+        yield FailureDomain(domain_name, label, frozenset(names), pairs)

@@ -10,6 +10,7 @@ from msgspec import Struct, field
 
 from console.model.component import Role
 from console.model.crash import EndReason
+from console.model.domains import LabelPairs
 from console.tikv.address import join_address
 
 ALLOW_LABEL = "chaos-console.allow"  # "true" allows fault injection
@@ -48,6 +49,7 @@ class InstanceFacts(Struct, frozen=True):
     command: tuple[str, ...] = ()
     host: str = ""  # set in multi-host labs
     zone: str = ""  # the host's zone, if known
+    site_labels: LabelPairs = ()  # its location labels on the container or in the TiUP topology
     namespace: str = ""  # Kubernetes namespace
     reason: str = ""  # why it is not running when there is no exit code, such as `is Pending: ...`
     unhealthy: bool = False  # the platform's health check is failing

@@ -87,6 +87,8 @@ def build_row(f: InstanceFacts) -> dict[str, Any]:
     for name, text in texts.items():
         if text:
             row[name] = text
+    if f.site_labels:
+        row["site_labels"] = dict(f.site_labels)
     if f.unhealthy:
         row["unhealthy"] = True
     advertised_ips = [a for a in list_advertised_addresses(f.command) if is_ip_address(get_host(a))]

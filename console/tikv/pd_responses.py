@@ -12,7 +12,7 @@ from typing import Any
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
-from console.model.domains import ZONE_LABELS
+from console.model.domains import read_zone_label, select_site_labels
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.util.finite_number import is_in_counter_range, parse_decimal, parse_int
 from console.util.go_duration import parse_go_duration
@@ -83,13 +83,11 @@ def _reduce_network_scores(value: Any) -> dict[str, int]:
     return {peer: score for peer, score in scores.items() if score is not None and score > 1}
 
 
-def _read_zone(store: Mapping[str, Any]) -> dict[str, str]:
-    """Return `{"zone": value}` from the store's first zone label, or an empty dict."""
+def _read_zone(store: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the `zone` and `site_labels` fields of a store's row, omitting empty ones."""
     labels = {str(label.get("key")).lower(): label.get("value") for label in _read_labels(store)}
-    for key in ZONE_LABELS:
-        if labels.get(key):
-            return {"zone": str(labels[key])[:100]}
-    return {}
+    fields = {"zone": read_zone_label(labels), "site_labels": dict(select_site_labels(labels))}
+    return {name: value for name, value in fields.items() if value}
 
 
 def _read_engine(store: Mapping[str, Any]) -> str | None:

@@ -15,6 +15,9 @@ import pytest
 
 from console.model.exit_codes import ExitCode
 from console.platforms.docker.faults.shaping import exclude_addresses
+from console.sim.physics.kernel.kernel import ClusterSpec
+from console.sim.physics.pd import cluster as simulated_pd
+from console.sim.physics.pd.config import PdConfig
 from console.sim.physics.world import World
 
 from .bed import SimBed
@@ -100,3 +103,22 @@ def test_blocks_cover_every_address_except_the_excluded(seed: int) -> None:
     assert sum(block.num_addresses for block in blocks) == 2**32 - len(excluded)
     assert not any(address in block for address in excluded for block in blocks)
     assert not any(first.overlaps(second) for first, second in combinations(blocks, 2))
+
+
+@pytest.fixture
+def repeated_zones(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Put the servers of the next simulated cluster into three data centers, each with one zone named z1."""
+    data_centers = ("east", "west", "north")
+    monkeypatch.setattr(ClusterSpec, "build_zone_label", lambda _, n: {"dc": data_centers[n % 3], "zone": "z1"})
+    monkeypatch.setattr(simulated_pd, "PdConfig", lambda replicas, _: PdConfig(replicas, "dc,zone,host"))
+
+
+@pytest.mark.thorough
+async def test_repeated_zone_name_needs_its_path(repeated_zones: None, shell: Shell) -> None:
+    refused = await shell.run("inject", "pause", "zone:z1", "--exceed-limit", *shell.cluster_options)
+    assert "zone:z1: ambiguous name; use the full path (east/z1, north/z1, west/z1)" in refused.err
+
+    injected = await shell.run("inject", "pause", "zone:west/z1", "--exceed-limit", "--json", *shell.cluster_options)
+    assert {each["target"] for each in injected.data} == ZONE_B
+    reverted = await shell.run("revert", "zone:west/z1", "--json")
+    assert len(reverted.data) == len(ZONE_B)

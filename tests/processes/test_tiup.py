@@ -173,6 +173,12 @@ async def test_unreachable_unit_ports_are_reported(tmp_path: Path, monkeypatch: 
     assert f"their ports are unreachable from this host (tried: 127.0.0.1:{port})" in note
 
 
+async def test_topology_labels_give_the_zone_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    row = {"host": "db1", "config": {"labels": {"dc": "east", "host": "h1"}, "labels.zone": "z1"}}
+    (server,) = Inventory(write_meta(tmp_path, monkeypatch, {"pd_servers": [row]})).list_present()
+    assert (server.zone, server.site_labels) == ("z1", (("dc", "east"), ("zone", "z1")))
+
+
 async def test_corrupt_topology_and_unknown_roles_are_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     topology = {"pd_servers": [{"host": "db1"}], "tso_servers": [{"host": "db2"}], "grafana_servers": [{"host": "a"}]}
     inventory = Inventory(write_meta(tmp_path, monkeypatch, topology))

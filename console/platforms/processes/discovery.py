@@ -24,6 +24,7 @@ from msgspec import Struct
 from console.boundary import caps
 from console.boundary.text_file import decode_text
 from console.model.component import SERVER_ROLES, Role
+from console.model.domains import LabelPairs
 from console.model.platform import PlatformError
 from console.storage.leases import read_boot_id, read_process_stat
 from console.tikv.address import join_address, split_address
@@ -83,6 +84,7 @@ class ServerSpec(Struct, frozen=True):
     listening: str = ""  # the address that the console uses for the client port; defaults to `client_address`
     aliases: tuple[str, ...] = ()  # other addresses that PD or a certificate may use for it
     zone: str = ""  # from its labels in the TiUP topology
+    site_labels: LabelPairs = ()
 
     @property
     def client_address(self) -> str:

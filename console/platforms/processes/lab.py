@@ -237,6 +237,7 @@ class ProcessLab(Lab, ProcessControl):
             addresses=(*instance.addresses, *localhost_addresses),
             host=instance.host,
             zone=instance.zone,
+            site_labels=instance.site_labels,
         )
         return replace(facts, **process_fields)
 

@@ -22,7 +22,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.boundary.text_file import read_file, read_text_file
 from console.boundary.yaml_text import decode_yaml
 from console.model.component import SERVER_ROLES, Role
-from console.model.domains import ZONE_LABELS
+from console.model.domains import read_zone_label, select_site_labels
 from console.model.platform import PlatformError
 from console.tikv.address import join_address, split_address
 from console.util.finite_number import parse_int
@@ -186,6 +186,7 @@ def _parse_server(
     status_address = join_address(host, ports.status)
     # PD may list `localhost` as an IP address.
     normalized_addresses = [complete_address(address, "", 0) for address in own_addresses]
+    labels = _read_labels(read_mapping(row.get("config")))
     instance = ServerSpec(
         name=str(row.get("name") or ""),
         role=role,
@@ -196,7 +197,8 @@ def _parse_server(
         host=manage_host,
         errors=f"{log_folder}/{component}_stderr.log",
         aliases=(status_address, *advertised.status, *normalized_addresses),
-        zone=_read_zone(read_mapping(row.get("config"))),
+        zone=read_zone_label(labels),
+        site_labels=select_site_labels(labels),
     )
 
     listen_host = _validate_name(
@@ -251,8 +253,8 @@ def _list_status_choices(hosts: Sequence[str], ports: _Ports, advertised: _Adver
     return tuple(dict.fromkeys(choices))
 
 
-def _read_zone(config: Mapping[str, Any]) -> str:
-    """Return the zone label in a server's `config`. TiUP accepts nested tables, dotted keys, and any mix of both."""
+def _read_labels(config: Mapping[str, Any]) -> dict[str, object]:
+    """Return the labels in a server's `config`. TiUP accepts nested tables, dotted keys, and any mix of both."""
     labels: dict[str, object] = {}
     for key, value in {**config, **read_mapping(config.get("server"))}.items():
         name = str(key).removeprefix("server.")
@@ -260,10 +262,7 @@ def _read_zone(config: Mapping[str, Any]) -> str:
             labels |= read_mapping(value)
         elif name.startswith("labels."):
             labels[name.removeprefix("labels.")] = value
-    for key in ZONE_LABELS:
-        if labels.get(key):
-            return clean_line(labels[key], 100)
-    return ""
+    return labels
 
 
 def _list_hosts_to_try(host: str, manage_host: str, listen_host: str) -> list[str]:

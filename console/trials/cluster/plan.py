@@ -10,12 +10,13 @@ from msgspec import Struct
 from console.experiments.runs.harness import RunHarness
 from console.faults.sql_endpoint import list_servers_beside
 from console.model.component import Role
-from console.model.domains import Domain, normalize_domain_name
+from console.model.domains import Domain, describe_ambiguity, normalize_domain_name
 from console.model.fault import Refusal
 from console.model.health.quorum import Quorums, build_quorums
+from console.model.locations import apply_hierarchy
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
-from console.model.sites import list_site_levels
+from console.model.sites import list_all_site_levels, list_site_levels
 from console.model.sql_redundancy import find_lost_sql_tier
 from console.util.structs import replace
 
@@ -69,7 +70,7 @@ async def plan_test(
         location: The host or site to take down, such as `west` or `dc=west`.
 
     Raises:
-        UnknownLocationError: There is no such location.
+        UnknownLocationError: There is no such location, or its name is ambiguous.
         RefusedError: A safety rule forbids the test.
         PlatformError: The cluster cannot be read.
     """
@@ -77,8 +78,10 @@ async def plan_test(
     placement = await lab.pd_queries.read_placement()
     peers = await lab.pd_queries.read_region_peers()
     quorums = build_quorums(harness.session.cluster, placement, peers, await lab.list_instances())
-    cluster = harness.session.cluster
+    cluster = apply_hierarchy(harness.session.cluster, placement)
     sites = [tuple(level) for level in list_site_levels(cluster, placement)]
+    if location:  # It may name a level that has the same stores as another one.
+        sites += (tuple(level) for level in list_all_site_levels(cluster, placement))
     plan = []
     domains = list[Domain]()
     for scenario in scenarios:
@@ -91,9 +94,17 @@ async def plan_test(
         else:
             plan.append(await _plan_scenario(harness, scenario, quorums, duration_s))
     if location and not any(_is_named(domain, location) for domain in domains):
-        known = ", ".join(dict.fromkeys(domain.title.replace(" ", "=", 1) for domain in domains)) or "none"
-        raise UnknownLocationError(f"no selected scenario has the location {location!r} (available: {known})")
+        raise UnknownLocationError(_describe_unknown_location(location, domains))
     return plan
+
+
+def _describe_unknown_location(location: str, domains: Sequence[Domain]) -> str:
+    name = re.sub(r"^\w+[=: ]", "", location)
+    names = [domain.name for domain in domains]
+    if ambiguity := describe_ambiguity(name, names):
+        return f"{location}: {ambiguity}"
+    known = ", ".join(dict.fromkeys(domain.title.replace(" ", "=", 1) for domain in domains)) or "none"
+    return f"no selected scenario has the location {location!r} (available: {known})"
 
 
 def _is_named(domain: Domain, location: str) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from console.model.domains import PATH_SEPARATOR
 from console.model.health.component_status import ComponentStatus, Links, LinkState
 from console.ui.styled_text import EMPTY_LINE, Line, Span, cut, line, measure_width
 from console.ui.vantage_words import choose_status_tone
@@ -72,6 +73,8 @@ class Node(Struct, frozen=True):
         if self.is_selected:
             room -= 1
         name = self.title
+        if PATH_SEPARATOR in name and len(name) > room:  # The start of a path tells the zones apart.
+            name = name.removeprefix("zone ")
         if len(name) > room:
             dropped = len(name) - room + 1  # One more, to make room for the ellipsis.
             name = f"…{name[dropped:]}"

@@ -12,6 +12,7 @@ from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.failure_words import describe_failure
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components
+from console.model.locations import map_platform_zones
 from console.model.observation import Reach
 from console.model.view import View
 from console.tikv.names import find_role
@@ -266,7 +267,7 @@ class TopologyTable(Pane):
         rows = [Row(self._build_region_line(columns))]
         if hosts:
             rows.append(Row(self._build_host_line(hosts, columns)))
-        if any(instance.zone for instance in cluster.instances.values()):
+        if map_platform_zones(cluster):
             rows.append(Row(self._build_zone_line(columns)))
         problems = find_health_problems(cluster)
         rows += [Row(line(("▲ ", "warn"), (clean_text(problem.text), "t"))) for problem in problems[:MAX_PROBLEMS]]
@@ -425,9 +426,9 @@ class TopologyTable(Pane):
     def _build_zone_line(self, columns: int) -> Line:
         """Return each zone's count of running components."""
         running_by_zone: dict[str, list[bool]] = {}
-        for instance in self.view.cluster.instances.values():
-            if instance.zone:
-                running_by_zone.setdefault(instance.zone, []).append(instance.state == "running")
+        cluster = self.view.cluster
+        for name, zone in map_platform_zones(cluster).items():
+            running_by_zone.setdefault(zone, []).append(cluster.instances[name].state == "running")
         parts = []
         for zone in sorted(running_by_zone, key=natural_sort_key):
             states = running_by_zone[zone]

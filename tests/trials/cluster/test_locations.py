@@ -12,14 +12,22 @@ import pytest
 
 from console.faults.single_points import SinglePointSearch
 from console.model.cluster import Cluster, Instance
+from console.model.domains import select_site_labels
 from console.model.health.quorum import build_quorums
 from console.model.placement import PlacedStore, Placement, RegionPeers, VoterRule
 from console.tikv.names import guess_role
 from console.trials.cluster import plan
 from console.trials.cluster.scenarios import SCENARIOS
+from console.util.structs import replace
 
 THREE_SITES = ["dc=east zone=a", "dc=west zone=b", "dc=north zone=c"]
 TWO_SITES = ["dc=east zone=a", "dc=east zone=b", "dc=west zone=c"]
+REPEATED_ZONES = ["dc=east zone=z1", "dc=west zone=z1", "dc=north zone=z1"]
+
+
+def add_labels(instance: Instance, text: str) -> Instance:
+    labels = dict(label.split("=") for label in text.split())
+    return replace(instance, zone=labels["zone"], site_labels=select_site_labels(labels))
 
 
 @pytest.fixture
@@ -28,9 +36,10 @@ def plan_layout(monkeypatch):
 
     The cluster has three PD members, one store per entry of `labels`, and the servers in `others`. `name` selects the
     scenario, `location` is the one that the user asked for, and `sql` is the address that the test connects to.
+    With `pd_labels`, the platform reports all labels, as TiUP does, and each PD member with labels has its own host.
     """
 
-    async def run(labels: list[str], *, name="zone-kill", others="", location="", sql="") -> tuple[list, set]:
+    async def run(labels: list[str], *, name="zone-kill", others="", location="", sql="", pd_labels=None) -> tuple:
         stores = {}
         for number, text in enumerate(labels):
             store_labels = dict(label.split("=") for label in text.split())
@@ -38,7 +47,13 @@ def plan_layout(monkeypatch):
         hierarchy = tuple(stores["tikv0"].labels)
         placement = Placement(((VoterRule(3, location_labels=hierarchy),),), stores, hierarchy)
         names = ["pd0", "pd1", "pd2", *stores, *others.split()]
-        cluster = Cluster(instances={n: Instance(n, n, guess_role(n), "running", host=f"h{n[-1]}") for n in names})
+        instances = {n: Instance(n, n, guess_role(n), "running", host=f"h{n[-1]}") for n in names}
+        if pd_labels is not None:
+            for server, text in zip(stores, labels, strict=True):
+                instances[server] = add_labels(instances[server], text)
+            for number, text in enumerate(pd_labels):
+                instances[f"pd{number}"] = add_labels(replace(instances[f"pd{number}"], host=f"p{number}"), text)
+        cluster = Cluster(instances=instances)
 
         # The planner sees this cluster, and no safety rule refuses a fault.
         monkeypatch.setattr(plan, "build_quorums", lambda *_: build_quorums(cluster, placement, RegionPeers()))
@@ -100,3 +115,34 @@ async def test_plan_takes_down_the_widest_survivable_location(plan_layout, label
 async def test_unknown_location_lists_the_known_ones(plan_layout) -> None:
     with pytest.raises(plan.UnknownLocationError, match="available: dc=east, dc=west, zone=a"):
         await plan_layout(TWO_SITES, location="south")
+
+
+@pytest.mark.parametrize(
+    ("options", "steps", "points"),
+    [
+        pytest.param({"pd_labels": []}, ["run dc east"], set(), id="members inherit the path"),
+        pytest.param({"pd_labels": REPEATED_ZONES}, ["run dc east"], set(), id="members have their own path"),
+        pytest.param({"pd_labels": [], "location": "west"}, ["run dc west"], set(), id="location by parent"),
+        pytest.param({"pd_labels": [], "location": "west/z1"}, ["run zone west/z1"], set(), id="location by path"),
+        pytest.param(
+            {"pd_labels": ["dc=east zone=z1"] * 3},
+            ["FAIL dc east", "run dc north"],
+            {"zone:east/z1"},
+            id="all members in one zone",
+        ),
+        pytest.param(
+            {"pd_labels": ["dc=east zone=z2", "dc=east zone=z3", "dc=west zone=z1"]},
+            ["FAIL dc east", "run dc north"],
+            {"dc=east"},
+            id="a majority in zones without stores",
+        ),
+    ],
+)
+async def test_zones_with_one_name_in_different_data_centers(plan_layout, options, steps, points) -> None:
+    assert await plan_layout(REPEATED_ZONES, **options) == (steps, points)
+
+
+@pytest.mark.parametrize("location", ["z1", "zone=z1"])
+async def test_ambiguous_location_lists_the_full_paths(plan_layout, location: str) -> None:
+    with pytest.raises(plan.UnknownLocationError, match=r"full path \(east/z1, north/z1, west/z1\)"):
+        await plan_layout(REPEATED_ZONES, pd_labels=[], location=location)

@@ -10,6 +10,8 @@ from urllib.parse import urlsplit
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import SERVER_ROLES, Role
+from console.model.domains import select_site_labels
+from console.model.failure_domains import SITE_LABELS
 from console.observe.instance_facts import ZONE_LABEL, InstanceFacts
 from console.tikv.address import join_address
 from console.tikv.command_line import (
@@ -70,6 +72,7 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Inst
         project=labels.get(PROJECT_LABEL, ""),
         host=where.host,
         zone=labels.get(ZONE_LABEL, ""),
+        site_labels=select_site_labels({key: labels.get(key) for key in (*SITE_LABELS, "rack")}),
         image=image,
         command=command,
         state=_normalize_state(str(state.get("Status", "unknown"))),
