@@ -55,6 +55,7 @@ REGAIN_TIMEOUT_S = 400.0  # time for a store to regain its leaders; then the nex
 RECOVERED_SHARE = 0.8  # fraction of the baseline leader count and throughput
 BALANCED_S = 15.0  # leader balancing counts as finished if the count is unchanged for this long
 POLL_S = 0.5
+PD_READY_PATH = "/pd/api/v2/ready"  # returns 500 until the member has loaded its regions, and 404 before PD 8.5.2
 
 
 # The revert plan of a process fault is one flat dict. These types name the parts that each layer may use:
@@ -412,14 +413,26 @@ class _Recovery:
         """
         self.is_regaining_leaders = False
         failed = [c.message for c in await check_running(self._lab, self._undo) if not c.ok]
-        if failed:
+        problem = failed[0] if failed else await self._check_pd_ready()
+        if problem:
             self.throughput.reset_stuck_timer()  # low throughput is expected while the target is down
-            return failed[0]
+            return problem
         if not self._has_ended_handover:
             with expect_cluster(self._undo.get("cluster_id", "")):
                 await end_handover(self._lab, self._undo.get("handover", {}))
             self._has_ended_handover = True
         return await self._check_leaders() or await self.throughput.poll()
+
+    async def _check_pd_ready(self) -> str:
+        """Return a message while a restarted PD member is not ready to become the leader, or else an empty string."""
+        if self._undo.get("role") != Role.PD:
+            return ""
+        member = await require_instance(self._lab, self._undo)
+        url = self._lab.build_url(member, Role.PD.health_port)
+        if url is None:
+            return ""
+        response = await self._lab.pd.request_member(member.service, url, "GET", PD_READY_PATH)
+        return "" if response.decided else f"it is not ready to lead ({PD_READY_PATH}: {response.cause})"
 
     async def _check_leaders(self) -> str:
         """Return a message while the store is still regaining leaders, or else an empty string.

@@ -10,15 +10,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import count
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from console.faults import process
+from console.faults.kind import NoEffectError
 from console.faults.pd import leader_handover
 from console.model.fault import InjectionRequest
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
+from console.tikv.pd_client import PdResponse
 from console.util.structs import replace
 
 from .fixtures import Injector, read_monitored_cluster
@@ -123,3 +125,27 @@ async def test_pd_leader_restarts_after_its_followers(injector: Injector, leader
     request = InjectionRequest("rolling-restart", "tikv0,pd0,pd1,pd2")
     preview = await injector.actor.preview(request, lambda: (replace(cluster, leader=leader), now))
     assert [target.service for target in preview.targets] == order.split()
+
+
+async def wait_for_member(patch: pytest.MonkeyPatch, statuses: list[int]) -> int:
+    """Wait for a PD member that responds to pings, and return the number of readiness requests. Each takes 10s."""
+    request = AsyncMock(side_effect=[PdResponse("pd1", status) for status in statuses])
+    patch.setattr(process, "read_loop_time", lambda: 10.0 * request.await_count)
+    patch.setattr(process, "POLL_S", 0)
+    patch.setattr(process, "check_running", AsyncMock(return_value=[]))
+    patch.setattr(process, "require_instance", AsyncMock())
+    patch.setattr(process.Restart, "check_effect", AsyncMock(return_value="restarted"))
+    lab = Mock(pd=Mock(request_member=request))
+    undo = {"service": "pd1", "role": "pd", "container": "c", "leaders": 0, "client_rate": 0}
+    await process.RollingRestart(FAULTS["rolling-restart"], "docker").check_effect(lab, undo)
+    return request.await_count
+
+
+@pytest.mark.parametrize("statuses", [[500, 0, 500, 200], [404]], ids=["loading regions", "before PD 8.5.2"])
+async def test_restart_waits_until_pd_is_ready(monkeypatch: pytest.MonkeyPatch, statuses: list[int]) -> None:
+    assert await wait_for_member(monkeypatch, statuses) == len(statuses)
+
+
+async def test_pd_that_never_becomes_ready_fails_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(NoEffectError, match="pd1 has not recovered within 120s: it is not ready"):
+        await wait_for_member(monkeypatch, [500] * 20)
