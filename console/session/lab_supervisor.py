@@ -15,7 +15,15 @@ from console.model.platform import PlatformError
 from console.model.session_events import Noted, Reverted, SessionEvent
 from console.storage import Database, StorageError
 from console.storage.journal import list_unacknowledged_damages
-from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describe_process, find_holder, release_lease
+from console.storage.leases import (
+    CONSOLE_LEASE,
+    RUN_LEASE,
+    Holder,
+    acquire_lease,
+    describe_process,
+    find_holder,
+    release_lease,
+)
 from console.util.formatting import pluralize
 from console.util.own_process import REST_BEAT_S, calculate_beat_delay
 from console.util.virtual_time import is_virtual_time
@@ -33,6 +41,10 @@ class LeaseHeldError(Exception):
 
 class SupervisedSession(Protocol):
     """The session methods that the supervisor uses."""
+
+    @property
+    def has_run_in_progress(self) -> bool:
+        """Whether the session may inject its next fault without user input."""
 
     def now(self) -> float:
         """Return the session clock in seconds."""
@@ -62,6 +74,7 @@ class LabSupervisor:
         self._actor = actor
         self._db = db
         self._has_lease = False
+        self._has_run_lease = False
         self._is_outdated = True  # the journal may have unread changes
         self._last_warning = ""  # suppresses repeated warnings
         self._write_error = ""
@@ -175,10 +188,22 @@ class LabSupervisor:
                     await self._renew_lease(session)
                 if second > last_second:
                     await self._refresh_journal(anyway=second % REFRESH_ANYWAY_S == 0)
+                await self._update_run_lease(session)
             except (StorageError, PlatformError) as error:
                 self._warn_once(session, str(error))
             for work in session.collect_due_reverts():
                 session.start_task(f"revert {next(numbers)}", work)
+
+    async def _update_run_lease(self, session: SupervisedSession) -> None:
+        """Mark a run in progress, so that `chaos-console revert` disarms the lab even while no fault is active."""
+        is_running = session.has_run_in_progress
+        if not self._has_lease or self.journal_error or is_running == self._has_run_lease:
+            return
+        if is_running:
+            await acquire_lease(self._db, self._actor.lab.id, RUN_LEASE, self._actor.policy.owner, seconds=0)
+        else:
+            await release_lease(self._db, self._actor.lab.id, RUN_LEASE, self._actor.policy.owner)
+        self._has_run_lease = is_running
 
     def _warn_once(self, session: SupervisedSession, text: str) -> None:
         if text != self._last_warning:

@@ -110,6 +110,17 @@ class Session(SessionParts):
         return self.operations.collect_due_reverts()
 
     @property
+    def has_run_in_progress(self) -> bool:
+        """Whether a test, experiment or demo is running. The session of such a command exists only for its run."""
+        if self.actor is not None and self.actor.policy.reverts_only_own:
+            return True
+        checklist = self.operations.launcher.checklist
+        experiment = self.resources.experiments.run if self.resources.experiments else None
+        is_testing = checklist is not None and checklist.is_running
+        is_experimenting = experiment is not None and experiment.running
+        return is_testing or is_experimenting or self._demo is not None
+
+    @property
     def is_closing(self) -> bool:
         return self._closing is not None
 

@@ -27,6 +27,7 @@ from console.storage.labs import (
     EMBEDDED_PREFIX,
     KnownLab,
     close_ended_simulations,
+    has_run_in_progress,
     is_ended_simulation,
     list_disarmed_labs,
     list_labs,
@@ -129,10 +130,12 @@ def spawn_revert() -> None:
 
 
 async def _list_labs_to_revert(db: Database) -> list[KnownLab]:
-    """Return the labs with active injections, excluding simulations that have ended."""
+    """Return the labs with active injections or a run in progress, excluding simulations that have ended."""
     with contextlib.suppress(StorageError):
         await close_ended_simulations(db)
-    return [lab for lab in await list_labs_with_live(db) if not await is_ended_simulation(db, lab)]
+    faulted = [lab for lab in await list_labs_with_live(db) if not await is_ended_simulation(db, lab)]
+    running = [lab for lab in await list_labs(db) if lab not in faulted and await has_run_in_progress(db, lab.id)]
+    return [*running, *faulted]  # Disarming is quick, so a slow revert must not delay it.
 
 
 async def _revert_lab(

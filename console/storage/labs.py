@@ -11,7 +11,7 @@ from console.model.fault import InjectionEvent
 
 from .database import Database
 from .journal import LIVE_CONDITION, Journal
-from .leases import CONSOLE_LEASE, find_holder
+from .leases import CONSOLE_LEASE, RUN_LEASE, find_holder
 
 EMBEDDED_PREFIX = "embedded "  # ID prefix of simulated labs that run inside a console process
 
@@ -73,6 +73,13 @@ async def list_labs_with_live(db: Database) -> list[KnownLab]:
             f"(SELECT lab FROM injections WHERE {LIVE_CONDITION})"
         )
     )
+
+
+async def has_run_in_progress(db: Database, lab: str) -> bool:
+    """Return whether a console is running a test, experiment or demo in a lab. Raises StorageError."""
+    console = await find_holder(db, lab, CONSOLE_LEASE)
+    run = await find_holder(db, lab, RUN_LEASE)
+    return console is not None and run is not None and run.name == console.name and console.alive
 
 
 async def list_disarmed_labs(db: Database) -> list[KnownLab]:

@@ -21,6 +21,7 @@ from console.util.formatting import format_utc
 from .database import Database
 
 CONSOLE_LEASE = "console"
+RUN_LEASE = "run"  # marks a run in progress; valid only while its holder also has the console lease
 WATCHDOG_LEASE = "watchdog"
 TICKET_LEASE_PREFIX = "tickets of "  # held by each console that has written a ticket, until it closes
 _PTY_MAJORS = range(136, 144)  # major device numbers of pseudoterminals, with 256 terminals each

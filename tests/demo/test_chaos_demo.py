@@ -16,6 +16,7 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Target
 from console.session.offline_revert import list_injections
+from console.settings import get_config_path
 from console.sim.server import SimServer
 from console.storage import Database
 from console.storage.journal import Journal
@@ -52,6 +53,17 @@ def test_the_fault_of_another_process_outlasts_the_demo(run_demo, monkeypatch):
         (injection,) = asyncio.run(list_injections(everything=True))
         assert injection.id == "x1"
         assert injection.state == InjectionState.VERIFIED  # still active
+
+
+@pytest.mark.thorough
+def test_python_api_honors_the_read_only_setting(monkeypatch):
+    get_config_path().parent.mkdir(parents=True, exist_ok=True)
+    get_config_path().write_text("[safety]\nread_only = true\n")
+    with closing(SimServer(seed=2)) as server:
+        monkeypatch.setenv("DOCKER_HOST", server.start().docker_host)
+        with pytest.raises(DemoFailedError, match=r"safety\.read_only"):
+            asyncio.run(ChaosDemo().run())
+        assert asyncio.run(list_injections(everything=True)) == []
 
 
 @pytest.mark.thorough

@@ -12,6 +12,7 @@ import itertools
 import os
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -28,6 +29,7 @@ from console.platforms.docker.faults import orphans
 from console.session import lab_supervisor
 from console.session.lab_supervisor import LabSupervisor, LeaseHeldError
 from console.storage import Database, StorageError, leases
+from console.storage.labs import has_run_in_progress
 from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
 
 LAB_ID, OWN_CONSOLE, OTHER_CONSOLE = "engine/lab", "console a", "console b"
@@ -76,6 +78,7 @@ class FakeSession:
     reported: list[SessionEvent] = field(default_factory=list)
     work: list[Coroutine[Any, Any, object]] = field(default_factory=list)
     started_tasks: list[str] = field(default_factory=list)
+    has_run_in_progress: bool = False
 
     def now(self) -> float:
         return 7.0
@@ -351,3 +354,12 @@ async def test_periodic_sweep_removes_late_helpers(db: Database, monkeypatch: py
     await supervisor.keep_sweeping(session)
 
     assert session.notes == [("warn", "found helper container chx, not used by any active injection; removed")]
+
+
+async def test_other_processes_see_a_run_only_while_it_lasts(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    supervisor = create_supervisor(db, FakeActor())
+    await supervisor.claim_lease()
+    for is_running in (True, False):
+        session = FakeSession(work=[asyncio.sleep(0)], has_run_in_progress=is_running)
+        await run_ticks(supervisor, session, monkeypatch, until=partial(bool, session.started_tasks))
+        assert await has_run_in_progress(db, LAB_ID) == is_running

@@ -27,6 +27,7 @@ from console.storage import Database, StorageError, audit
 from console.storage.database import DATABASE_FILE
 from console.storage.journal import Journal
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, remember_lab, set_disarmed
+from console.storage.leases import CONSOLE_LEASE, RUN_LEASE, acquire_lease
 
 FIRST_LAB, SECOND_LAB = "e1/first", "e2/second"
 
@@ -118,6 +119,23 @@ async def test_all_labs_are_reverted_and_disarmed(labs: TwoLabs) -> None:
         assert arming.disarmed
     assert [r.action for r in await audit.read_rows(labs.db)] == ["revert", "revert"]
     assert set(labs.closed) == {"unix:///first.sock", "unix:///second.sock"}
+
+
+@pytest.mark.parametrize(
+    ("holders", "is_disarmed"),
+    [
+        pytest.param({CONSOLE_LEASE: "a", RUN_LEASE: "a"}, True, id="running test"),
+        pytest.param({CONSOLE_LEASE: "a"}, False, id="idle dashboard"),
+        pytest.param({RUN_LEASE: "a"}, False, id="finished test"),
+        pytest.param({CONSOLE_LEASE: "b", RUN_LEASE: "a"}, False, id="idle dashboard after a test"),
+    ],
+)
+async def test_lab_without_faults_is_disarmed_only_during_a_run(labs: TwoLabs, holders, is_disarmed: bool) -> None:
+    await revert_labs(injection=None, disarm=False)
+    for lease, holder in holders.items():
+        await acquire_lease(labs.db, FIRST_LAB, lease, holder, seconds=3600)
+    await revert_labs(injection=None)
+    assert (await read_arming(labs.db, FIRST_LAB)).disarmed == is_disarmed
 
 
 async def test_revert_can_select_one_project_or_injection(labs: TwoLabs) -> None:
