@@ -10,7 +10,7 @@ import math
 import msgspec
 
 from console.impact.sources import is_steady_traffic
-from console.impact.thresholds import MAX_INTERVALS
+from console.impact.thresholds import MAX_INTERVALS, MIN_HUNG_S
 from console.model.builtin_load import LOAD_COMPONENT, BuiltinLoadState, LoadPhase, LoadTick, is_load_run
 from console.model.cluster import Cluster, Instance, SummaryCounters, TrafficSample, Workload
 from console.model.component import Role
@@ -104,6 +104,7 @@ def _add_tick(load: Workload, t: float, tick: LoadTick, rate: int) -> Workload:
         p99_us=None,
         spent_us=tick.spent_us,
         error_codes=read_error_codes(tick.error_codes),
+        hung=sum(wait_s >= MIN_HUNG_S for wait_s in tick.waits_s),
     )
     before = load.counters
     counters = replace(

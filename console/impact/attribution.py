@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
+from statistics import fmean
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -14,6 +15,7 @@ from console.model.impact_summary import ImpactSummary
 from console.util.structs import replace
 
 from .measurement import ClientImpact, Measurement
+from .recovery import find_recovery, list_client_samples
 from .splitting import split_period
 from .thresholds import (
     DEGRADED_SHARE,
@@ -21,6 +23,7 @@ from .thresholds import (
     IMMEDIATE_ONSET_S,
     MAX_DETECTION_LAG_S,
     MAX_MISSING_SAMPLES,
+    MAX_RECURRENCE_GAP_S,
     MAX_RETURN_S,
     MIN_RESUMED_S,
     ONSET_TOLERANCE_S,
@@ -111,12 +114,14 @@ def _split_at_injections(
 ) -> Iterator[ImpactPeriod]:
     """Split a period at each injection within it, unless another fault explains it.
 
-    Otherwise, one error shortly before an injection would hide all the errors that follow it.
+    Otherwise, one error shortly before an injection would hide all the errors that follow it. An outage stays
+    whole with the fault that caused it, because its first part would look like a recovery.
     """
     injected = sorted(fault.began for fault in faults if fault.is_exact and period.began < fault.began < period.ended)
     for t in injected:
         owner = _find_owner(period, faults, impact)
-        is_explained = owner is not None and (owner.ended > t or period.ended <= owner.ended + HOLD_S)
+        is_outage = period.type in (ImpactType.STALLED, ImpactType.BLOCKED)
+        is_explained = owner is not None and (is_outage or owner.ended > t or period.ended <= owner.ended + HOLD_S)
         if period.began < t and not is_explained:
             earlier, period = split_period(period, t, impact)
             yield earlier
@@ -190,7 +195,7 @@ def _summarize_fault(
         is_shared=_overlaps_other_injection(own, fault, faults),
         is_elsewhere=is_elsewhere,
         is_stalled_elsewhere=is_elsewhere and is_stalled and is_active,
-        recovered=_find_recovery(own, impact),
+        recovered=_confirm_recovery(own, fault, impact),
         has_tidb=impact.has_tidb,
         latest_ops=latest_ops,
         baseline_ops=baseline_ops,
@@ -244,17 +249,32 @@ def _covers(measurement: Measurement, fault: FaultSpan, impact: ClientImpact) ->
     return has_baseline and has_samples and not has_hole
 
 
-def _find_recovery(own: Sequence[ImpactPeriod], impact: ClientImpact) -> float | None:
-    """Return when these periods and any directly following ones ended, or None if one is still ongoing."""
-    if not own or any(period.is_ongoing for period in own):
+def _confirm_recovery(own: Sequence[ImpactPeriod], fault: FaultSpan, impact: ClientImpact) -> float | None:
+    """Return when clients recovered from these periods, or None if they have not or were not affected."""
+    if not own:
         return None
-    ended = max(period.ended for period in own)
-    for period in _list_impact(impact):
-        if period.began <= ended + HOLD_S and period.ended > ended:
+    ended = find_recovery(own, impact, fault.began)
+    if any(period.is_ongoing and period.ended <= ended for period in own):
+        return None
+    is_disrupted = any(period.type is not ImpactType.HIGH_LATENCY for period in own)
+    for period in _list_impact(impact):  # The impact may continue under another fault.
+        is_minor = is_disrupted and period.type in (ImpactType.HIGH_LATENCY, ImpactType.FAILING)
+        if period.began <= ended + HOLD_S and period.ended > ended and not is_minor:
             if period.is_ongoing:
                 return None
             ended = period.ended
-    latest = impact.shown.latest if impact.shown is not None else None
-    if latest is not None and latest.share <= DEGRADED_SHARE and latest.began - ended < HOLD_S:
-        return None  # a slowdown may be about to follow
-    return ended
+    return ended if _is_service_back(impact, ended) else None
+
+
+def _is_service_back(impact: ClientImpact, since: float) -> bool:
+    """Return False if a request hangs, or if throughput is low but has not been for long enough to be a slowdown."""
+    reports = list_client_samples(impact)
+    if reports and reports[-1].hung and reports[-1].t <= since:
+        return False
+    shown = impact.shown
+    if shown is None or shown.latest.began - since >= MAX_RECURRENCE_GAP_S:
+        return True
+    rates = [sample.ops for sample in shown.samples if sample.t - sample.seconds >= since]
+    if not rates or not shown.baseline_ops or shown.source is Source.APPLICATION:
+        return shown.latest.share > DEGRADED_SHARE
+    return fmean(rates) > DEGRADED_SHARE * shown.baseline_ops

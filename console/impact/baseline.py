@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Sequence
-from itertools import islice
+from collections.abc import Iterable, Sequence
+from itertools import islice, pairwise
 from statistics import median
 
 from msgspec import Struct, field
@@ -24,6 +24,7 @@ from .thresholds import (
     CATCH_UP_S,
     DEGRADED_SHARE,
     MAX_MISSING_SAMPLES,
+    MIN_BASELINE_INTERVALS,
     MIN_BASELINE_S,
     MIN_BASELINE_SAMPLES,
     MIN_CLIENT_OPS,
@@ -31,6 +32,7 @@ from .thresholds import (
 )
 
 UPDATE_PERIOD_S = 5.0  # the medians are too slow to recompute for every sample
+_MEDIAN_STEP_SIGMAS = 0.954  # the median distance between two draws from a normal distribution
 _TIME_TOLERANCE_S = 1e-6  # absorbs floating-point error
 
 
@@ -40,6 +42,7 @@ class Baseline(Struct, frozen=True):
     ops: float | None = None
     latency_ms: float | None = None
     errors_per_s: float | None = None
+    dispersion: float = 1.0  # the variance of the throughput, as a multiple of that of random arrivals; at least 1
 
 
 class RatedSample(Struct, frozen=True):
@@ -154,7 +157,22 @@ class _BaselineLearner(Struct):
             return
         latencies = [sample.latency_ms for sample in samples if sample.latency_ms is not None]
         errors = sum(sample.failures for sample in samples)
-        self.baseline = Baseline(ops, median(latencies) if latencies else None, errors / seconds)
+        self.baseline = Baseline(
+            ops, median(latencies) if latencies else None, errors / seconds, _measure_dispersion(samples, ops)
+        )
+
+
+def measure_deviation(rates: Iterable[float]) -> float:
+    """Estimate the standard deviation from the steps between consecutive rates, so that a load change is ignored."""
+    steps = [abs(later - earlier) for earlier, later in pairwise(rates)]
+    return median(steps) / _MEDIAN_STEP_SIGMAS if steps else 0.0
+
+
+def _measure_dispersion(samples: Sequence[RatedSample], ops: float) -> float:
+    if len(samples) < MIN_BASELINE_INTERVALS or not ops:
+        return 1.0
+    variance = measure_deviation(sample.ops for sample in samples) ** 2
+    return max(1.0, variance * samples[-1].seconds / ops)
 
 
 class _RatingState(Struct, frozen=True):

@@ -154,8 +154,8 @@ def _is_slowdown(samples: Samples) -> bool:
             continue
         max_share = DEGRADED_SHARE if sample.is_in_fault else UNEXPLAINED_SHARE
         # With random arrivals, a count of N = seconds * ops has a standard deviation of sqrt(N). Dividing that by the
-        # baseline rate converts it to seconds of missed work.
-        noise_s = MIN_MISSED_SIGMAS * math.sqrt(seconds / sample.baseline.ops)
+        # baseline rate converts it to seconds of missed work. A client whose baseline varies more gets more room.
+        noise_s = MIN_MISSED_SIGMAS * math.sqrt(sample.baseline.dispersion * seconds / sample.baseline.ops)
         mean_share = 1 - missed_s / seconds
         if mean_share <= max_share and missed_s >= noise_s:
             return True

@@ -1,7 +1,8 @@
 """Decides when service was disrupted during a time window, and when it was not measured.
 
-A disruption is a stall, a lasting throughput shortfall or a series of errors. Unmeasured time is neither a disruption
-nor service, so each duration has a lower and an upper bound.
+A disruption is a stall, a lasting throughput shortfall, a series of errors or a hung request. Clients have recovered
+when the last disruption of the failover has ended. Unmeasured time is neither a disruption nor service, so each
+duration has a lower and an upper bound.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_
 
 from .measurement import ClientImpact
 from .thresholds import (
+    FAILOVER_S,
     HOLD_S,
     IMMEDIATE_ONSET_S,
     MAX_ERROR_GAP_S,
@@ -29,6 +31,8 @@ from .thresholds import (
     MIN_RECURRENCE_S,
     MIN_UNEXPLAINED_ERRORS,
 )
+
+_LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED, ImpactType.NO_TRAFFIC)
 
 
 class Bounds(NamedTuple):
@@ -52,6 +56,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     window: Period
     stalls: list[Period]
     disruptions: list[Period]  # Includes the stalls.
+    failures: list[Period]  # The disruptions that no slowdown explains: errors, and seconds without any completion.
     unmeasured: list[Period]
     possible_disruptions: list[Period]  # The unmeasured periods, and the errors that may form a series with them.
     errors: int
@@ -67,6 +72,11 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     def interruption(self) -> Bounds:
         """The longest series of disruptions without stable service between them."""
         return _find_longest(self.disruptions, self.possible_disruptions, MAX_RECURRENCE_GAP_S)
+
+    @property
+    def failure_s(self) -> float:
+        """The longest series of failures without stable service between them."""
+        return find_longest_s(merge_periods(self.failures, MAX_RECURRENCE_GAP_S))
 
     @property
     def recovery(self) -> Bounds:
@@ -100,15 +110,9 @@ def measure_service(impact: ClientImpact, window: Period, required_ops: float) -
     periods = list_client_periods(impact, window)
     stalls = [period.span for period in periods if period.type is ImpactType.STALLED]
     errors = _list_errors(periods, samples, window)
-    baseline_ops = max((period.baseline_ops or 0.0 for period in periods), default=0.0)
-    error_spans = [*_list_error_bursts(errors, baseline_ops), *_list_error_series(errors)]
-
-    disruptions = [*stalls, *error_spans]
-    for period in periods:
-        if period.type is ImpactType.DEGRADED:
-            disruptions += _list_shortfalls(period, samples, required_ops)
-        elif period.tool_failure is not None and period.errors and period.seconds >= MIN_RECURRENCE_S:
-            disruptions.append(period.span)  # The database keeps the restarted tool from completing any request.
+    error_spans = _list_error_spans(periods, errors)
+    disruptions = [*error_spans, *_list_losses(periods, samples, required_ops)]
+    gaps = [gap for period in periods for gap in period.gaps if gap.seconds >= HOLD_S]
 
     unmeasured = list_unmeasured(samples, window)
     doubtful = [gap for gap in unmeasured if not _is_quick_rerun(gap, periods, disruptions)]
@@ -119,12 +123,40 @@ def measure_service(impact: ClientImpact, window: Period, required_ops: float) -
         window=window,
         stalls=clip_periods(stalls, window),
         disruptions=clip_periods(disruptions, window),
+        failures=clip_periods([*gaps, *error_spans], window),
         unmeasured=unmeasured,
         possible_disruptions=clip_periods(possible_disruptions, window),
         errors=error_count,
         error_codes=sum_error_codes((each.codes for each in errors), total=error_count),
         is_failing_at_end=any(_is_still_failing(span, window) for span in error_spans),
     )
+
+
+def find_recovery(periods: Sequence[ImpactPeriod], impact: ClientImpact, fault_began: float) -> float:
+    """Return when the failover's last disruption ended, or the time of the latest sample if it has not.
+
+    A disruption that begins after `FAILOVER_S`, and follows stable service, is separate impact. A test reverts its
+    fault before that can happen. If nothing was disrupted, the milder impact counts instead, such as high latency.
+    """
+    samples = list_client_samples(impact)
+    client_periods = [period for period in periods if period.source is Source.CLIENT]
+    other_periods = [period for period in periods if period.source is not Source.CLIENT]
+    errors = _list_errors(client_periods, samples, Period(fault_began, math.inf))
+    disruptions = _list_error_spans(client_periods, errors)
+    disruptions += [period.span for period in client_periods if period.type in _LOSS_TYPES]
+    disruptions += [period.span for period in other_periods if period.type is not ImpactType.HIGH_LATENCY]
+
+    first, *later = sorted(disruptions or [period.span for period in periods])
+    ended = first.ended
+    for span in sorted([*later, *_list_hangs(samples, since=fault_began)]):
+        if span.began > max(ended + MAX_RECURRENCE_GAP_S, fault_began + FAILOVER_S):
+            break
+        ended = max(ended, span.ended)
+    return ended
+
+
+def _list_hangs(samples: Sequence[TrafficSample], since: float) -> list[Period]:
+    return [Period(each.t - each.seconds, each.t) for each in samples if each.hung and each.t > since]
 
 
 def list_client_samples(impact: ClientImpact) -> Sequence[TrafficSample]:
@@ -169,6 +201,21 @@ def _find_longest(measured: Sequence[Period], possible: Sequence[Period], max_ga
     return Bounds(at_least_s, find_longest_s(merge_periods([*measured, *possible], max_gap_s)))
 
 
+def _list_losses(
+    periods: Sequence[ImpactPeriod], samples: Sequence[TrafficSample], required_ops: float
+) -> list[Period]:
+    """Return the times at which throughput was below `required_ops`."""
+    losses = []
+    for period in periods:
+        if period.type is ImpactType.STALLED:
+            losses.append(period.span)
+        elif period.type is ImpactType.DEGRADED:
+            losses += _list_shortfalls(period, samples, required_ops)
+        elif period.tool_failure is not None and period.errors and period.seconds >= MIN_RECURRENCE_S:
+            losses.append(period.span)  # The database keeps the restarted tool from completing any request.
+    return losses
+
+
 def _list_shortfalls(period: ImpactPeriod, samples: Sequence[TrafficSample], required_ops: float) -> list[Period]:
     """Return the intervals of a slowdown that are below `required_ops`, averaging neighbors to filter out noise."""
     inside = [sample for sample in samples if period.began < sample.t <= period.ended]
@@ -193,6 +240,11 @@ def _list_errors(periods: Sequence[ImpactPeriod], samples: Sequence[TrafficSampl
             crash = Period(period.began, min(period.ended, period.began + MIN_MISSED_S))
             errors.append(_Errors(crash, period.errors, period.error_codes))
     return sorted(each for each in errors if each.total and window.began < each.span.ended <= window.ended)
+
+
+def _list_error_spans(periods: Sequence[ImpactPeriod], errors: Sequence[_Errors]) -> list[Period]:
+    baseline_ops = max((period.baseline_ops or 0.0 for period in periods), default=0.0)
+    return [*_list_error_bursts(errors, baseline_ops), *_list_error_series(errors)]
 
 
 def _list_error_bursts(errors: Sequence[_Errors], baseline_ops: float) -> list[Period]:

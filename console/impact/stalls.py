@@ -24,6 +24,7 @@ from .baseline import RatedSample
 from .thresholds import (
     DEGRADED_SHARE,
     GAP_SHARE,
+    MAX_NOISE_STALL_S,
     MAX_TRICKLE_S,
     MIN_COARSE_SAMPLE_S,
     MIN_MISSED_OPERATIONS,
@@ -197,5 +198,8 @@ def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
 def _is_significant(stall: Stall, samples: Samples) -> bool:
     if stall.span.seconds <= MIN_MISSED_S:
         return False
-    baseline_ops = select_overlapping(samples, stall.span)[0].baseline.ops
-    return baseline_ops is None or baseline_ops * stall.span.seconds >= MIN_MISSED_OPERATIONS
+    baseline = select_overlapping(samples, stall.span)[0].baseline
+    if baseline.ops is None:
+        return True
+    dispersion = baseline.dispersion if stall.span.seconds <= MAX_NOISE_STALL_S else 1.0
+    return baseline.ops * stall.span.seconds >= MIN_MISSED_OPERATIONS * dispersion

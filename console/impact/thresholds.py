@@ -29,6 +29,7 @@ MAX_TRICKLE_S = 5.0  # staying below `STALL_SHARE` for longer without a gap coun
 MIN_RESUMED_S = 3.0  # two stalls with less baseline work than this between them count as one outage
 MIN_MISSED_S = 1.5  # minimum missed work for a stall or slowdown; a busy host can cost a client a full second
 MIN_MISSED_OPERATIONS = 8  # with random arrivals, there is a 1 in 3,000 chance of a gap this large
+MAX_NOISE_STALL_S = 10.0  # however much the baseline varies, that cannot explain a longer stall
 MIN_COARSE_SAMPLE_S = 3.0  # a sample this long can hide an entire stall
 
 # Slowdowns
@@ -49,6 +50,10 @@ MIN_UNEXPLAINED_ERRORS = 3  # minimum for an error period without a fault; durin
 MAX_TOLERATED_ERROR_SHARE = 0.01  # if a larger fraction of requests fails, service has not recovered
 MAX_RECURRENCE_GAP_S = 10.0  # errors or disruptions that are at most this far apart belong to one series
 MIN_RECURRENCE_S = 15.0  # a pool has replaced its stale connections by then, so a longer series is a disruption
+
+# Recovery
+MIN_HUNG_S = 5.0  # a request that has waited this long is hung
+FAILOVER_S = 25.0  # longer than a leader lease plus an election, so any disruption until then belongs to the failover
 
 # Missing data
 MAX_MISSING_SAMPLES = 3  # a longer gap in a source's samples counts as unmeasured

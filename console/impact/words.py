@@ -182,7 +182,7 @@ def _describe_effects(summary: ImpactSummary, *, is_open: bool) -> list[str]:
     sentences = list[str]()
     stalls = summary.select(ImpactType.STALLED)
     if stalls:
-        has_recovered = is_open and summary.recovered is not None
+        has_recovered = is_open and not summary.is_ongoing
         sentences.append(_describe_stalls(stalls, source, mentions_recovery=has_recovered))
 
     slowdowns = summary.select(ImpactType.DEGRADED)

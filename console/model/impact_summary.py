@@ -17,7 +17,7 @@ class ImpactSummary(Struct, frozen=True):
     is_shared: bool = False  # a period overlaps another injected fault, which may have contributed
     is_elsewhere: bool = False  # the fault has no periods but overlaps those of another fault
     is_stalled_elsewhere: bool = False  # the fault is active during an ongoing stall assigned to another fault
-    recovered: float | None = None  # when clients returned to normal, even if delayed by another fault
+    recovered: float | None = None  # when the failover ended, even if another fault delayed it; impact can follow
     latest_ops: float | None = None  # the current throughput, while the fault is active
     baseline_ops: float | None = None
     has_tidb: bool = False
@@ -32,8 +32,8 @@ class ImpactSummary(Struct, frozen=True):
 
     @property
     def is_ongoing(self) -> bool:
-        """Whether clients were affected and have not recovered yet."""
-        return bool(self.periods) and self.recovered is None
+        """Whether clients have not recovered yet, or are affected by later impact."""
+        return bool(self.periods) and (self.recovered is None or any(period.is_ongoing for period in self.periods))
 
     @property
     def stalled_s(self) -> float | None:

@@ -102,3 +102,14 @@ def test_pd_outage_is_assigned_to_pd_fault(has_tidb: bool, stall_owner: str) -> 
 
     assert summaries["pd"].blocked_s == 10
     assert summaries[stall_owner].stalled_s == 10
+
+
+def test_stall_that_continues_into_the_next_fault_is_not_a_recovery() -> None:
+    impact = measure_impact(build_cluster([0] * 40), DURING_FAULT)
+    first = FaultSpan("first", began=FAULT_AT, ended=FAULT_AT + 10, is_exact=True)
+    summaries = summarize_faults(impact, [first, FaultSpan("second", began=FAULT_AT + 20, is_exact=True)])
+
+    (stall,) = summaries["first"].periods
+    assert stall.is_ongoing
+    assert summaries["first"].recovered is None
+    assert summaries["second"].is_stalled_elsewhere

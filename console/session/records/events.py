@@ -5,6 +5,7 @@ Milestones such as `record.diagnosed`, `record.healthy` and `injection.called` a
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -169,7 +170,7 @@ def _turns_into_throughput_loss(period: ImpactPeriod, record: FaultRecord) -> bo
             return True
     # The loss that follows a fault's last slowdown can belong to another fault, or to none.
     is_last = all(other.ended <= period.ended for other in record.impact.periods)
-    return period.type is ImpactType.DEGRADED and is_last and record.clients_recovered != period.ended
+    return period.type is ImpactType.DEGRADED and is_last and (record.clients_recovered or math.inf) > period.ended
 
 
 def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from console.impact.thresholds import MIN_HUNG_S
 from console.model.election_settings import PdSettings, RaftSettings
 from console.trials.evidence import Evidence
 
-from .hung_requests import MIN_HUNG_S, RequestWaits
+from .hung_requests import RequestWaits
 from .results import CommandResult, DataResult, ScenarioMeasurement
 from .scenarios import Scenario
 

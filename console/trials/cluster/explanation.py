@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from console.diagnose.election_words import describe_pd_wait, describe_raft_wait
+from console.impact.thresholds import MIN_HUNG_S
 from console.model.vocabulary import FaultType
 from console.util.formatting import format_duration, join_words, pluralize
 
 from .evidence import ScenarioEvidence
-from .hung_requests import MIN_HUNG_S
 from .scenarios import Scope
 
 MIN_MENTIONED_DROP = 0.25  # Mention a lasting throughput drop only above this fraction of baseline.

@@ -11,6 +11,7 @@ from msgspec import Struct
 from console.application.pending_requests import PendingRequests
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.faults.sql_endpoint import find_sql_address
+from console.impact.thresholds import MIN_HUNG_S
 from console.model.component import Role
 from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE
 from console.model.load_tool import ToolDowntime
@@ -18,7 +19,6 @@ from console.tikv.address import split_address
 from console.tikv.command_line import find_bound_port
 from console.util.structs import replace
 
-MIN_HUNG_S = 5.0
 _CONNECTION_LOST_CODES = frozenset({"2006", "2013", OTHER_CODE})  # Go drivers report no number.
 _SEGFAULT_EXIT_CODE = 128 + signal.SIGSEGV  # sysbench can crash while it reconnects, without printing the error.
 

@@ -8,6 +8,7 @@ from console.experiments.runs.harness import RunHarness
 from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
 from console.impact.recovery import list_client_samples, list_unmeasured
 from console.impact.sources import convert_tso_probe
+from console.impact.thresholds import FAILOVER_S, MAX_RECURRENCE_GAP_S
 from console.impact.words import label_period, round_rate
 from console.model.application import Period
 from console.model.component import SERVER_ROLES
@@ -17,8 +18,7 @@ from console.model.impact_periods import ImpactType
 
 from .measurement import measure_fault
 
-STABLE_S = 10.0  # Normal service required before an injection, after a failover and after a rejoin.
-MIN_HOLD_S = 25.0  # Longer than a leader lease plus an election, so that a late impact is not missed.
+STABLE_S = MAX_RECURRENCE_GAP_S  # Normal service required before an injection, after a failover and after a rejoin.
 OVERTIME_S = 30.0  # Extra time beyond the RTO, to measure how late a slow failover is.
 MIN_REJOIN_S = 20.0  # PD moves leaders back only after a store's first heartbeats.
 MAX_RECOVERY_S = 180.0
@@ -105,7 +105,7 @@ class ClusterWatch:
         if errors and errors[-1].ended > measured.ended - STABLE_S:
             return False  # Even a single error may be the first of a series.
         recovery_s = measure_fault(impact, measured, baseline_ops, capacity).recovery_s
-        return recovery_s is not None and measured.seconds >= max(MIN_HOLD_S, recovery_s + STABLE_S)
+        return recovery_s is not None and measured.seconds >= max(FAILOVER_S, recovery_s + STABLE_S)
 
     def is_tso_probed(self, window: Period) -> bool:
         """Return whether the TSO probe ran throughout the window."""
