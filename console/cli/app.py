@@ -45,7 +45,7 @@ from .common import (
 )
 from .help_text import CommandGroup
 from .option_groups import ClusterArgs, group_options
-from .result_output import collect_results, describe_ending, result_options
+from .result_output import collect_results, publish_if_aborted, result_options
 from .run_harness import require_harness
 from .scratch import LabArgs, apply_to_simulator, lab_options, open_own_lab
 from .standard_streams import set_exit_code
@@ -135,14 +135,14 @@ def _test_and_print(
     else:
         lab = _request_lab(options, lab_args, needs_sql=needs_sql, has_endpoint=cluster_args.sql is not None)
     kept: list[ApplicationResult] = []
-    try:
+
+    def publish_partial(exit_code: int) -> None:
+        if kept:
+            _print_result(replace(kept[0], interrupt_code=exit_code), args)
+
+    with publish_if_aborted(publish_partial):
         test = _run_test(options, lab, faults, results, is_chosen=bool(args.only), keep_result=kept.append)
         run_async(test, in_virtual_time=options.can_use_virtual_time)
-    except (KeyboardInterrupt, SystemExit) as ending:
-        if kept:
-            _, code = describe_ending(ending)
-            _print_result(replace(kept[0], interrupt_code=code), args)
-        raise
     return _print_result(kept[0], args)
 
 

@@ -48,7 +48,7 @@ from .live_checklist import LiveChecklist, store_checklist
 from .load_option import add_load_command, load_option
 from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs, group_options
-from .result_output import collect_results, result_options
+from .result_output import collect_results, publish_if_aborted, result_options
 from .run_harness import require_harness
 from .scratch import LabArgs, apply_to_simulator
 
@@ -202,19 +202,19 @@ async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _Te
 
 
 def _test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
-    """Run the test. Once it has started, the result is printed even if it is interrupted."""
+    """Run the test. Once it has started, the result is printed however it ends."""
     kept: list[Checklist] = []
-    try:
+
+    def publish(exit_code: int) -> int:
+        if kept and isinstance(results.overview, ClusterOverview):
+            _publish(results.overview.report, kept[0], options.home, args, exit_code)
+        return exit_code
+
+    with publish_if_aborted(publish):
         work = _run_test(results, options, scenarios, args, kept.append)
         run_async(work, in_virtual_time=options.can_use_virtual_time)
-    except (KeyboardInterrupt, SystemExit):
-        if kept and isinstance(results.overview, ClusterOverview):
-            _publish(results.overview.report, kept[0], options.home, args, ExitCode.INTERRUPTED)
-        raise
     assert isinstance(results.overview, ClusterOverview)
-    report = results.overview.report
-    _publish(report, kept[0], options.home, args, report.exit_code)
-    return report.exit_code
+    return publish(results.overview.report.exit_code)
 
 
 def _publish(report: ClusterReport, checklist: Checklist, home: Path, args: _TestArgs, exit_code: int) -> None:

@@ -141,6 +141,7 @@ def _run_to_data(run: ScenarioResult) -> dict[str, Any]:
         "data": {"status": run.data.verdict.value, "detail": run.data.detail, "operations": run.data.operations},
         "rollback": run.rollback.value,
         "checks": to_builtins(run.checks),
+        "conditions": to_builtins(run.conditions),
         "repeated_for": list(run.repeated_for),
         **({} if run.command is None else {"during": to_builtins(run.command)}),
     }

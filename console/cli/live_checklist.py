@@ -20,7 +20,7 @@ from console.model.checks import CheckStatus
 from console.model.run_values import RunEvent
 from console.storage.checklists import save_checklist
 from console.trials.checklist import apply_event
-from console.trials.progress import ProgressEvent
+from console.trials.progress import WARNING_STEP, ProgressEvent
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -73,7 +73,8 @@ class LiveChecklist:
         self.checklist = apply_event(self.checklist, event, self._now())
         if not event.step:
             return
-        if not self._is_live or not event.trial:  # Setup steps and warnings stay on the screen.
+        stays_on_screen = not event.trial or event.step == WARNING_STEP
+        if stays_on_screen or not self._is_live:
             detail = clean_line(event.detail, MAX_STEP_LENGTH)
             click.echo(f"{self._format_elapsed():>6}  {event.step:<12} {detail}", err=True)
             self.checklist = replace(self.checklist, latest_step="")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -32,6 +31,7 @@ from .experiment_files import ask_for_approval, load_experiment
 from .help_text import WholeNumber
 from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
+from .result_output import publish_if_aborted
 from .run_harness import require_harness
 from .standard_streams import set_exit_code
 
@@ -97,11 +97,8 @@ async def _rehearse_and_print(options: Options, experiment: Experiment, hold: fl
             if not await wait_until_observed(session):
                 raise build_unobserved_failure(session)
             rehearsal = Rehearsal(harness, experiment, print_step)
-            try:
+            with publish_if_aborted(lambda _: _print_steps(rehearsal.steps, as_json=as_json)):
                 steps = await rehearsal.plan_steps() if dry else await rehearsal.run(hold)
-            except asyncio.CancelledError:
-                _print_steps(rehearsal.steps, as_json=as_json)
-                raise
             return _print_steps(steps, as_json=as_json)
     except PlatformError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error

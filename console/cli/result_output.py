@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import contextlib
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -64,6 +65,16 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
             click.echo(f"chaos-console: {error}", err=True)
             write_code = ExitCode.NOT_RUN
     return code or write_code
+
+
+@contextlib.contextmanager
+def publish_if_aborted(publish: Callable[[int], object]) -> Iterator[None]:
+    """If an interrupt or an error ends the block, call `publish` with its exit code, so finished results are kept."""
+    try:
+        yield
+    except BaseException as ending:
+        publish(describe_ending(ending)[1])
+        raise
 
 
 def describe_ending(ending: BaseException) -> tuple[str, int]:

@@ -35,10 +35,10 @@ from .experiment_files import ask_for_approval, load_experiment
 from .help_text import WholeNumber
 from .option_groups import group_options
 from .option_types import UserPath
-from .result_output import collect_results
+from .result_output import collect_results, publish_if_aborted
 from .run_harness import require_harness
 from .scratch import LabArgs, apply_to_simulator, build_request, lab_options, lab_size_options, open_own_lab
-from .standard_streams import set_exit_code
+from .standard_streams import SIGNAL_CODE_BASE, set_exit_code
 from .tune_result import print_report
 
 if TYPE_CHECKING:
@@ -121,17 +121,21 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
         store_checklist(finish_checklist(display.checklist, summarize_result(report), [report.rollback]), options.home)
         return _publish_report(report, results, args)
 
-    try:
-        with display.show():
-            run_async(tuner.compare(lab_args.settings, args.repeat), in_virtual_time=args.is_simulated)
-    except (KeyboardInterrupt, SystemExit):
-        publish("the comparison was interrupted")
-        raise
-    except (CommandError, TrialError) as error:
-        if not tuner.is_candidate_unsafe():
-            raise CommandError(str(error), error.code) from error
-        # The error is often a side effect, so report the crash or violation.
-        click.echo(f"  {clean_line(error, 1000)}", err=True)
+    def publish_partial(exit_code: int) -> None:
+        if exit_code > SIGNAL_CODE_BASE:
+            publish("the comparison was interrupted")
+        elif tuner.has_results:
+            publish("the comparison ended with an error")
+
+    with publish_if_aborted(publish_partial):
+        try:
+            with display.show():
+                run_async(tuner.compare(lab_args.settings, args.repeat), in_virtual_time=args.is_simulated)
+        except (CommandError, TrialError) as error:
+            if not tuner.is_candidate_unsafe():
+                raise CommandError(str(error), error.code) from error
+            # The error is often a side effect, so report the crash or violation.
+            click.echo(f"  {clean_line(error, 1000)}", err=True)
     return publish()
 
 

@@ -14,7 +14,7 @@ from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom
 from console.tikv.server_ends import list_wordless_ends
 
-from .symptoms import MOMENT_S, ORDERLY_ENDS
+from .symptoms import MOMENT_S, ORDERLY_ENDS, is_failure_code
 
 ALL_SERVERS = "*"
 
@@ -27,7 +27,7 @@ class OrderedEnd(NamedTuple):
     until: float
     revert_began: float = math.inf  # a process started after this time is not expected to exit
     expected_crashes: tuple[str, ...] = ()  # if set, only crashes with one of these messages are expected
-    allows_oom: bool = True
+    allows_failures: bool = True  # if False, an OOM kill or an exit with an error code is not expected
 
 
 def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
@@ -73,7 +73,8 @@ def list_crashes(
             continue
         if allows_kills and end.fault is FaultType.KILL:
             continue
-        windows = [window for window in exit_windows if window.allows_oom or end.fault is not FaultType.MEMORY]
+        has_failed = end.fault is FaultType.MEMORY or is_failure_code(end.value)
+        windows = [window for window in exit_windows if window.allows_failures or not has_failed]
         if end.value in CRASH_SIGNALS or not _is_expected_exit(component, t, windows, cluster):
             crashes.append(Crash(component, t, CrashLog(_describe_exit_without_log(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))

@@ -265,6 +265,11 @@ class Lab(SharedRequests, ABC):
     # -- hosts --------------------------------------------------------------------------------------------------------
 
     @property
+    def shares_console_host(self) -> bool:
+        """Whether its servers compete with the console for this host's CPUs."""
+        return False
+
+    @property
     def hosts(self) -> tuple[str, ...]:
         """The lab's host names, or a single empty name if the platform does not distinguish between hosts."""
         return ("",)

@@ -43,6 +43,7 @@ class ChecklistRow(Struct, frozen=True, kw_only=True):
     estimate_s: float = 0.0
     phase: str = ""  # Set only while it is running.
     began: float | None = None
+    duration_s: float | None = None  # Set once it has run.
     outage: str = ""
     verdict: str = ""
     status: CheckStatus | None = None  # None if it has not finished, or was skipped.
@@ -105,9 +106,18 @@ class Checklist(Struct, frozen=True, kw_only=True):
         counts = f"{sum(row.is_finished for row in planned)}/{len(planned)}"
         if now is None or not planned:
             return counts if planned else "running"
+        pace = self._measure_pace()
         remaining_s = 0.0
         for row in planned:
             if not row.is_finished:
                 elapsed_s = 0.0 if row.began is None else now - row.began
-                remaining_s += max(row.estimate_s - elapsed_s, MIN_REMAINING_SHARE * row.estimate_s)
+                estimate_s = pace * row.estimate_s
+                remaining_s += max(estimate_s - elapsed_s, MIN_REMAINING_SHARE * estimate_s)
         return f"{counts} · {format_estimate(remaining_s / self.speed)} left"
+
+    def _measure_pace(self) -> float:
+        """Return how long the finished scenarios took, as a multiple of their estimates. Skipped ones do not count."""
+        finished = [row for row in self.rows if row.estimate_s and row.duration_s and row.status is not None]
+        if not finished:
+            return 1.0
+        return sum(row.duration_s or 0.0 for row in finished) / sum(row.estimate_s for row in finished)

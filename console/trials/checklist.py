@@ -34,7 +34,11 @@ def apply_event(checklist: Checklist, event: ProgressEvent, now: float) -> Check
         rows[current.name] = replace(current, phase=event.phase.label, began=began)
     for row in event.rows:
         planned = rows.get(row.name, row)
-        rows[row.name] = replace(row, estimate_s=row.estimate_s or planned.estimate_s, began=planned.began)
+        duration_s = planned.duration_s
+        if duration_s is None and row.is_finished and planned.began is not None:
+            duration_s = now - planned.began
+        estimate_s = row.estimate_s or planned.estimate_s
+        rows[row.name] = replace(row, estimate_s=estimate_s, began=planned.began, duration_s=duration_s)
     latest_step = f"{event.step}: {event.detail}" if event.step else checklist.latest_step
     return replace(checklist, rows=tuple(rows.values()), latest_step=latest_step)
 

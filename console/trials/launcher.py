@@ -29,7 +29,7 @@ from .app.series import ApplicationTest, refuse_api_v2
 from .checklist import apply_event, create_checklist, finish_checklist
 from .cluster.lifecycle import ClusterTest, add_report, prepare_test, save_page
 from .cluster.scenarios import SCENARIOS, get_selectable_name
-from .progress import REPEATING_STEP, ProgressEvent
+from .progress import REPEATING_STEP, WARNING_STEP, ProgressEvent
 from .runner import TrialError, defer_interrupt
 from .session_workload import SessionWorkload
 
@@ -195,8 +195,8 @@ class TaskLauncher:
     def _handle_event(self, event: ProgressEvent) -> None:
         assert self.checklist is not None
         self._show(apply_event(self.checklist, event, self._session.now()))
-        if event.step == REPEATING_STEP or (event.step and not event.trial):
-            self._note(f"{event.step}: {event.detail}", "info")
+        if event.step in (REPEATING_STEP, WARNING_STEP) or (event.step and not event.trial):
+            self._note(f"{event.step}: {event.detail}", "warn" if event.step == WARNING_STEP else "info")
 
     async def _publish(self, work: asyncio.Task[None]) -> None:
         """Show the result and save it. A test that did not get to its first scenario is not saved."""

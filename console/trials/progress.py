@@ -10,6 +10,7 @@ from console.model.checklist import ChecklistRow
 from console.model.labeled_enum import LabeledEnum
 
 REPEATING_STEP = "repeating"  # A trial runs again, because it lacked evidence.
+WARNING_STEP = "warning"
 
 
 class Phase(LabeledEnum):

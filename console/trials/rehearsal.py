@@ -24,8 +24,10 @@ from console.storage import audit
 from console.util.structs import replace
 
 from .checks import check_lifecycle
+from .crash_ledger import CrashLedger
 from .progress import Progress, ProgressListener
 from .runner import Trial
+from .series import Series
 
 
 class RehearsedStep(Struct, frozen=True):
@@ -41,14 +43,16 @@ class RehearsedStep(Struct, frozen=True):
     checks: tuple[CheckResult, ...] = ()  # Empty if the step was not run.
 
 
-class Rehearsal:
+class Rehearsal(Series[Step]):
     """Rehearses one experiment in a session. `steps` holds the results so far, even after an interrupt."""
 
     def __init__(self, harness: RunHarness, experiment: Experiment, listener: ProgressListener) -> None:
+        self._ledger = CrashLedger(harness.session)
+        super().__init__(listener, self._ledger)
         self._harness = harness
         self._session = harness.session
         self._experiment = experiment
-        self._progress = Progress(listener)
+        self._hold_s = 0.0
         self.steps: list[RehearsedStep] = []
 
     async def plan_steps(self) -> list[RehearsedStep]:
@@ -73,19 +77,30 @@ class Rehearsal:
         if self._experiment.approved_by:
             approval = {"title": self._experiment.title, "approved_by": self._experiment.approved_by}
             await audit.append(self._harness.db, "experiment", "approval", approval)
-        for step in self._experiment.method:
-            planned_step = await self._plan_step(step)
-            if planned_step.refusal is None and step.injects:
-                trial = _StepTrial(planned_step, self._harness, self._progress, self._build_request(step), hold_s)
-                try:
-                    await trial.run()
-                finally:
-                    self.steps.append(trial.build_result())
-            else:
-                self.steps.append(planned_step)
-            if choose_exit_code(self.steps) is not ExitCode.OK:
-                break
+        self._hold_s = hold_s
+        await self.run_steps(self._experiment.method)
+        return self.steps
 
+    async def attempt_step(self, step: Step, _repeated_for: tuple[str, ...]) -> str:
+        planned = await self._plan_step(step)
+        if planned.refusal is None and step.injects:
+            trial = _StepTrial(planned, self._harness, self.progress, self._build_request(step), self._hold_s)
+            try:
+                await self.run_trial(trial)
+            finally:
+                self.steps.append(trial.build_result())
+        else:
+            self.steps.append(await self._add_crashes(planned))
+        if choose_exit_code(self.steps) is not ExitCode.OK:
+            self.stop_reason = f"{step.name} did not pass"
+        return ""
+
+    async def _add_crashes(self, step: RehearsedStep) -> RehearsedStep:
+        """Report a crash on a step that runs no trial. It may be why the guard refused the step."""
+        check = checks.check_crashes(await self._ledger.collect())
+        return step if check.status is CheckStatus.PASS else replace(step, checks=(check,), message=check.explanation)
+
+    async def finish(self) -> None:
         outcomes = []
         for rehearsed in self.steps:
             refusal_code = rehearsed.refusal.code if rehearsed.refusal else None
@@ -93,14 +108,13 @@ class Rehearsal:
         await audit.append(
             self._harness.db, "experiment", "rehearse", {"title": self._experiment.title, "steps": outcomes}
         )
-        return self.steps
 
     async def _check_start(self) -> Refusal | None:
         """Check the same preconditions as a real run: an allowed blast radius and a steady cluster."""
         if refusal := await self._harness.check_blast_radius(self._experiment):
             return refusal
         experiment = self._experiment
-        self._progress.report(RunEvent.STEADY_STATE, f"measuring for {experiment.baseline_s:g}s")
+        self.progress.report(RunEvent.STEADY_STATE, f"measuring for {experiment.baseline_s:g}s")
         samples = []
         end = self._session.now() + experiment.baseline_s
         while self._session.now() < end:

@@ -13,6 +13,7 @@ from console.model.application import Period
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
 
+from .crash_ledger import CrashLedger
 from .evidence import Evidence
 from .progress import Phase, Progress
 
@@ -61,7 +62,7 @@ class Trial(ABC):
         self.session = harness.session
         self.progress = progress
         self.evidence = Evidence()
-        self._created_at = self.session.now()
+        self.crash_ledger = CrashLedger(self.session)  # A series replaces it with its own.
         self._revert_began_by_id: dict[str, float] = {}
 
     @abstractmethod
@@ -79,6 +80,10 @@ class Trial(ABC):
     async def collect(self) -> None:  # noqa: B027 - optional
         """Gather the remaining evidence, and stop what `prepare` started. Also called after an interrupt."""
 
+    def find_stop_reason(self) -> str:
+        """Return why no further trial can run after this one, or an empty string."""
+        return ""
+
     def has_fault_ended(self) -> bool:
         """Return whether something else, such as the kill switch, has reverted the fault that is being held."""
         active_ids = {injection.id for injection in self.harness.actor.live if not injection.state.undone}
@@ -92,6 +97,9 @@ class Trial(ABC):
             self.evidence.gap = str(error)
         except asyncio.CancelledError:
             self.evidence.is_interrupted = True
+            raise
+        except Exception as error:
+            self.evidence.gap = f"{type(error).__name__}: {error}"
             raise
         finally:
             await self._finish()
@@ -168,13 +176,9 @@ class Trial(ABC):
             self._enter(Phase.CHECK)
             await self.collect()
         finally:
-            await self._collect_crashes()
-
-    async def _collect_crashes(self) -> None:
-        fault = self.evidence.fault
-        if fault is not None:
-            expected = self.list_expected_exits(fault)
-            self.evidence.crashes = await self.session.list_crashes(self._created_at, expected, allows_kills=False)
+            fault = self.evidence.fault
+            expected_exits = [] if fault is None else self.list_expected_exits(fault)
+            self.evidence.crashes = await self.crash_ledger.collect(expected_exits)
 
     def list_expected_exits(self, fault: Period) -> list[OrderedEnd]:
         """Return the server exits that are not crashes."""

@@ -85,6 +85,10 @@ class DockerLab(Lab):
         return DockerLab(lab_id, ComposeProject(project, engines, build_component_map(settings)), build_tls(settings))
 
     @property
+    def shares_console_host(self) -> bool:
+        return not self.is_simulated and any(not engine.where.remote for engine in self.compose.engines.values())
+
+    @property
     def hosts(self) -> tuple[str, ...]:
         return tuple(self.compose.engines)
 

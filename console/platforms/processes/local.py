@@ -98,6 +98,10 @@ class LocalLab(lab.ProcessLab):
         self._servers_before_fault: dict[str, LocalServer] = {}  # snapshots taken just before the active fault
         self._process_states: dict[discovery.ProcessId, _ProcessState] = {}
 
+    @property
+    def shares_console_host(self) -> bool:
+        return True
+
     def get_instance(self, server_id: str) -> ServerSpec:
         return self._inventory.ports.get_instance(self._inventory.get_server(server_id))
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from console.experiments.runs.harness import RunHarness
 from console.faults.api_version import uses_api_v2
@@ -15,8 +15,10 @@ from console.model.refusal_code import RefusalCode
 from console.session.application_controller import NotReadyError
 from console.tikv.key_encoding import ALL_KEYS
 from console.trials.checklist import capture_chart
-from console.trials.progress import REPEATING_STEP, Phase, Progress, ProgressListener
+from console.trials.crash_ledger import CrashLedger
+from console.trials.progress import WARNING_STEP, Phase, ProgressListener
 from console.trials.runner import InconclusiveError, TrialError, defer_interrupt
+from console.trials.series import Series
 from console.util.correlation import use_correlation_id
 from console.util.structs import replace
 
@@ -30,8 +32,6 @@ from .stored_run import store_trial
 from .trial import ApplicationTrial, SeriesState
 from .watch import STEADY_S, ApplicationWatch
 
-MAX_REPEATS = 2  # A proxy can route every probe away from a hung TiDB server by chance.
-
 
 async def refuse_api_v2(lab: Lab) -> None:
     """Raise TrialError if the cluster uses API V2, or cannot be read."""
@@ -43,7 +43,7 @@ async def refuse_api_v2(lab: Lab) -> None:
         raise TrialError(API_V2_REFUSAL, ExitCode.NOT_RUN)
 
 
-class ApplicationTest:
+class ApplicationTest(Series[ApplicationFault]):
     """Tests the session's app against a series of faults. Call `prepare`, `run_faults`, and then `build_result`.
 
     Any step that finds that later verdicts would be meaningless sets `stop_reason`: the cluster is unsteady or was not
@@ -54,14 +54,16 @@ class ApplicationTest:
     def __init__(self, harness: RunHarness, listener: ProgressListener) -> None:
         session = harness.session
         assert session.application.settings is not None
+        super().__init__(listener, CrashLedger(session))
         self._session = session
         self._harness = harness
         self._settings = session.application.settings
-        self._progress = Progress(listener)
         self._state = SeriesState(
             watch=ApplicationWatch(harness, self._settings.within), spreader=RegionSpreader(harness)
         )
         self._results: dict[str, FaultTrial] = {}  # By fault name. A repeat replaces the earlier attempt.
+        self._unreached: list[str] = []
+        self._is_chosen = False
         self._is_complete = False
         self._charts: dict[str, ScenarioChart | None] = {}
         self.coverage = RegionCoverage()
@@ -90,7 +92,7 @@ class ApplicationTest:
         """Wait for the app, split its data, and measure the baseline. Raises NotReadyError."""
         application = self._session.application
         self._session.reading.set_wanted(is_wanted=True)  # Only read probes show when the cluster is available.
-        self._progress.report("waiting", f"for the app on the {self._harness.mode.value} cluster")
+        self.progress.report("waiting", f"for the app on the {self._harness.mode.value} cluster")
         await application.wait_until_ready()
         is_scratch = await self._harness.find_scratch() is not None
         await self._identify_tables()
@@ -98,15 +100,15 @@ class ApplicationTest:
             self.coverage = RegionCoverage(note="not measured; the probe touches no table")
             return
         if is_scratch and self._state.sql is None:
-            self._progress.report("warm-up", "app ready; sampling its keys")
+            self.progress.report("warm-up", "app ready; sampling its keys")
             await self._state.watch.warm_up()
 
         key_ranges = (ALL_KEYS,) if self._state.sql is None else self._state.sql.key_ranges
         self.coverage = await self._state.spreader.split_regions(key_ranges)
         if is_scratch:
-            self._progress.report("regions", self.coverage.describe())
+            self.progress.report("regions", self.coverage.describe())
 
-        self._progress.report("baseline", f"measuring for {STEADY_S:g}s")
+        self.progress.report("baseline", f"measuring for {STEADY_S:g}s")
         try:
             await self._state.watch.measure_baseline()
         except InconclusiveError as error:
@@ -121,7 +123,7 @@ class ApplicationTest:
             raise NotReadyError(application.sql_problem)
         if application.sql_probe is None:
             return
-        self._progress.report("warm-up", "app ready; identifying its tables")
+        self.progress.report("warm-up", "app ready; identifying its tables")
         sql = SqlTargets(self._harness, application.sql_probe)
         self._state.sql = sql
         try:
@@ -131,13 +133,15 @@ class ApplicationTest:
         if self._state.watch.application.end:
             raise await application.explain_failure("it exited")
         if sql.tables:
-            self._progress.report("tables", sql.describe())
+            self.progress.report("tables", sql.describe())
         if not sql.tables:
             self._state.probe_uses_cluster = False
         elif sql.are_tables_proven:
             self._state.probe_uses_cluster = True
         if not application.sql_probe.endpoint:
-            self._progress.report("warning", "without --sql HOST:PORT, a proxy's failover time counts against the app")
+            self.progress.report(
+                WARNING_STEP, "without --sql HOST:PORT, a proxy's failover time counts against the app"
+            )
 
     async def run_faults(self, faults: Sequence[ApplicationFault], *, is_chosen: bool) -> None:
         """Run the faults in order. Raises StorageError or OSError.
@@ -147,37 +151,49 @@ class ApplicationTest:
         """
         if self._state.sql is None and not is_chosen:
             faults = [fault for fault in faults if not fault.needs_sql]
+        self._is_chosen = is_chosen
         for fault in faults:
             self._results[fault.name] = FaultTrial(fault.name, Survival.NOT_PLAYED, "the test ended before this fault")
-        self._progress.update_rows(ChecklistRow(name=fault.name, estimate_s=FAULT_ESTIMATE_S) for fault in faults)
+        self._unreached = list(self._results)
+        self.progress.update_rows(ChecklistRow(name=fault.name, estimate_s=FAULT_ESTIMATE_S) for fault in faults)
         await self._harness.actor.record_action("app-test", faults=list(self._results))
-        for number, fault in enumerate(faults, 1):
-            self._progress.enter_phase(fault.name, Phase.PREPARE)
-            self._progress.report(f"{number} of {len(faults)}", fault.name)
-            try:
-                await self._test_fault(fault)
-            finally:
-                self._progress.update_rows([build_row(self._results[fault.name], self._charts.get(fault.name))])
-            result = self._results[fault.name]
-            if result.refused == RefusalCode.UNAVAILABLE and not is_chosen:
-                self._results[fault.name] = replace(result, refused="")
-            self._progress.report("verdict", f"{result.verdict.label}: {result.reason}")
+        await self.run_steps(faults)
         self._is_complete = True
 
-    async def _test_fault(self, fault: ApplicationFault) -> None:
-        name = fault.name
-        if self._state.stop_reason:
-            self._results[name] = FaultTrial(name, Survival.NOT_PLAYED, self._state.stop_reason)
-        elif self._state.sql is not None and not self._state.sql.tables:
-            self._results[name] = FaultTrial(
-                name, Survival.NOT_JUDGED, self._state.sql.describe(), probe_uses_cluster=False
-            )
-            self._state.stop_reason = "the probe touches no table"
-        elif requirement := await self._find_unmet_requirement(fault):
+    def begin_step(self, step: ApplicationFault) -> None:
+        self._unreached.remove(step.name)
+        self.progress.enter_phase(step.name, Phase.PREPARE)
+        self.progress.report(f"{len(self._results) - len(self._unreached)} of {len(self._results)}", step.name)
+
+    async def attempt_step(self, step: ApplicationFault, _repeated_for: tuple[str, ...]) -> str:
+        name = step.name
+        if self._state.sql is not None and not self._state.sql.tables:
+            reason = self._state.sql.describe()
+            self._results[name] = FaultTrial(name, Survival.NOT_JUDGED, reason, probe_uses_cluster=False)
+            self.stop_reason = "the probe touches no table"
+        elif requirement := await self._find_unmet_requirement(step):
             self._results[name] = FaultTrial(name, Survival.NOT_PLAYED, requirement, refused=RefusalCode.UNAVAILABLE)
         else:
             async with self._session.application.control_verification():
-                await self._test_until_app_is_hit(fault)
+                await self._test_fault(step)
+        # A proxy can route every probe away from a hung TiDB server by chance.
+        result = self._results[name]
+        return name if result.has_missed_app and not result.verdict.is_failure else ""
+
+    def end_step(self, step: ApplicationFault) -> None:
+        result = self._results[step.name]
+        self._update_rows([step.name])
+        if result.refused == RefusalCode.UNAVAILABLE and not self._is_chosen:
+            self._results[step.name] = replace(result, refused="")
+        self.progress.report("verdict", f"{result.verdict.label}: {result.reason}")
+
+    async def finish(self) -> None:
+        if not self.has_aborted:
+            self._results |= {name: FaultTrial(name, Survival.NOT_PLAYED, self.stop_reason) for name in self._unreached}
+        self._update_rows(self._results)
+
+    def _update_rows(self, names: Iterable[str]) -> None:
+        self.progress.update_rows(build_row(self._results[name], self._charts.get(name)) for name in names)
 
     async def _find_unmet_requirement(self, fault: ApplicationFault) -> str:
         """Describe an unmet requirement for a fault, or return an empty string."""
@@ -194,21 +210,11 @@ class ApplicationTest:
     def _count_sql_servers(self) -> int:
         return sum(instance.role is Role.TIDB for instance in self._session.cluster.instances.values())
 
-    async def _test_until_app_is_hit(self, fault: ApplicationFault) -> None:
-        """Run a fault, and repeat it up to `MAX_REPEATS` times if it affected none of the app's requests."""
-        await self._run_trial(fault)
-        for _ in range(MAX_REPEATS):
-            result = self._results[fault.name]
-            if not result.has_missed_app or result.verdict.is_failure or self._state.stop_reason:
-                break
-            self._progress.report(REPEATING_STEP, fault.name)
-            await self._run_trial(fault)
-
-    async def _run_trial(self, fault: ApplicationFault) -> None:
-        trial = ApplicationTrial(fault, self._harness, self._progress, self._state)
+    async def _test_fault(self, fault: ApplicationFault) -> None:
+        trial = ApplicationTrial(fault, self._harness, self.progress, self._state)
         with use_correlation_id(trial.record.run_id):
             try:
-                await trial.run()
+                await self.run_trial(trial)
             finally:
                 self._results[fault.name] = trial.judge()
                 if trial.evidence.fault is not None:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.impact.lag import is_serving
 from console.model.application import NOT_VERIFIED, DataStatus, Period, ProbeErrorKind, Verification
-from console.model.fault import Injection, InjectionRequest, Outcome
+from console.model.fault import Injection, InjectionRequest
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.run_values import RunEvent
@@ -35,13 +35,12 @@ FAULT_DURATION_S = 600.0  # A backstop. The test reverts each fault much earlier
 
 @dataclass(kw_only=True)
 class SeriesState:
-    """What the trials of one test share. Each trial can update the last two fields."""
+    """What the trials of one test share. Each trial can update the last field."""
 
     watch: ApplicationWatch
     spreader: RegionSpreader
     sql: SqlTargets | None = None  # Set only for SQL apps.
     probe_uses_cluster: bool | None = None  # None until a fault gives evidence either way.
-    stop_reason: str = ""  # If set, the reason why no further faults are run.
 
 
 class ApplicationTrial(Trial):
@@ -56,6 +55,7 @@ class ApplicationTrial(Trial):
         self._observers = contextlib.AsyncExitStack()  # These run from the injection until the app is measured.
         self._applied_at: float | None = None
         self._doubt = ""  # Why the app's recovery cannot be judged.
+        self._stop_reason = ""
         self._error_at_revert = ("", ProbeErrorKind.OTHER)
         self._measured: FaultTrial | None = None
 
@@ -119,13 +119,14 @@ class ApplicationTrial(Trial):
         evidence = self.evidence
         if evidence.reverts and not self.record.reverts:
             self.record.end_revert(evidence.reverts)
-        if evidence.rollback is not Outcome.COMPLETE:
-            self._state.stop_reason = f"{self.name} revert status: {evidence.rollback.value}"
+
+    def find_stop_reason(self) -> str:
+        return self._stop_reason
 
     def judge(self) -> FaultTrial:
         """Return the result, based on the evidence so far."""
         refusal = self.evidence.refusal
-        if refusal is not None and not self.evidence.injections:
+        if refusal is not None and not (self.evidence.injections or self.evidence.crashes):
             return FaultTrial(self.name, Survival.NOT_PLAYED, refusal.reason, refused=refusal.code)
         measured = replace(self._measured or self._measure_unfinished(), data=self._find_verification())
         # A real app cannot reach the simulator's stores.
@@ -138,7 +139,7 @@ class ApplicationTrial(Trial):
         try:
             await self._watch.wait_for_steady_state()
         except InconclusiveError as error:
-            self._state.stop_reason = str(error)
+            self._stop_reason = str(error)
             output = application.list_last_lines() if self._watch.application.end else ()
             logs = tuple(map(str, await application.save_logs(self.harness.home / UNREADY_LOGS_FOLDER)))
             self._measured = FaultTrial(self.name, Survival.NOT_JUDGED, str(error), output=output, logs=logs)
@@ -243,7 +244,7 @@ class ApplicationTrial(Trial):
 
         # Without a verify command either, further faults would test nothing.
         if state.probe_uses_cluster is False and self.session.application.verifier is None:
-            state.stop_reason = "the probe does not depend on the cluster"
+            self._stop_reason = "the probe does not depend on the cluster"
 
     async def _run_control(self, trial: FaultTrial) -> FaultTrial:
         """Restart a stuck or crashed app, to check that a fresh process works on the recovered cluster.
@@ -251,13 +252,13 @@ class ApplicationTrial(Trial):
         If the app still fails after the restart, the outage cannot be attributed to the fault, and the test stops.
         """
         application = self.session.application
-        if self._state.stop_reason:
+        if self._stop_reason:
             return trial
         has_recovered = is_serving(self._watch.application) and trial.verdict is not Survival.NEVER
         if has_recovered:
             return trial
         if not application.can_restart:
-            self._state.stop_reason = "the app is stuck, and the console can only restart a command given after `--`"
+            self._stop_reason = "the app is stuck, and the console can only restart a command given after `--`"
             return trial
         self.progress.report("control", "restarting the app")
         try:
@@ -265,7 +266,7 @@ class ApplicationTrial(Trial):
             if not await self._watch.wait_for_steady_process():
                 raise await application.explain_failure("its probes keep failing")
         except NotReadyError as error:
-            self._state.stop_reason = f"after {trial.fault}, the app still fails after a restart"
+            self._stop_reason = f"after {trial.fault}, the app still fails after a restart"
             return replace(
                 trial,
                 verdict=Survival.NOT_JUDGED if trial.verdict is Survival.NEVER else trial.verdict,
@@ -280,7 +281,7 @@ class ApplicationTrial(Trial):
             return
         verification = await verifier.verify()
         if verification.status is DataStatus.INCONCLUSIVE:  # Later damage could not be attributed to one fault.
-            self._state.stop_reason = self._state.stop_reason or f"the data could not be verified after {self.name}"
+            self._stop_reason = self._stop_reason or f"the data could not be verified after {self.name}"
         self.record.add_mark(RunEvent.CHECKED, verification.summarize())
 
     def _find_verification(self) -> Verification:

@@ -13,11 +13,13 @@ from console.trials.checks import check_lifecycle
 from console.util.formatting import format_duration, join_words, pluralize
 from console.util.structs import replace
 
+from .conditions import suggest_lower_rate
 from .evidence import ScenarioEvidence
 from .explanation import REPLAY_STEP, diagnose_delay, explain_pass
 from .results import VERDICT_BY_STATUS, CommandResult, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
 from .scenarios import Scope
 
+MAX_WRITE_INTERVAL_S = 10.0  # The data check writes to each range at random, which lengthens the gap around an outage.
 _STATUS_STEP = "Run `chaos-console status`, and read the server logs."
 _WORKLOAD_STEP = "Keep the workload running: remove its time limit, and make it ignore errors."
 
@@ -44,6 +46,7 @@ def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
         servers=evidence.servers,
         measurement=_add_waits(evidence),
         data=evidence.data,
+        conditions=evidence.conditions,
         command=evidence.command,
         forced_restarts=tuple(
             f"{injection.targets[0].service} {problem} during its restart."
@@ -71,13 +74,29 @@ def _add_waits(evidence: ScenarioEvidence) -> ScenarioMeasurement | None:
 
 
 def _check_service(evidence: ScenarioEvidence) -> list[CheckResult]:
-    checks = [_check_failover(evidence), _check_transactions(evidence)]
+    checks = [_excuse_slowdown(_check_failover(evidence), evidence), _check_transactions(evidence)]
     if evidence.waits.is_observed:
         checks.append(_check_hung_requests(evidence))
-    checks.append(_check_rejoin(evidence))
+    checks += [_check_rejoin(evidence), _check_writes(evidence), _check_read_probes(evidence)]
     if evidence.scenario.scope is not Scope.PD_LEADER:  # The TSO probe always depends on the PD leader.
         checks.append(_check_target_use(evidence))
+    if evidence.conditions.baseline_problem:
+        explanation = f"The run cannot be judged: {evidence.conditions.baseline_problem}."
+        checks.append(CheckResult("steady-baseline", CheckStatus.UNKNOWN, explanation, evidence.conditions.remedy))
     return checks
+
+
+def _excuse_slowdown(check: CheckResult, evidence: ScenarioEvidence) -> CheckResult:
+    """Turn a failure into an unknown result if it rests on low throughput alone, and that is unreliable."""
+    measurement = evidence.measurement
+    doubt = evidence.conditions.describe_doubt()
+    if check.status is not CheckStatus.FAIL or not doubt or measurement is None:
+        return check
+    if measurement.failure_s > evidence.rto_s or measurement.is_failing_at_end:
+        return check
+    explanation = f"Throughput stayed low for longer than the RTO of {evidence.rto_s:g}s, but {doubt}."
+    next_step = evidence.conditions.remedy or suggest_lower_rate(measurement.baseline_ops or 0.0)
+    return CheckResult(check.name, CheckStatus.UNKNOWN, explanation, next_step)
 
 
 def _check_setup(evidence: ScenarioEvidence) -> list[CheckResult]:
@@ -167,12 +186,35 @@ def _check_transactions(evidence: ScenarioEvidence) -> CheckResult:
     write_gap_s = evidence.data.write_gap_s if evidence.has_tidb else math.inf
     if write_gap_s <= evidence.rto_s:
         return CheckResult(name, CheckStatus.PASS)
-    if measurement.blocked_s > evidence.rto_s:
-        return _fail_rto(name, f"Transactions were blocked for {format_duration(measurement.blocked_s)}", evidence)
+    if (blocked_s := max(measurement.blocked_s, measurement.rejoin_blocked_s)) > evidence.rto_s:
+        return _fail_rto(name, f"Transactions were blocked for {format_duration(blocked_s)}", evidence)
     if evidence.scenario.scope is Scope.PD_LEADER and not evidence.is_tso_probed:
         explanation = "The TSO probe did not run throughout the fault, so the PD failover was not measured."
         return CheckResult(name, CheckStatus.UNKNOWN, explanation, "Run `chaos-console doctor`.")
     return CheckResult(name, CheckStatus.PASS)
+
+
+def _check_writes(evidence: ScenarioEvidence) -> CheckResult:
+    """Check the data check's writes, because the workload may only read, or may avoid the regions that failed."""
+    name = "writes-within-rto"
+    gap_s = evidence.data.write_gap_s
+    if gap_s <= evidence.rto_s or math.isinf(gap_s):  # If it is unknown, so is `data-intact`.
+        return CheckResult(name, CheckStatus.PASS)
+    symptom = f"A key range of the data check committed no write for {format_duration(gap_s)}"
+    if gap_s > evidence.rto_s + MAX_WRITE_INTERVAL_S:
+        return _fail_rto(name, symptom, evidence)
+    explanation = f"{symptom}, which is too close to the RTO of {evidence.rto_s:g}s to judge."
+    return CheckResult(name, CheckStatus.UNKNOWN, explanation, REPLAY_STEP)
+
+
+def _check_read_probes(evidence: ScenarioEvidence) -> CheckResult:
+    """A stall of the probes alone is no failure, because only the console may have lost its route to a store."""
+    name = "reads-within-rto"
+    if evidence.measurement is None or evidence.measurement.probe_stall_s <= evidence.rto_s:
+        return CheckResult(name, CheckStatus.PASS)
+    stall = format_duration(evidence.measurement.probe_stall_s)
+    explanation = f"Read probes of some regions stalled for {stall} (RTO {evidence.rto_s:g}s)."
+    return CheckResult(name, CheckStatus.UNKNOWN, explanation, REPLAY_STEP)
 
 
 def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
@@ -192,11 +234,13 @@ def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
 
 def _check_rejoin(evidence: ScenarioEvidence) -> CheckResult:
     name = "rejoin-within-rto"
+    has_hung = evidence.rejoin_wait_s > evidence.rto_s and not evidence.has_timely_timeout
     if evidence.unrecovered:
         event = "revert" if evidence.command is None else "command"
         explanation = f"The cluster did not recover after the {event}: {evidence.unrecovered}."
-        return CheckResult(name, CheckStatus.FAIL, explanation, _STATUS_STEP)
-    if evidence.rejoin_wait_s > evidence.rto_s and not evidence.has_timely_timeout:
+        unrecovered = CheckResult(name, CheckStatus.FAIL, explanation, _STATUS_STEP)
+        return _excuse_slowdown(unrecovered, evidence) if evidence.are_servers_back and not has_hung else unrecovered
+    if has_hung:
         wait = format_duration(evidence.rejoin_wait_s)
         explanation = f"A request hung for {wait} after a server returned (RTO {evidence.rto_s:g}s)."
         return CheckResult(name, CheckStatus.FAIL, explanation, REPLAY_STEP)
@@ -206,7 +250,7 @@ def _check_rejoin(evidence: ScenarioEvidence) -> CheckResult:
     if interruption.at_least_s > evidence.rto_s:
         duration = format_duration(interruption.at_least_s)
         explanation = f"Service was down or unstable for {duration} after the revert (RTO {evidence.rto_s:g}s)."
-        return CheckResult(name, CheckStatus.FAIL, explanation, REPLAY_STEP)
+        return _excuse_slowdown(CheckResult(name, CheckStatus.FAIL, explanation, REPLAY_STEP), evidence)
     if interruption.at_most_s > evidence.rto_s:
         return CheckResult(name, CheckStatus.UNKNOWN, "The workload was not measured after the revert.", _WORKLOAD_STEP)
     return CheckResult(name, CheckStatus.PASS)

@@ -9,7 +9,7 @@ from console.model.election_settings import PdSettings, RaftSettings
 from console.trials.evidence import Evidence
 
 from .hung_requests import RequestWaits
-from .results import CommandResult, DataResult, ScenarioMeasurement
+from .results import CommandResult, DataResult, RunConditions, ScenarioMeasurement
 from .scenarios import Scenario
 
 
@@ -41,6 +41,8 @@ class ScenarioEvidence(Evidence):
     waits: RequestWaits = field(default_factory=RequestWaits)
     rejoin_wait_s: float = 0.0  # The longest wait of a request after the revert, or after any restart.
     data: DataResult = field(default_factory=DataResult)
+    conditions: RunConditions = field(default_factory=RunConditions)
+    are_servers_back: bool = False  # `unrecovered` refers to the workload, and every server is healthy.
     is_tso_probed: bool = False  # The TSO probe ran throughout the fault.
     is_storage_available: bool = False  # Read probes succeeded at the end of the fault.
 

@@ -15,6 +15,7 @@ from console.model.session_api import RefusedError
 from console.reports.result_page import build_page
 from console.reports.results import Results
 from console.trials.checklist import finish_checklist
+from console.trials.crash_ledger import CrashLedger
 from console.trials.progress import Progress, ProgressListener
 from console.trials.runner import TrialError
 from console.util.data_folder import claim_path, make_private_folder
@@ -41,6 +42,7 @@ class ClusterTest:
     plan: list[PlannedScenario]
     problem: str  # An unmet prerequisite, which prevents every scenario from running.
     repeats: int = 1
+    _crashes: CrashLedger | None = None
 
     @property
     def running_names(self) -> list[str]:
@@ -51,6 +53,7 @@ class ClusterTest:
         """Audit the confirmation and start the workload. Raises TrialError."""
         report = self.report
         report.began_wall = time.time()
+        self._crashes = CrashLedger(self.harness.session)
         progress = Progress(listener)
         progress.update_rows(map(self._build_planned_row, self.plan))
         if not self.running_names:
@@ -77,7 +80,7 @@ class ClusterTest:
 
     async def run(self, listener: ProgressListener) -> None:
         try:
-            await run_scenarios(self.harness, self.plan, self.report, self.repeats, listener)
+            await run_scenarios(self.harness, self.plan, self.report, self.repeats, listener, self._crashes)
         finally:
             await self.harness.actor.record_action("cluster-test-ended", result=self.report.verdict.value)
 

@@ -178,4 +178,4 @@ class MaintenanceTrial(ScenarioTrial):
         return tuple(sorted(restarting or unhealthy, key=natural_sort_key))
 
     def list_expected_exits(self, fault: Period) -> list[OrderedEnd]:
-        return [OrderedEnd(ALL_SERVERS, fault.began, self._exited_at + MIN_REJOIN_S, allows_oom=False)]
+        return [OrderedEnd(ALL_SERVERS, fault.began, self._exited_at + MIN_REJOIN_S, allows_failures=False)]

@@ -44,13 +44,14 @@ def measure_fault(
 
     periods = list_client_periods(impact, fault)
     downtimes = [period for period in periods if period.tool_failure is not None]
-    blocks = (period.span for period in impact.periods if period.type is ImpactType.BLOCKED)
     return ScenarioMeasurement(
         is_felt=any(period.type not in _UNMEASURED_TYPES for period in periods),
         outage=service.outage if fault_samples else Bounds(0.0, fault.seconds),
         failover=service.interruption if is_series else service.recovery,
         recovery_s=service.interruption.at_most_s if is_series else service.resumed_s,
-        blocked_s=find_longest_s(clip_periods(blocks, fault)),
+        blocked_s=_find_longest_block_s(impact, fault),
+        failure_s=service.failure_s,
+        probe_stall_s=_find_longest_probe_stall_s(impact, fault),
         unmeasured_s=sum(span.seconds for span in service.unmeasured),
         reverted_s=fault.seconds,
         baseline_ops=baseline_ops,
@@ -77,14 +78,29 @@ def add_rejoin(
     service = measure_service(impact, window, UNEXPLAINED_SHARE * (measurement.baseline_ops or 0.0))
     periods = tuple(period for period in list_client_periods(impact, window) if period.began >= window.began)
     summary = replace(summarize_span(impact, fault.began, None), periods=periods)
+    settled = [sample.ops for sample in list_client_samples(impact) if sample.t > impact.t - FINAL_WINDOW_S]
     chart_samples = (sample for sample in list_client_samples(impact) if sample.t >= fault.began - CHART_LEAD_S)
     return replace(
         measurement,
+        failure_s=max(measurement.failure_s, service.failure_s),
+        probe_stall_s=max(measurement.probe_stall_s, _find_longest_probe_stall_s(impact, window)),
+        settled_ops=statistics.fmean(settled) if settled and window.seconds >= FINAL_WINDOW_S else None,
+        rejoin_blocked_s=_find_longest_block_s(impact, window),
         rejoin=summarize_impact(summary, names_clients=False) if periods else "",
         rejoin_outage=service.outage if is_finished else Bounds(service.outage.at_least_s),
         rejoin_interruption=service.interruption if is_finished else Bounds(service.interruption.at_least_s),
         samples=tuple((round(sample.t - fault.began, 1), round(sample.ops, 1)) for sample in chart_samples),
     )
+
+
+def _find_longest_block_s(impact: ClientImpact, window: Period) -> float:
+    blocks = (period.span for period in impact.periods if period.type is ImpactType.BLOCKED)
+    return find_longest_s(clip_periods(blocks, window))
+
+
+def _find_longest_probe_stall_s(impact: ClientImpact, window: Period) -> float:
+    periods = () if impact.probes is None else impact.probes.periods
+    return find_longest_s(clip_periods((each.span for each in periods if each.type is ImpactType.STALLED), window))
 
 
 def _find_expected_share(capacity: float, baseline: Sequence[TrafficSample], final: Sequence[TrafficSample]) -> float:
@@ -134,6 +150,8 @@ def keep_longest(measurement: ScenarioMeasurement, other: ScenarioMeasurement) -
         failover=_find_worst(measurement.failover, other.failover),
         recovery_s=max(measurement.recovery_s or 0.0, other.recovery_s or 0.0),
         blocked_s=max(measurement.blocked_s, other.blocked_s),
+        failure_s=max(measurement.failure_s, other.failure_s),
+        probe_stall_s=max(measurement.probe_stall_s, other.probe_stall_s),
     )
 
 

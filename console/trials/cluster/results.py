@@ -84,6 +84,10 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     tool_down_s: float  # the time in which the user's load tool was restarting
     tool_failure: str = ""  # why it was restarted
     longest_wait_s: float | None = None  # of one SQL request; None if the connections were not observed
+    failure_s: float = 0.0  # the longest interruption that no slowdown explains, during or after the fault
+    probe_stall_s: float = 0.0  # the longest stall of the read probes, during or after the fault
+    settled_ops: float | None = None  # the mean of the last seconds after the rejoin
+    rejoin_blocked_s: float = 0.0  # the longest TSO outage after the revert
     rejoin: str = ""  # the impact after the revert, in a few words; empty if there was none
     rejoin_outage: Bounds = Bounds()
     rejoin_interruption: Bounds = Bounds()  # includes errors and severe slowdowns
@@ -100,6 +104,17 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
         if self.lowest_ops is None or not self.baseline_ops:
             return None
         return min(100.0, 100 * self.lowest_ops / self.baseline_ops)
+
+
+class RunConditions(Struct, frozen=True):
+    """What makes the throughput of a run unreliable. Each problem is a clause, or empty."""
+
+    baseline_problem: str = ""
+    remedy: str = ""  # a sentence that suggests a rate
+    overload: str = ""
+
+    def describe_doubt(self) -> str:
+        return " and ".join(filter(None, (self.baseline_problem, self.overload)))
 
 
 class MaintenanceOutage(Struct, frozen=True):
@@ -134,6 +149,7 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     servers: tuple[str, ...] = ()
     measurement: ScenarioMeasurement | None = None
     data: DataResult = DataResult()
+    conditions: RunConditions = RunConditions()
     rollback: Outcome = Outcome.COMPLETE
     is_untestable: bool = False  # this platform or workload cannot exercise it, so repeating the test does not help
     duration_s: float = 0.0

@@ -1,16 +1,18 @@
-"""Runs the planned scenarios of `cluster test` one after another, and fills in the report."""
+"""Runs the planned scenarios of `cluster test`, and fills in the report."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from console.experiments.runs.harness import RunHarness
 from console.model.refusal_code import RefusalCode
-from console.trials.progress import REPEATING_STEP, Phase, Progress, ProgressListener
+from console.trials.crash_ledger import CrashLedger
+from console.trials.progress import Phase, ProgressListener
+from console.trials.series import Series
 from console.util.structs import replace
 
 from .checks import judge_run
+from .conditions import list_condition_warnings
 from .maintenance import MaintenanceTrial
 from .plan import PlannedScenario
 from .result_rows import build_row
@@ -19,7 +21,6 @@ from .scenarios import Scenario
 from .setup import list_warnings
 from .trial import ScenarioTrial
 
-MAX_ATTEMPTS = 3
 _TRANSIENT_REFUSALS = (RefusalCode.QUORUM, RefusalCode.STALE_MONITORING)  # One late response can cause these.
 
 
@@ -29,79 +30,98 @@ async def run_scenarios(
     report: ClusterReport,
     repeats: int,
     listener: ProgressListener,
+    crashes: CrashLedger | None = None,
 ) -> None:
-    """Run the plan. The report is complete when this ends, even if it is canceled."""
-    progress = Progress(listener)
-    total = repeats * sum(planned.result is None for planned in plan)
-    number = 0
+    """Run the plan. The report is complete when this ends, even if it is canceled.
+
+    Args:
+        crashes: A ledger that was created earlier, so that the test also covers its preparation.
+    """
+    series = _ScenarioSeries(harness, plan, report, listener, crashes or CrashLedger(harness.session))
     harness.session.stuck_client.is_measuring_rejoin = True
-    try:
-        for planned in plan:
+    await series.run_steps(series.list_steps(repeats))
+
+
+class _ScenarioSeries(Series[Scenario]):
+    """Each step adds one run to the report."""
+
+    def __init__(
+        self,
+        harness: RunHarness,
+        plan: Sequence[PlannedScenario],
+        report: ClusterReport,
+        listener: ProgressListener,
+        crashes: CrashLedger,
+    ) -> None:
+        super().__init__(listener, crashes)
+        self._harness = harness
+        self._plan = plan
+        self._report = report
+        self._position = ""
+        self._run_index = 0
+        self._began = 0.0
+
+    def list_steps(self, repeats: int) -> Iterator[Scenario]:
+        """Yield each run. A scenario that the topology decides goes straight into the report."""
+        total = repeats * sum(planned.result is None for planned in self._plan)
+        number = 0
+        for planned in self._plan:
             if planned.result is not None:
-                report.runs.append(planned.result)
+                self._report.runs.append(planned.result)
                 continue
             for _ in range(repeats):
                 number += 1
-                progress.enter_phase(planned.scenario.name, Phase.PREPARE)
-                progress.report(f"{number} of {total}", planned.scenario.name)
-                await _run_scenario(harness, progress, planned.scenario, report)
-                if report.stop_reason:
-                    return
-            progress.update_rows([build_row(report.scenarios[-1])])
-    except asyncio.CancelledError:
-        report.stop_reason = "interrupted"
-        raise
-    except Exception as error:
-        report.stop_reason = f"{type(error).__name__}: {error}"
-        raise
-    finally:
-        harness.session.stuck_client.is_measuring_rejoin = False
-        _complete_report(report, plan)
-        progress.update_rows(map(build_row, report.scenarios))
-        if not harness.session.is_closing:
-            report.warnings = await list_warnings(harness)
+                self._position = f"{number} of {total}"
+                yield planned.scenario
+            self.progress.update_rows([build_row(self._report.scenarios[-1])])
 
+    def begin_step(self, step: Scenario) -> None:
+        self.progress.enter_phase(step.name, Phase.PREPARE)
+        self.progress.report(self._position, step.name)
+        self._run_index = len(self._report.runs)
+        self._began = self._harness.clock.now()
 
-async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scenario, report: ClusterReport) -> None:
-    """Add one run to the report. An attempt that lacks evidence is repeated, but a failure never is."""
-    began = harness.clock.now()
-    index = len(report.runs)
-    trial_class = ScenarioTrial if scenario.command is None else MaintenanceTrial
-    repeated_for: tuple[str, ...] = ()
-    for attempt in range(1, MAX_ATTEMPTS + 1):
-        trial = trial_class(scenario, harness, progress, report)
+    async def attempt_step(self, step: Scenario, repeated_for: tuple[str, ...]) -> str:
+        trial_class = ScenarioTrial if step.command is None else MaintenanceTrial
+        trial = trial_class(step, self._harness, self.progress, self._report)
+        evidence = trial.evidence
         try:
-            await trial.run()
+            await self.run_trial(trial)
         finally:
-            duration_s = harness.clock.now() - began
-            result = replace(
-                judge_run(trial.evidence), duration_s=duration_s, repeated_for=repeated_for, chart=trial.chart
-            )
-            has_started = trial.evidence.fault is not None or result.verdict is ScenarioVerdict.FAIL
-            if has_started or not trial.evidence.is_interrupted:
-                report.runs[index:] = [result]
-        report.stop_reason = trial.find_stop_reason()
+            duration_s = self._harness.clock.now() - self._began
+            result = replace(judge_run(evidence), duration_s=duration_s, repeated_for=repeated_for, chart=trial.chart)
+            has_started = evidence.fault is not None or result.verdict is ScenarioVerdict.FAIL
+            if has_started or not evidence.is_interrupted:
+                self._report.runs[self._run_index :] = [result]
 
         lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not result.is_untestable
-        refusal = trial.evidence.refusal
-        is_repeatable = trial.evidence.is_complete or (refusal is not None and refusal.code in _TRANSIENT_REFUSALS)
-        is_last = attempt == MAX_ATTEMPTS or scenario.command is not None
-        if report.stop_reason or is_last or not (lacks_evidence and is_repeatable):
-            break
-        progress.report(REPEATING_STEP, result.explanation)
-        repeated_for += (result.explanation,)
-    progress.report(result.verdict.value, result.explanation)
+        is_transient_refusal = evidence.refusal is not None and evidence.refusal.code in _TRANSIENT_REFUSALS
+        # A maintenance command must run only once, and another attempt would meet the same conditions.
+        is_repeatable = step.command is None and not evidence.conditions.describe_doubt()
+        is_repeatable &= evidence.is_complete or is_transient_refusal
+        return result.explanation if lacks_evidence and is_repeatable else ""
+
+    def end_step(self, _step: Scenario) -> None:
+        result = self._report.runs[-1]
+        self.progress.report(result.verdict.value, result.explanation)
+
+    async def finish(self) -> None:
+        session = self._harness.session
+        report = self._report
+        session.stuck_client.is_measuring_rejoin = False
+        report.stop_reason = self.stop_reason
+        for planned in self._plan:
+            if not report.list_runs(planned.scenario.name):
+                report.runs.append(planned.result or _build_unreached_result(planned.scenario))
+        self.progress.update_rows(map(build_row, report.scenarios))
+        condition_warnings = list_condition_warnings(report.runs)
+        report.warnings += condition_warnings
+        if not session.is_closing:
+            report.warnings = [*await list_warnings(self._harness), *condition_warnings]
 
 
-def _complete_report(report: ClusterReport, plan: Sequence[PlannedScenario]) -> None:
-    """Add results for the scenarios that were not reached because the test stopped early."""
-    for planned in plan:
-        scenario = planned.scenario
-        if not report.list_runs(scenario.name):
-            skipped = ScenarioResult(
-                name=scenario.name,
-                title=scenario.title,
-                verdict=ScenarioVerdict.SKIP,
-                explanation="Not run: the test stopped early.",
-            )
-            report.runs.append(planned.result or skipped)
+def _build_unreached_result(scenario: Scenario) -> ScenarioResult:
+    explanation = "Not run: the test stopped early."
+    return ScenarioResult(
+        name=scenario.name, title=scenario.title, verdict=ScenarioVerdict.SKIP, explanation=explanation
+    )

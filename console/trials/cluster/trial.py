@@ -6,12 +6,13 @@ import math
 from collections.abc import Mapping, Sequence
 
 from console.experiments.runs.harness import RunHarness
+from console.impact.recovery import list_client_samples
 from console.impact.thresholds import MIN_CLIENT_OPS
 from console.model.application import Period
 from console.model.checklist import ChecklistRow, ScenarioChart
 from console.model.component import Role
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
-from console.model.fault import Injection, InjectionRequest, Outcome
+from console.model.fault import Injection, InjectionRequest
 from console.model.health.membership import list_components
 from console.model.platform import PlatformError, load_traits
 from console.model.session_api import RefusedError
@@ -19,12 +20,13 @@ from console.model.view import ChartMark
 from console.observe.supervised_source import run_meanwhile
 from console.tikv.names import find_role
 from console.trials.checklist import capture_chart
-from console.trials.progress import Phase, Progress
+from console.trials.progress import WARNING_STEP, Phase, Progress
 from console.trials.runner import InconclusiveError, Trial
 from console.trials.server_requests import measure_request_rates
 from console.util.structs import replace
 
 from . import data_check
+from .conditions import HostWatch, check_baseline, suggest_lower_rate
 from .evidence import ScenarioEvidence
 from .hung_requests import HangWatch
 from .measurement import add_rejoin, add_restart, measure_fault
@@ -61,25 +63,26 @@ class ScenarioTrial(Trial):
         self._is_restart = scenario.scope is Scope.EVERY_SERVER
         self._watch = ClusterWatch(harness, report.rto_s)
         self._hangs = HangWatch(harness)
+        self._host = HostWatch(harness)
         self._baseline_ops: float | None = None
         self._capacity = 1.0
         self._measured: Period | None = None  # The time that `evidence.measurement` covers.
         self._has_check = False
+        self._has_warned = any(run.conditions.describe_doubt() for run in report.runs)
         self._blocker = ""  # A problem that would also prevent later scenarios.
 
     def find_stop_reason(self) -> str:
-        """Return why no further scenario can run, or an empty string."""
         evidence = self.evidence
-        if evidence.rollback is not Outcome.COMPLETE:
-            return f"the revert is {evidence.rollback.value} on {evidence.describe_rollback()}"
         if evidence.unrecovered:
             return f"the cluster did not recover from {self.name}: {evidence.unrecovered}"
         return "the kill switch was used" if self.harness.actor.disarmed else self._blocker
 
     async def run(self) -> None:
         try:
-            await super().run()
+            async with run_meanwhile("host load", self._host.run()):
+                await super().run()
         finally:  # A second interrupt skips `collect`, but must not hide a violation that is already known.
+            self.evidence.conditions = replace(self.evidence.conditions, overload=self._host.describe_overload())
             state = self.session.consistency.state
             if self._has_check and state is not None:
                 self.evidence.data = data_check.read_result(state, self.evidence.fault)
@@ -93,10 +96,21 @@ class ScenarioTrial(Trial):
         except PlatformError as error:
             raise InconclusiveError(str(error)) from error
         self._baseline_ops = self._watch.baseline_ops
+        self._check_conditions()
         self._capacity = measure_capacity(self._scenario, target, self.session.cluster)
         if self._is_restart and self._scenario.command is None:
             self._report_next_restart()
         return build_requests(self._scenario, target, self._watch.fault_duration_s)
+
+    def _check_conditions(self) -> None:
+        """Warn before the fault if its throughput cannot be judged. The trial can still find other failures."""
+        overload = self._host.describe_overload()
+        conditions = check_baseline(list_client_samples(self._watch.measure_impact()), is_overloaded=bool(overload))
+        self.evidence.conditions = replace(conditions, overload=overload)
+        doubt = self.evidence.conditions.describe_doubt()
+        if doubt and not self._has_warned:
+            remedy = conditions.remedy or suggest_lower_rate(self._baseline_ops or 0.0)
+            self.progress.report(WARNING_STEP, f"{doubt}. {remedy}")
 
     async def _prepare_target(self) -> ScenarioTarget:
         evidence = self.evidence
@@ -252,9 +266,12 @@ class ScenarioTrial(Trial):
         return self._require_reports(problem)
 
     def _require_reports(self, problem: str) -> str:
-        if problem and not self._watch.find_unhealthy_server() and not self._watch.is_workload_reporting():
+        if not problem or self._watch.find_unhealthy_server():
+            return problem
+        if not self._watch.is_workload_reporting():
             self._blocker = problem
             raise InconclusiveError(problem)
+        self.evidence.are_servers_back = True
         return problem
 
     def _report_next_restart(self) -> None:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
 from console.cluster.builtin_load import has_client
 from console.detect.crashes import OrderedEnd, list_ordered_ends
@@ -30,6 +29,7 @@ from console.tikv.names import guess_target_roles
 from console.trials.checks import check_lifecycle
 from console.trials.progress import Phase, Progress, ProgressEvent, ProgressListener
 from console.trials.runner import TrialError
+from console.trials.series import Series
 from console.util.formatting import format_duration
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -40,7 +40,7 @@ from .result import TuningCost
 from .summary import build_row
 from .verdict import MAX_UNCLEAR_RUNS, TuningSide, check_safety, evaluate_candidate
 
-LAB_OVERHEAD_S = 90.0  # Startup, cost measurements, recovery and removal. Used only for the first estimate.
+LAB_OVERHEAD_S = 90.0  # Startup, cost measurements, recovery and removal.
 ELECTION_ROLES = (Role.STORE, Role.PD)
 BASELINE = "baseline"
 CANDIDATE = "candidate"
@@ -50,8 +50,11 @@ SIDE_ORDER = (CANDIDATE, BASELINE)  # No baseline run is wasted if a server reje
 LabOpener = Callable[[str, Sequence[str]], contextlib.AbstractAsyncContextManager[RunHarness]]
 
 
-class Tuner:
-    """Runs one experiment in a series of scratch labs. `build_report` works at any point, even after an interrupt."""
+class Tuner(Series[str]):
+    """Runs one experiment in a series of scratch labs. Each step is the name of a side.
+
+    `build_report` works at any point, even after an interrupt.
+    """
 
     def __init__(
         self,
@@ -61,12 +64,12 @@ class Tuner:
         listener: ProgressListener,
         results: Results,
     ) -> None:
+        super().__init__(listener)
         self._experiment = experiment
         self._open_lab = open_lab
         self._listener = listener
-        self._progress = Progress(listener)
-        self._run_estimate_s = experiment.baseline_s + experiment.duration_s + LAB_OVERHEAD_S
         self._results = results
+        self._repeat = 0  # Runs per side.
         self._settings = {BASELINE: baseline_settings, CANDIDATE: ()}
         self._runs: dict[str, list[StoredRun]] = {CANDIDATE: [], BASELINE: []}
         self._costs: dict[str, list[TuningCost]] = {CANDIDATE: [], BASELINE: []}
@@ -80,16 +83,21 @@ class Tuner:
         """
         self._settings[CANDIDATE] = tuple(changes or await self._recommend_settings())
         self._report(CANDIDATE, " ".join(self._settings[CANDIDATE]))
-        while len(self._runs[BASELINE]) < repeat:
-            self._report_remaining_runs(repeat)
-            for side in SIDE_ORDER:
-                await self._run_side(side, total=2 * repeat)
-                if self.is_candidate_unsafe():
-                    return
-            is_last_run = len(self._runs[BASELINE]) == repeat
-            if is_last_run and repeat < MAX_UNCLEAR_RUNS and self._is_unclear():
-                repeat += 1
+        self._repeat = repeat
+        await self.run_steps(self._alternate_sides())
+
+    def _alternate_sides(self) -> Iterator[str]:
+        while len(self._runs[BASELINE]) < self._repeat:
+            self._report_remaining_runs()
+            yield from SIDE_ORDER
+            is_last_run = len(self._runs[BASELINE]) == self._repeat
+            if is_last_run and self._repeat < MAX_UNCLEAR_RUNS and self._is_unclear():
+                self._repeat += 1
                 self._report("unclear result", "adding one run per side")
+
+    @property
+    def has_results(self) -> bool:
+        return any(self._runs.values())
 
     def build_report(self, stop_reason: str = "") -> TuningReport:
         return build_report(self._get_side(BASELINE), self._get_side(CANDIDATE), stop_reason, self._rollback)
@@ -107,27 +115,28 @@ class Tuner:
     def _is_unclear(self) -> bool:
         return evaluate_candidate(self._get_side(BASELINE), self._get_side(CANDIDATE)).is_unclear
 
-    def _report_remaining_runs(self, repeat: int) -> None:
+    def _report_remaining_runs(self) -> None:
+        estimate_s = self._experiment.baseline_s + self._experiment.duration_s + LAB_OVERHEAD_S
         rows = []
-        for number in range(len(self._runs[BASELINE]) + 1, repeat + 1):
-            rows += [ChecklistRow(name=f"{side} {number}", estimate_s=self._run_estimate_s) for side in SIDE_ORDER]
-        self._progress.update_rows(rows)
+        for number in range(len(self._runs[BASELINE]) + 1, self._repeat + 1):
+            rows += [ChecklistRow(name=f"{side} {number}", estimate_s=estimate_s) for side in SIDE_ORDER]
+        self.progress.update_rows(rows)
 
-    async def _run_side(self, side: str, total: int) -> None:
-        """Add one run to a side, and report its progress."""
-        runs = self._runs[side]
+    async def attempt_step(self, step: str, _repeated_for: tuple[str, ...]) -> str:
+        runs = self._runs[step]
         number = len(runs) + 1
-        name = f"{side} {number}"
+        name = f"{step} {number}"
         finished = len(self._runs[BASELINE]) + len(self._runs[CANDIDATE])
-        self._progress.enter_phase(name, Phase.HOLD)
-        self._progress.report(f"run {finished + 1} of {total}", side)
-        began = time.monotonic()
+        self.progress.enter_phase(name, Phase.HOLD)
+        self.progress.report(f"run {finished + 1} of {2 * self._repeat}", step)
         try:
-            await self._run_in_lab(side)
+            await self._run_in_lab(step)
         finally:
             if len(runs) == number:
-                self._progress.update_rows([build_row(name, runs[-1])])
-        self._run_estimate_s = time.monotonic() - began
+                self.progress.update_rows([build_row(name, runs[-1])])
+        if self.is_candidate_unsafe():
+            self.stop_reason = "the candidate is unsafe"
+        return ""
 
     async def _recommend_settings(self) -> tuple[str, ...]:
         """Recommend settings for the servers that the experiment targets, based on the baseline's current values."""
@@ -189,7 +198,7 @@ class Tuner:
     async def _measure_pause(self, harness: RunHarness, side: str, role: Role, seconds: float) -> None:
         trial = PauseTrial(harness, Progress(self._listener), role, seconds)
         try:
-            await trial.run()
+            await self.run_trial(trial)
         finally:
             self._rollback = trial.evidence.rollback
         result = trial.result

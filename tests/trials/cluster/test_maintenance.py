@@ -82,8 +82,9 @@ def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
         (["tikv0", "tikv1"], {}, "failover-within-rto"),
         ([], {"exit_code": 3}, "command-succeeded"),
         (["tikv1"], {"server_exit_code": SIGSEGV_EXIT_CODE}, "no-crashes"),
+        (["tikv1"], {"server_exit_code": 1}, "no-crashes"),
     ],
-    ids=["quorum lost for twice the 30s RTO", "command fails", "store segfaults"],
+    ids=["quorum lost for twice the 30s RTO", "command fails", "store segfaults", "store exits with an error"],
 )
 def test_harmful_command_fails(run_during, servers: list[str], options: dict, check: str) -> None:
     result = run_during(*servers, **options)

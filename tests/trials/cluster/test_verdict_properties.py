@@ -7,8 +7,10 @@ from random import Random
 
 import pytest
 
+from console.model.crash import Crash, CrashLog
 from console.trials.cluster.hung_requests import RequestWaits
-from console.trials.cluster.results import DataResult, DataVerdict
+from console.trials.cluster.results import DataResult, DataVerdict, RunConditions
+from console.util.structs import replace
 from tests.trials.cluster.builders import judge, measure
 
 FAULT_S = 60
@@ -37,10 +39,11 @@ class Run:
     errors: list
     early_errors: int = 0  # errors before the injection
     facts: dict = field(default_factory=dict)
+    probes: dict = field(default_factory=dict)  # overrides for what the read and TSO probes measured
 
     def judge(self) -> str:
         measurement = measure(self.percents, errors=self.errors, early_errors=self.early_errors, fault_s=FAULT_S)
-        return judge(measurement, "tidb-pause", sql_targets=("tidb0",), **self.facts).verdict
+        return judge(replace(measurement, **self.probes), "tidb-pause", sql_targets=("tidb0",), **self.facts).verdict
 
 
 def choose_seconds(random: Random) -> range:
@@ -101,3 +104,53 @@ def test_worse_run_never_becomes_a_pass(worsen, seeds) -> None:
             assert after == ("FAIL" if before == "FAIL" else "INCONCLUSIVE"), f"seed {seed}"
         verdicts.add(before)
     assert verdicts == {"PASS", "FAIL", "INCONCLUSIVE"}, "the seeds must cover every starting verdict"
+
+
+CONDITIONS = [
+    RunConditions(),
+    RunConditions(overload="the host is overloaded"),
+    RunConditions(baseline_problem="the baseline is too sparse"),
+]
+
+
+def stall_workload(run: Run, random: Random) -> None:
+    began = random.randrange(15)
+    run.percents[began : began + 40] = [0] * 40
+    run.errors = [0] * TOTAL_S
+
+
+def crash_server(run: Run, random: Random) -> None:
+    run.facts["crashes"] = (Crash("tikv1", random.uniform(0, TOTAL_S), CrashLog("it exited with code 1")),)
+
+
+def lose_write(run: Run, random: Random) -> None:
+    run.facts |= BAD_FACTS[0]
+
+
+def hang_request(run: Run, random: Random) -> None:
+    run.facts |= BAD_FACTS[-1]
+
+
+def stall_writes(run: Run, random: Random) -> None:
+    run.facts["data"] = DataResult(DataVerdict.INTACT, write_gap_s=random.uniform(30.1, 90))
+
+
+def stall_probes(run: Run, random: Random) -> None:
+    run.probes[random.choice(["probe_stall_s", "blocked_s", "rejoin_blocked_s"])] = random.uniform(30.1, 90)
+
+
+@pytest.mark.parametrize("conditions", CONDITIONS, ids=["normal", "overloaded", "sparse"])
+@pytest.mark.parametrize(
+    ("worsen", "allowed"),
+    [
+        *((worsen, {"FAIL"}) for worsen in (stall_workload, crash_server, lose_write, hang_request)),
+        *((worsen, {"FAIL", "INCONCLUSIVE"}) for worsen in (stall_writes, stall_probes)),
+    ],
+)
+def test_outage_from_any_source_or_a_crash_prevents_a_pass(worsen, allowed: set, conditions: RunConditions) -> None:
+    for seed in range(6):
+        random = Random(seed)
+        run = build_run(random)
+        run.facts["conditions"] = conditions
+        worsen(run, random)
+        assert run.judge() in allowed, f"seed {seed}"
