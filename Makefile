@@ -57,9 +57,10 @@ cov: .venv/dev.stamp ## Measure branch coverage and enforce the minimum
 bench: .venv/dev.stamp ## Benchmark the console against a minimal Textual app
 	@$(BIN)/python -m tests.tools.bench $(ARGS)
 
-# PROGRAMS is the directory containing pd-server and tikv-server. They listen on loopback.
-bystander: .venv/dev.stamp ## Measure monitoring overhead on real servers (PROGRAMS=DIR)
-	@$(BIN)/python -m tests.tools.bystander $(PROGRAMS) $(ARGS)
+# PROGRAMS is the directory containing pd-server, tikv-server and tidb-server. They listen on loopback.
+CHECKS := bystander overhead
+bystander: .venv/dev.stamp ## Measure monitoring overhead on real servers (PROGRAMS=DIR, CHECKS=overhead)
+	@$(foreach check,$(CHECKS),$(BIN)/python -m tests.tools.$(check) $(PROGRAMS) $(ARGS) &&) true
 
 eval-quick: .venv/run.stamp ## Evaluate diagnosis accuracy on the simulator
 	@$(BIN)/python -m console eval --quick $(ARGS)

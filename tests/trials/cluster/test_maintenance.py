@@ -77,18 +77,18 @@ def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("servers", "options", "check"),
+    ("servers", "options", "checks"),
     [
-        (["tikv0", "tikv1"], {}, "failover-within-rto"),
-        ([], {"exit_code": 3}, "command-succeeded"),
-        (["tikv1"], {"server_exit_code": SIGSEGV_EXIT_CODE}, "no-crashes"),
-        (["tikv1"], {"server_exit_code": 1}, "no-crashes"),
+        (["tikv0", "tikv1"], {}, ["failover-within-rto", "writes-within-rto"]),
+        ([], {"exit_code": 3}, ["command-succeeded"]),
+        (["tikv1"], {"server_exit_code": SIGSEGV_EXIT_CODE}, ["no-crashes"]),
+        (["tikv1"], {"server_exit_code": 1}, ["no-crashes"]),
     ],
     ids=["quorum lost for twice the 30s RTO", "command fails", "store segfaults", "store exits with an error"],
 )
-def test_harmful_command_fails(run_during, servers: list[str], options: dict, check: str) -> None:
+def test_harmful_command_fails(run_during, servers: list[str], options: dict, checks: list[str]) -> None:
     result = run_during(*servers, **options)
-    assert [each["name"] for each in result["checks"] if each["status"] == "fail"] == [check]
+    assert [each["name"] for each in result["checks"] if each["status"] == "fail"] == checks
 
 
 @pytest.mark.thorough
