@@ -66,9 +66,9 @@ def describe_log_limit(undo: SettingsUndo) -> list[str]:
 
 
 async def shorten_logs(lab: Lab, undo: SettingsUndo) -> None:
-    """Apply the lowered limit, if the plan has one. Raises PlatformError."""
+    """Apply the lowered limit, if the plan has one. A lower original limit is kept. Raises PlatformError."""
     if plan := undo.get(LOG_LIMIT):
-        await _write_limits(lab, dict.fromkeys(plan["stores"], plan["entries"]))
+        await _write_limits(lab, {store: min(limit, plan["entries"]) for store, limit in plan["stores"].items()})
 
 
 async def restore_log_limit(lab: Lab, undo: SettingsUndo) -> None:

@@ -45,6 +45,7 @@ from .pd.leader_handover import (
     hand_over,
     plan_handover,
 )
+from .prior_state import require_durable_data, require_restartable
 
 STILL_LEADER = "was still a leader"
 PROBABLY_KILLED = "was probably killed"
@@ -154,6 +155,10 @@ class ProcessKind(FaultKind[Lab, ProcessUndo]):
         return await self._hooks.check_availability(lab)
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ProcessUndo:
+        if self.ends_process and self.spec.momentary:  # The engine keeps an instance during its own restart call.
+            require_durable_data(target)
+        elif self.ends_process:
+            require_restartable(target)
         platform_keys = await self._hooks.plan(lab, target, spec, ends_process=self.ends_process)
         return {**build_undo(target), "params": dict(spec.params), **platform_keys}
 

@@ -39,6 +39,8 @@ class InstanceFacts(Struct, frozen=True):
     started_at: str = ""  # platform-specific format; identifies the process together with `id`
     restart_count: int = 0
     restart_policy: str = ""
+    is_removed_on_exit: bool = False
+    has_volatile_data: bool = False  # its data directory is discarded when the process exits
     pid: int = 0
     network_mode: str = ""  # "host" and "container:ID" mean that the network is shared
     labels: Mapping[str, str] = field(default_factory=dict)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any, ClassVar
 
 from typing_extensions import TypedDict
 
+from console.boundary.shapes import read_mapping
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -17,6 +19,7 @@ from console.faults.kind import (
     find_lost_effect,
 )
 from console.faults.lab import Lab
+from console.faults.prior_state import require_lower_limit
 from console.model.component import Role
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
@@ -24,6 +27,7 @@ from console.model.platform import PlatformError
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT
+from console.tikv.pd_responses import build_temporary_limits_query, reduce_temporary_limits
 
 from . import admin as pd_admin
 
@@ -63,7 +67,7 @@ class ScheduleUndo(InstanceUndo):
 class StoreLimitUndo(StoreUndo):
     """The revert plan of a store limit."""
 
-    before: dict[str, float]  # the original rates, by limit type
+    before: dict[str, float]  # the original rates of the limit types that the fault lowers
     rate: float
 
 
@@ -252,6 +256,21 @@ async def list_evicted_stores(lab: Lab) -> set[int]:
     return {int(store_id) for store_id in ranges}
 
 
+async def _require_no_temporary_values(lab: Lab, names: Collection[str]) -> None:
+    """Raise PlatformError if one of the settings has a value with a TTL, as BR and TiDB Lightning set them.
+
+    PD keeps one temporary value per setting and does not report its remaining time, so it could not be restored.
+    """
+    response = await lab.pd.request_any("POST", "/v3/kv/range", build_temporary_limits_query(), api="")
+    if not response.ok or "header" not in read_mapping(response.body):
+        raise PlatformError(
+            f"failed to read PD's temporary settings: {response.failure}", retryable=not response.status
+        )
+    for name in reduce_temporary_limits(response.body):
+        if name in names:
+            raise PlatformError(f"PD has a temporary {name}, which could not be restored; retry after it expires")
+
+
 class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     """Stops all PD scheduling. The setting has a TTL, so PD removes it automatically."""
 
@@ -259,6 +278,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     spec = FAULTS[FaultType.SCHEDULING_STOPPED].with_mechanism("POST /config?ttlSecond=... with every schedule limit 0")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ScheduleUndo:
+        await _require_no_temporary_values(lab, SCHEDULE_LIMITS)
         schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
         limits = {}
         if isinstance(schedule, dict):
@@ -300,7 +320,11 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
         before = limits.get(str(store_id)) if isinstance(limits, dict) else None
         if not isinstance(before, dict) or not before:
             raise PlatformError(f"PD reports no limits for store {store_id}, so they could not be restored")
-        return {**build_undo(target), "store": store_id, "before": before, "rate": spec.params["rate"]}
+        await _require_no_temporary_values(lab, [f"{kind}-{store_id}" for kind in before])
+        rate = spec.params["rate"]
+        require_lower_limit(target, rate, max(before.values()), " peers/min")
+        lowered = {kind: original for kind, original in before.items() if original > rate}
+        return {**build_undo(target), "store": store_id, "before": lowered, "rate": rate}
 
     async def apply(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in undo["before"]:

@@ -80,10 +80,20 @@ def describe_down_time(undo: SettingsUndo) -> list[str]:
 
 
 async def shorten_down_time(lab: Lab, undo: SettingsUndo) -> None:
-    """Apply the shortened settings, if the plan has any. Raises PlatformError."""
-    if plan := undo.get(DOWN_TIME):
-        short_values = {name: f"{int(share * plan['seconds'])}s" for name, share in _SHARE_BY_STORE_SETTING.items()}
-        await _write_all(lab, f"{plan['seconds']}s", dict.fromkeys(plan["stores"], short_values))
+    """Apply the shortened settings, if the plan has any. A shorter original value is kept. Raises PlatformError."""
+    if not (plan := undo.get(DOWN_TIME)):
+        return
+    by_store = {}
+    for store, originals in plan["stores"].items():
+        by_store[store] = {
+            name: _choose_shorter(originals[name], int(share * plan["seconds"]))
+            for name, share in _SHARE_BY_STORE_SETTING.items()
+        }
+    await _write_all(lab, _choose_shorter(plan["pd"], plan["seconds"]), by_store)
+
+
+def _choose_shorter(original: str, seconds: int) -> str:
+    return original if parse_quantity(original, "s") < seconds else f"{seconds}s"
 
 
 async def restore_down_time(lab: Lab, undo: SettingsUndo) -> None:

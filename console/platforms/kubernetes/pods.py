@@ -171,6 +171,18 @@ def get_container_name(pod: Mapping[str, Any]) -> str:
     return str(container.get("name", ""))
 
 
+def find_data_mount(pod: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the main container's `volumeMounts` entry for its data volume, or an empty mapping."""
+    containers = [read_mapping(each) for each in read_list(read_mapping(pod.get("spec")).get("containers"))]
+    container = _find_by_name(containers, get_container_name(pod))
+    for mount in map(read_mapping, read_list(container.get("volumeMounts"))):
+        path = str(mount.get("mountPath"))
+        looks_like_data = "lib" in path or "data" in path
+        if looks_like_data and not mount.get("readOnly"):
+            return mount
+    return {}
+
+
 def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -> tuple[Role, Mapping[str, Any]]:
     """Identify the pod's role and main container from the operator's label, a port, or the program name."""
     container_specs = [read_mapping(c) for c in containers]

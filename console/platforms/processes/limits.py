@@ -5,16 +5,19 @@ from __future__ import annotations
 import re
 import shlex
 from enum import Enum, auto
+from pathlib import PurePosixPath
 from shlex import quote
 from typing import ClassVar, NamedTuple, NotRequired
 
 from console.faults.kind import InjectionSpec, require_instance
+from console.faults.prior_state import parse_write_limit, require_lower_limit
 from console.faults.process import RestartPlan
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
+from console.util.safe_output import clean_line
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group, find_unit
 from .host_fault import DISSOLVE_GROUP, HostFault, HostUndo
@@ -60,6 +63,7 @@ _LIMIT_PATTERN = re.compile(r"[\w:= -]*", re.ASCII)
 # v2 mount, and `find_group`, which sets $group to the process's cgroup and $root to the root of its hierarchy.
 _READ_GROUP = """report() {{ printf '%s=%s\\n' "$1" "$2"; }}
 enables_controller() {{ grep -qsw {v2_controller} "$1/cgroup.subtree_control"; }}
+report_limits() {{ for limit; do if grep -qs '^[0-9]' "$limit"; then report left_limit "$limit"; fi; done; }}
 
 find_group {pid:d} {v1_controller}
 file={v1_file}
@@ -67,10 +71,18 @@ if [ "$root" = $unified ]; then
   file={v2_file}
   report version 2
   giver=$group
-  until enables_controller "$giver" || [ "$giver" = $root ]; do giver=${{giver%/*}}; done
+  until enables_controller "$giver" || [ "$giver" = $root ]; do
+    report_limits "$giver"/cpu.max "$giver"/cpuset.cpus "$giver"/io.max "$giver"/memory.high "$giver"/memory*.max
+    giver=${{giver%/*}}
+  done
   if enables_controller "$giver"; then report giver "$giver"; fi
   if grep -qsw {v2_controller} $root/cgroup.controllers; then report known yes; fi
-  if [ -d /run/systemd/system ]; then report systemd yes; fi
+  if [ -d /run/systemd/system ]; then
+    report systemd yes
+    case $group in *.service) systemctl show -p DropInPaths,NeedDaemonReload -- "${{group##*/}}" || :;; esac
+  fi
+else
+  report_limits "$group"/blkio.throttle.*_device  # in cgroup v1, these do not apply to child cgroups
 fi
 report group "$group"
 report processes "$(wc -l <"$group/cgroup.procs")"
@@ -94,9 +106,12 @@ class _Cgroup(NamedTuple):
     current_limit: str | None  # None if the cgroup has no limit file
     cpu_period_us: int | None  # only in cgroup v1
     disk: str  # `MAJOR:MINOR` of the data disk, or empty; I/O limits apply to a whole disk and not to a partition
+    left_limit: str  # the file of a limit that would no longer apply to the process in a new cgroup, or empty
     # The remaining fields apply only to cgroup v2.
     has_controller: bool
     is_managed_by_systemd: bool
+    drop_ins: list[str]  # the paths of the service's drop-in files
+    needs_reload: bool  # the service's files have changed since systemd loaded them
     # The nearest ancestor that enables the controller for its children, which a cgroup with processes cannot do.
     enabling_ancestor: str | None
 
@@ -114,6 +129,9 @@ def _parse_cgroup(properties: dict[str, str]) -> _Cgroup:
         current_limit=properties.get("before"),
         cpu_period_us=parse_int(properties.get("period")),
         disk=properties.get("disk", ""),
+        left_limit=properties.get("left_limit", ""),
+        drop_ins=properties.get("DropInPaths", "").split(),
+        needs_reload=properties.get("NeedDaemonReload") == "yes",
         has_controller="known" in properties,
         is_managed_by_systemd="systemd" in properties,
         enabling_ancestor=properties.get("giver"),
@@ -165,6 +183,7 @@ class Limit(HostFault[LimitUndo]):
             raise _build_no_controller_error(target, word)
         home = check_group(cgroup.directory)
         _check_preconditions(target, word, cgroup)
+        _require_lower_limit(target, word, spec, cgroup)
 
         text = _format_limit(word, spec, cgroup)
         plan: LimitUndo = {
@@ -181,7 +200,11 @@ class Limit(HostFault[LimitUndo]):
         if cgroup.can_be_limited:
             return plan
         if unit_plan := _plan_unit_limit(plan, word, spec, cgroup):
+            _require_restorable_unit(unit_plan, cgroup)
             return unit_plan
+        if cgroup.left_limit:
+            limit_file = clean_line(cgroup.left_limit, 200)
+            raise PlatformError(f"{target.service} would move to a new cgroup, and escape the limit in {limit_file}")
         parent = _choose_parent(target, word, cgroup) if cgroup.is_v2 else home
         return {**plan, "group": f"{parent}/{NAME_PREFIX}{spec.id}"}
 
@@ -201,10 +224,8 @@ class Limit(HostFault[LimitUndo]):
         method = _get_method(undo)
         if method is _Method.SYSTEMD:
             # systemd keeps a drop-in file until the next boot, even for an empty setting.
-            drop_in_folder = quote(f"/run/systemd/system.control/{undo['unit']}.d")
-            remove_script = (
-                f"rm -f {drop_in_folder}/50-{quote(undo['property'])}.conf; rmdir {drop_in_folder} 2>/dev/null || :"
-            )
+            drop_in = _build_drop_in_path(undo)
+            remove_script = f"rm -f {quote(str(drop_in))}; rmdir {quote(str(drop_in.parent))} 2>/dev/null || :"
             return f"{_format_property(undo, '')}\n{remove_script}\nsystemctl daemon-reload"
         if method is _Method.IN_PLACE:
             return f"[ ! -e {_quote_file(undo)} ] || printf '%s\\n' {quote(undo['before'])} >{_quote_file(undo)}"
@@ -213,8 +234,8 @@ class Limit(HostFault[LimitUndo]):
         return f'{DISSOLVE_GROUP}{find_home}\ndissolve {quote(undo["group"])} "$home"'
 
     def build_check_script(self, undo: LimitUndo) -> str:
-        _, _, value = undo["limit"].rpartition("=")  # `io.max` lists other rates between the device and this value
-        return f"grep -sw -- {quote(value)} {_quote_file(undo)} || :"
+        pattern = undo["limit"].replace(" wbps=", " .*wbps=")  # `io.max` lists other rates after the device
+        return f"grep -sw -- {quote(f'^{pattern}')} {_quote_file(undo)} || :"
 
     async def check_effect(self, lab: ProcessLab, undo: LimitUndo) -> str:
         if self.spec.kind == FaultType.MEMORY and not (await require_instance(lab, undo)).running:
@@ -262,6 +283,37 @@ def _check_preconditions(target: InstanceFacts, word: FaultType, cgroup: _Cgroup
         raise PlatformError(f"{target.service}'s data is not on a block device")
     if not _LIMIT_PATTERN.fullmatch(cgroup.current_limit or ""):
         raise PlatformError(f"failed to parse {target.service}'s current limit")
+
+
+def _require_lower_limit(target: InstanceFacts, word: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> None:
+    """Raise PlatformError if the process's cgroup already has a limit that is at least as strict."""
+    text = cgroup.current_limit or ""
+    if word is FaultType.DISK_SLOW:
+        require_lower_limit(target, spec.params["kilobytes"], parse_write_limit(text, cgroup.disk) / 1024, " kB/s")
+        return
+    amount_text, _, period_text = text.partition(" ")
+    amount = parse_int(amount_text)
+    if amount is None:  # "max" or -1
+        return
+    if word is FaultType.MEMORY:
+        require_lower_limit(target, int(spec.params["megabytes"]), amount / (1 << 20), " MB")
+    else:
+        period = parse_int(period_text) or cgroup.cpu_period_us or DEFAULT_PERIOD_US
+        require_lower_limit(target, spec.params["percent"], 100 * amount / period, "% of a core")
+
+
+def _require_restorable_unit(undo: LimitUndo, cgroup: _Cgroup) -> None:
+    """Raise PlatformError if the revert, which deletes a drop-in and reloads systemd, would change the service."""
+    drop_in = _build_drop_in_path(undo)
+    if str(drop_in) in cgroup.drop_ins:
+        raise PlatformError(f"the fault would overwrite {drop_in}; remove that file, or make its setting permanent")
+    if cgroup.needs_reload:
+        raise PlatformError(f"the revert would load pending changes to {undo['unit']}; run `systemctl daemon-reload`")
+
+
+def _build_drop_in_path(undo: LimitUndo) -> PurePosixPath:
+    """Return the file in which systemd stores the fault's property."""
+    return PurePosixPath(f"/run/systemd/system.control/{undo['unit']}.d/50-{undo['property']}.conf")
 
 
 def _choose_parent(target: InstanceFacts, word: FaultType, cgroup: _Cgroup) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from pathlib import PurePosixPath
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -18,6 +19,7 @@ from console.tikv.command_line import (
     find_bound_port,
     find_program_role,
     list_advertised_addresses,
+    read_flags,
     read_pd_name,
     split_command,
 )
@@ -84,6 +86,8 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Inst
         started_at=str(state.get("StartedAt", "")),
         restart_count=_parse_int(inspected.get("RestartCount")),
         restart_policy=str(read_mapping(host_config.get("RestartPolicy")).get("Name", "")),
+        is_removed_on_exit=bool(host_config.get("AutoRemove")),
+        has_volatile_data=_is_on_tmpfs(inspected, read_flags(command).get("--data-dir", "")),
         pid=_parse_int(state.get("Pid")),
         network_mode=str(host_config.get("NetworkMode", "")),
         log_driver=str(read_mapping(host_config.get("LogConfig")).get("Type", "")),
@@ -109,6 +113,15 @@ def _find_role(service: str, image: str, command: Sequence[str]) -> Role:
     """Infer the role from the service name, falling back to the program that the container runs."""
     named_role = guess_role(service)
     return named_role if named_role is not Role.OTHER else find_program_role(image, command)
+
+
+def _is_on_tmpfs(inspected: Mapping[str, Any], path: str) -> bool:
+    """Return whether the innermost mount that contains a path in the container is a tmpfs."""
+    types = dict.fromkeys(read_mapping(read_mapping(inspected.get("HostConfig")).get("Tmpfs")), "tmpfs")
+    for mount in map(read_mapping, read_list(inspected.get("Mounts"))):
+        types[str(mount.get("Destination"))] = str(mount.get("Type"))
+    containing = [mount_point for mount_point in types if PurePosixPath(path).is_relative_to(mount_point)]
+    return bool(containing) and types[max(containing, key=len)] == "tmpfs"
 
 
 def _parse_pairs(entries: Any, separator: str) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import ClassVar
 
 from console.faults.kind import (
@@ -16,6 +17,7 @@ from console.faults.kind import (
     find_lost_effect,
     require_instance,
 )
+from console.faults.prior_state import require_lower_limit, require_restartable
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultType
@@ -69,6 +71,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> CpuUndo:
         core_fraction = spec.params["percent"] / 100
+        require_lower_limit(target, spec.params["percent"], _read_cpu_percent(target), "% of a core")
         if target.limits.get("NanoCpus"):  # NanoCpus and CpuQuota are mutually exclusive
             wanted_limits = {"NanoCpus": int(core_fraction * NANO_CPUS_PER_CORE)}
             before = {"NanoCpus": target.limits["NanoCpus"]}
@@ -114,6 +117,14 @@ class CpuQuota(_LimitFault[CpuUndo]):
         return f"docker update back to {undo['before']}"
 
 
+def _read_cpu_percent(target: InstanceFacts) -> float:
+    """Return the container's CPU limit as a percentage of one core, or `math.inf` if it has none."""
+    if nano_cpus := target.limits.get("NanoCpus"):
+        return 100 * nano_cpus / NANO_CPUS_PER_CORE
+    quota = target.limits.get("CpuQuota", 0)
+    return 100 * quota / (target.limits.get("CpuPeriod") or CPU_PERIOD_US) if quota > 0 else math.inf
+
+
 def _find_changed_limit(target: InstanceFacts, undo: LimitUndo) -> str:
     """Describe the first limit that differs from its original value, or return an empty string.
 
@@ -147,8 +158,8 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         if before <= 0:
             raise EngineError(f"{target.service} has no memory limit, and Docker cannot remove one once it is set")
         wanted_bytes = int(spec.params["megabytes"]) * BYTES_PER_MIB
-        if wanted_bytes >= before:
-            raise EngineError(f"{target.service} is already limited to {before // BYTES_PER_MIB} MB; use a lower value")
+        require_lower_limit(target, wanted_bytes / BYTES_PER_MIB, before / BYTES_PER_MIB, " MB")
+        require_restartable(target)  # the limit may kill the process
         swap = target.limits.get("MemorySwap", 0) or before
         return {**build_undo(target), "wanted": wanted_bytes, "before": {"Memory": before, "MemorySwap": swap}}
 

@@ -6,6 +6,7 @@ nettools/chx. The keys of the revert plans are stored in the journal, so they ca
 
 from __future__ import annotations
 
+import math
 from typing import Any, ClassVar, NotRequired, TypeVar
 
 from console.faults.kind import (
@@ -18,12 +19,14 @@ from console.faults.kind import (
     check_running,
     find_restart,
 )
+from console.faults.prior_state import parse_write_limit, require_lower_limit
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_catalogue.resource import MIN_FREE_MB
 from console.model.vocabulary import FaultType
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
+from console.util.finite_number import parse_int
 
 from ..lab import DockerLab
 from . import held_fault, helper
@@ -58,7 +61,7 @@ class ThrottleUndo(HelperUndo):
     rate: int  # bytes per second
     file: str  # the cgroup file that the limit is written to
     device: str  # the text before the rate in that file: "8:0 " for cgroup v1, "8:0 wbps=" for v2
-    none: str  # the rate that means "no limit": "0" for cgroup v1, "max" for v2
+    none: str  # the rate to restore; without a limit, "0" for cgroup v1 and "max" for v2
 
 
 class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
@@ -292,34 +295,36 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
         if len(fields) != 3:
             raise EngineError(f"{target.service}'s data is not on a device that supports throttling: {output[:100]}")
         limit_file, rate_prefix, unlimited_rate = fields
+        limits = await helper.run_once(lab, spec.id, ("read", limit_file), _CGROUP_HELPER)
+        original_rate = parse_write_limit(limits, _get_device_number(rate_prefix))
         rate = int(spec.params["kilobytes"] * 1024)
+        require_lower_limit(target, rate / 1024, original_rate / 1024, " kB/s")
         return {
             **_plan_helper(target, spec),
             "volume": volume,
             "rate": rate,
             "file": limit_file,
             "device": rate_prefix,
-            "none": unlimited_rate,
+            "none": unlimited_rate if math.isinf(original_rate) else str(original_rate),
         }
 
     def build_fault_arguments(self, undo: ThrottleUndo) -> list[str]:
-        return ["write", undo["file"], _format_limit(undo), _format_no_limit(undo)]
+        return ["write", undo["file"], _format_limit(undo), _format_original(undo)]
 
     def build_helper_spec(self, undo: ThrottleUndo) -> helper.HelperSpec:
         return _CGROUP_HELPER
 
     def _build_held_fault(self, undo: ThrottleUndo) -> HeldFault:
         def list_limits(output: str) -> list[str]:
-            device = _get_device_number(undo)
-            rate = str(undo["rate"])
-            return [line for line in output.splitlines() if line.startswith(device) and rate in line]
+            rate = parse_write_limit(output, _get_device_number(undo["device"]))
+            return [] if rate == _read_original_rate(undo) else [_describe_rate(rate)]
 
-        revert = ("off", undo["file"], _format_no_limit(undo))
+        revert = ("off", undo["file"], _format_original(undo))
         return HeldFault(show=("read", undo["file"]), revert=revert, spec=_CGROUP_HELPER, find_traces=list_limits)
 
     async def check_effect(self, lab: DockerLab, undo: ThrottleUndo) -> str:
         await held_fault.check_effect(lab, undo, self._build_held_fault(undo), "the cgroup shows no such limit")
-        return f"{undo['service']} writes at most {undo['rate'] // 1024} kB/s to {_get_device_number(undo)}"
+        return f"{undo['service']} writes at most {undo['rate'] // 1024} kB/s to {_get_device_number(undo['device'])}"
 
     async def find_end(self, lab: DockerLab, undo: ThrottleUndo) -> str:
         return await find_restart(lab, undo)
@@ -331,10 +336,12 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
         await held_fault.revert(lab, undo, self._build_held_fault(undo))
 
     async def verify(self, lab: DockerLab, undo: ThrottleUndo) -> list[Check]:
-        return await held_fault.verify(lab, undo, self._build_held_fault(undo), f"no write limit on {undo['service']}")
+        clean_message = f"{_describe_rate(_read_original_rate(undo))} on {undo['service']}, as before"
+        return await held_fault.verify(lab, undo, self._build_held_fault(undo), clean_message)
 
     def describe_revert(self, undo: ThrottleUndo) -> str:
-        return f"removing the write limit on device {_get_device_number(undo)} from the container's cgroup"
+        device = _get_device_number(undo["device"])
+        return f"resetting the container's cgroup to {_describe_rate(_read_original_rate(undo))} on device {device}"
 
 
 def _format_limit(undo: ThrottleUndo) -> str:
@@ -342,14 +349,22 @@ def _format_limit(undo: ThrottleUndo) -> str:
     return f"{undo['device']}{undo['rate']}"
 
 
-def _format_no_limit(undo: ThrottleUndo) -> str:
-    """Return the line of the cgroup file that removes the limit."""
+def _format_original(undo: ThrottleUndo) -> str:
+    """Return the line of the cgroup file that restores the original rate."""
     return f"{undo['device']}{undo['none']}"
 
 
-def _get_device_number(undo: ThrottleUndo) -> str:
+def _read_original_rate(undo: ThrottleUndo) -> float:
+    return parse_int(undo["none"]) or math.inf
+
+
+def _describe_rate(rate: float) -> str:
+    return "no write limit" if math.isinf(rate) else f"a write limit of {rate / 1024:g} kB/s"
+
+
+def _get_device_number(rate_prefix: str) -> str:
     """Return the device's MAJOR:MINOR number."""
-    return undo["device"].split(" ")[0]
+    return rate_prefix.split(" ")[0]
 
 
 RESOURCE_KINDS: tuple[FaultKind[DockerLab, Any], ...] = (

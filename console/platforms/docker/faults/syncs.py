@@ -6,6 +6,7 @@ from abc import abstractmethod
 from typing import ClassVar
 
 from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, build_undo, check_running, find_restart
+from console.faults.prior_state import require_restartable
 from console.faults.self_end import (
     SelfEndPlan,
     SelfEndUndo,
@@ -58,7 +59,10 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerSyncUndo:
         seconds = int(spec.duration_s + helper.EXTRA_LIFETIME_S)
         await helper.require_private_pid_namespace(lab, target)
-        return {**build_undo(target), "id": spec.id, "seconds": seconds, **await self.plan_self_end(lab, target)}
+        self_end = await self.plan_self_end(lab, target)
+        if self_end:
+            require_restartable(target)
+        return {**build_undo(target), "id": spec.id, "seconds": seconds, **self_end}
 
     async def apply(self, lab: DockerLab, undo: ContainerSyncUndo) -> None:
         spec = helper.HelperSpec(capabilities=("SYS_PTRACE",), sees_processes_of=undo["container"])

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, ClassVar, NotRequired
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -25,7 +24,7 @@ from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
-from console.platforms.kubernetes.pods import get_container_name
+from console.platforms.kubernetes.pods import find_data_mount, get_container_name
 from console.util.structs import replace
 
 from ..lab import KubeLab
@@ -184,6 +183,11 @@ def select_pods(lab: KubeLab, pods: Iterable[InstanceFacts]) -> dict[str, Any]:
 class _PodFault(ChaosFault):
     ends_with_process: ClassVar[bool] = True
     object_kind: ClassVar[str] = "PodChaos"
+
+    async def plan(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> ChaosUndo:
+        if target.restart_policy == "Never":
+            raise PlatformError(f"{target.name} has restartPolicy Never, so it could not be restarted; use partition")
+        return await super().plan(lab, target, injection)
 
 
 class PodFailure(_PodFault):
@@ -410,20 +414,9 @@ def _find_data_path(pod: Any, container: str) -> str:
 
     The path must be a mount point, or Chaos Mesh can never recover the object.
     """
-    for mount in _list_volume_mounts(pod, container):
-        path = str(mount.get("mountPath"))
-        looks_like_data = "lib" in path or "data" in path
-        if looks_like_data and not mount.get("readOnly"):
-            return path
+    if mount := find_data_mount(pod):
+        return str(mount.get("mountPath"))
     raise PlatformError(f"no data volume is mounted in the container {container}")
-
-
-def _list_volume_mounts(pod: Any, container_name: str) -> list[Mapping[str, Any]]:
-    containers = read_list(read_mapping(pod.get("spec")).get("containers"))
-    for container in map(read_mapping, containers):
-        if container.get("name") == container_name:
-            return [read_mapping(mount) for mount in read_list(container.get("volumeMounts"))]
-    return []
 
 
 class PodDnsFailure(ChaosFault):

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from typing import ClassVar
+from collections.abc import Mapping
+from typing import Any, ClassVar
 
+from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -18,12 +20,15 @@ from console.faults.kind import (
     check_running,
     finish_despite_cancel,
 )
+from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
+from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.util.structs import replace
 
 from ..lab import KubeLab
+from ..pods import find_data_mount
 
 KUBELET_DELAY_S = 15.0  # the kubelet can take seconds to report a process exit
 POLL_S = 0.3
@@ -53,6 +58,19 @@ async def wait_until_ended(lab: KubeLab, undo: InstanceUndo, grace_s: float = 0.
         await asyncio.sleep(POLL_S)
 
 
+def _require_replaceable(target: InstanceFacts, pod: Mapping[str, Any]) -> None:
+    """Raise PlatformError unless a deleted pod would be recreated with its data."""
+    owners = read_list(read_mapping(pod.get("metadata")).get("ownerReferences"))
+    if not any(read_mapping(owner).get("controller") for owner in owners):
+        raise PlatformError(f"{target.name} has no controller that would recreate it; use restart")
+    if target.role not in (Role.STORE, Role.PD):
+        return
+    data_volume = find_data_mount(pod).get("name")
+    for volume in map(read_mapping, read_list(read_mapping(pod.get("spec")).get("volumes"))):
+        if volume.get("name") == data_volume and ("emptyDir" in volume or "ephemeral" in volume):
+            raise PlatformError(f"{target.name}'s data volume would be deleted with the pod; use restart")
+
+
 class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     """Deletes a pod gracefully."""
 
@@ -67,6 +85,7 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     )
 
     async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> PodEndUndo:
+        _require_replaceable(target, lab.pods.get_manifest(target.id))
         return {**build_undo(target), "grace": int(spec.params["grace"])}
 
     async def apply(self, lab: KubeLab, undo: PodEndUndo) -> None:
