@@ -182,7 +182,8 @@ class NetworkFault(HostFault[NetworkUndo]):
         table = format_table(
             undo["id"], self._choose_action(undo), self._list_phases(undo), sent_rules, received_rules, exemptions
         )
-        queue_script = "".join(f"{command}\n" for command in self._list_queue_commands(undo, "-I"))
+        # A queued packet skips the rest of its table, so the rule goes after the host's own rules.
+        queue_script = "".join(f"{command}\n" for command in self._list_queue_commands(undo, "-A"))
         await shell.run(f"{queue_script}printf %s {quote(table)} | nft -f -", as_root=True)
 
     def _choose_action(self, undo: NetworkUndo) -> str:
@@ -208,7 +209,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         """Return the iptables commands for the delay queue. Packets bypass the queue if nothing is reading it.
 
         Args:
-            verb: `-I` to insert the rule, `-C` to check for it, or `-D` to delete it.
+            verb: `-A` to append the rule, `-C` to check for it, or `-D` to delete it.
         """
         if self.spec.kind != FaultType.LATENCY:
             return []
