@@ -123,19 +123,19 @@ services:
     environment: { NAME: tikv0, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["${LAB_DATA:-}tikv0:/data"]
-    ports: ["127.0.0.1:${TIKV0_STATUS_PORT:-20180}:20180", "127.0.0.1::20160"]
+    ports: ["127.0.0.1:${TIKV0_STATUS_PORT:-20180}:20180", "127.0.0.1:${TIKV0_PORT:-20160}:20160"]
   tikv1:
     <<: *tikv
     environment: { NAME: tikv1, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["${LAB_DATA:-}tikv1:/data"]
-    ports: ["127.0.0.1:${TIKV1_STATUS_PORT:-21180}:20180", "127.0.0.1::20160"]
+    ports: ["127.0.0.1:${TIKV1_STATUS_PORT:-21180}:20180", "127.0.0.1:${TIKV1_PORT:-21160}:20160"]
   tikv2:
     <<: *tikv
     environment: { NAME: tikv2, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["${LAB_DATA:-}tikv2:/data"]
-    ports: ["127.0.0.1:${TIKV2_STATUS_PORT:-22180}:20180", "127.0.0.1::20160"]
+    ports: ["127.0.0.1:${TIKV2_STATUS_PORT:-22180}:20180", "127.0.0.1:${TIKV2_PORT:-22160}:20160"]
 
   ycsb:
     # Upstream has no version tags. Set YCSB_IMAGE to pin a digest.

@@ -22,7 +22,6 @@ from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
 from .apply import Applier
-from .builtin_load import find_kind
 from .injection_planner import ClusterReader, InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
@@ -137,9 +136,7 @@ class Actor(LabControl):
                 await self.record_action("exceed-limit", domain=domain, limit=plan.exceeded_limit, targets=targets)
             await self.record_action("inject", **audit_fields, ids=ids, targets=targets)
 
-            kind = find_kind(self.lab, injections[0])
-            assert kind is not None, "it was planned by its kind"
-            errors = await self._applier.apply_all(kind, injections, is_halted)
+            errors = await self._applier.apply_all(injections, is_halted)
             if errors:
                 results = await self.revert_injections(ids, "injection failed")
                 return Refusal(RefusalCode.NOT_APPLIED, f"{errors[0]}; {_describe_failed_start(results)}")

@@ -13,6 +13,7 @@ from console.storage import StorageError
 from console.storage.leases import read_boot_clock
 from console.util.structs import replace
 
+from .builtin_load import find_kind
 from .kind import FaultKind, NoEffectError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .log_limit import shorten_logs
@@ -38,9 +39,7 @@ class Applier:
         self._registry = registry
         self._clock = clock
 
-    async def apply_all(
-        self, kind: FaultKind[Any, Any], injections: Sequence[Injection], is_halted: Callable[[], bool]
-    ) -> list[str]:
+    async def apply_all(self, injections: Sequence[Injection], is_halted: Callable[[], bool]) -> list[str]:
         """Apply the injections, and return a one-line message for each error.
 
         They are applied concurrently, unless the fault type is sequential. A sequential fault stops at the first
@@ -53,11 +52,11 @@ class Applier:
 
         async def apply_one(injection: Injection) -> None:
             try:
-                await self._apply(kind, injection, is_halted)
+                await self._apply(self._get_kind(injection), injection, is_halted)
             except NotAppliedError as error:
                 errors.append(str(error))
 
-        if not kind.spec.one_by_one:
+        if not self._get_kind(injections[0]).spec.one_by_one:
             await asyncio.gather(*map(apply_one, injections))
             return errors
         for number, injection in enumerate(injections, 1):
@@ -66,6 +65,11 @@ class Applier:
                 remaining_names = ", ".join(i.component for i in injections[number:])
                 return [f"{errors[0]}; {remaining_names}: skipped"] if remaining_names else errors
         return []
+
+    def _get_kind(self, injection: Injection) -> FaultKind[Any, Any]:
+        kind = find_kind(self._lab, injection)
+        assert kind is not None, "it was planned by its kind"
+        return kind
 
     async def _apply(self, kind: FaultKind[Any, Any], injection: Injection, is_halted: Callable[[], bool]) -> None:
         """Apply the fault and verify its effect. Raises NotAppliedError."""

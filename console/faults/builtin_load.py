@@ -50,9 +50,9 @@ def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any, Any] | None:
     if any(is_load_run(target.container_id) for target in injection.targets):
         return BUILTIN_LOAD_KINDS.get(injection.kind)
     kind = get_platform(lab).kinds.get(injection.kind)
-    if kind is not None and injection.domain:
-        return kind.get_domain_variant()
-    return kind
+    if kind is None:
+        return None
+    return kind.get_domain_variant() if injection.domain else kind.get_planned_variant(injection.undo)
 
 
 class BuiltinLoadUndo(Undo):

@@ -130,6 +130,8 @@ class InjectionPlanner:
 
         revert_steps = _describe_revert_steps(kind, undos, targets)
         target_names = [target.service for target in targets]
+        if undos:
+            kind = kind.get_planned_variant(undos[0])
         mechanism = kind.spec.mechanism
         if far_side := ", ".join(instance.service for instance in guard_input.far_side):
             mechanism += f": {far_side}"
@@ -454,7 +456,11 @@ def _resolve_selector(
 def _describe_revert_steps(kind: FaultKind[Any, Any], undos: Sequence[Undo], targets: Sequence[InstanceFacts]) -> str:
     steps = []
     for undo in undos:
-        steps += [kind.describe_revert(undo), *describe_down_time(undo), *describe_log_limit(undo)]
+        steps += [
+            kind.get_planned_variant(undo).describe_revert(undo),
+            *describe_down_time(undo),
+            *describe_log_limit(undo),
+        ]
     if kind.slows_store and any(t.role is not Role.PD for t in targets):
         steps.append(WARNING)
     return "; ".join(dict.fromkeys(steps))  # Deduplicate steps shared by several targets.

@@ -216,6 +216,10 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         """Return the implementation to use for a whole host or zone. Override this if that needs another mechanism."""
         return self
 
+    def get_planned_variant(self, undo: Mapping[str, Any]) -> FaultKind[LabT, Any]:
+        """Return the implementation that carries out a plan. Override this if `plan` can choose another mechanism."""
+        return self
+
     async def check_availability(self, lab: LabT) -> Availability:
         """Return whether this fault type is available in the lab. The caller adds the host name to the reason."""
         return Availability(ok=True)

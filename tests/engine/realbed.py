@@ -19,6 +19,7 @@ from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
 from console.util.structs import replace
 from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES, Bed
 from tests.faults.fixtures import KINDS
+from tests.support.ports import reserve_port
 
 from . import images
 
@@ -38,7 +39,7 @@ class RealBed(Bed):
     Call `prepare` and `start_cluster` once, `heal` before each test, and `close` at the end.
     """
 
-    host_ports = ""  # host port range for published ports; empty for the engine default
+    has_fixed_ports = True  # as in the bundled lab; otherwise, the engine allocates the host ports
 
     kind = "real"
     pace = replace(Bed.pace, undo_s=30, verify_s=60)
@@ -54,6 +55,7 @@ class RealBed(Bed):
         self.image = f"{self.project}:1"
         self.network = f"{self.project}_chaos"
         self._using: IO[str] | None = None  # shared lock on the helper image, which all test sessions use
+        self._ports = contextlib.ExitStack()  # the reserved host ports
         self._extra: list[tuple[str, ...]] = []  # docker commands that clean up resources added by a test
 
     # -- setup and teardown --------------------------------------------------------------------------------------------
@@ -115,7 +117,7 @@ class RealBed(Bed):
 
     def run_container(
         self, service: str, command: Sequence[str], publish: Sequence[int] = (), env: Sequence[str] = (),
-        *, labels: Sequence[str] = (), allow: bool = True,
+        *, labels: Sequence[str] = (), allow: bool = True, options: Sequence[str] = (),
     ) -> None:  # fmt: skip
         """Start a container from the mock server image."""
         marks = (
@@ -125,24 +127,30 @@ class RealBed(Bed):
         words = ["run", "-d", "--name", self.name(service), "--memory", MEMORY_LIMIT, "--network", self.network]
         words += ["--network-alias", service, "--dns-opt", "timeout:1", "--dns-opt", "attempts:1"]
         words += [w for mark in marks for w in ("--label", mark)] + [w for e in env for w in ("--env", e)]
-        words += [w for port in publish for w in ("--publish", f"127.0.0.1:{self.host_ports}:{port}")]
+        for port in publish:
+            host_port = self._ports.enter_context(reserve_port()) if self.has_fixed_ports else ""
+            words += ["--publish", f"127.0.0.1:{host_port}:{port}"]
         words += ["--volume", f"{self.name_volume(service)}:/data"] if service in (*MEMBERS, *STORES) else []
-        self.run_docker_now(*words, self.image, *command)
+        self.run_docker_now(*words, *options, self.image, *command)
 
-    def create_container(self, service: str, *env: str) -> None:
-        """Create and start the container for a service."""
+    def create_container(self, service: str, *env: str, options: Sequence[str] = ()) -> None:
+        """Create and start the container for a service. `options` are added to `docker run`."""
         if service in MEMBERS:
             members = ",".join(f"{m}=http://{m}:2380" for m in MEMBERS)
             self.run_container(
-                service, ["/pd-server", f"--name={service}", f"--initial-cluster={members}"], [2379], env
+                service,
+                ["/pd-server", f"--name={service}", f"--initial-cluster={members}"],
+                [2379],
+                env,
+                options=options,
             )
         elif service in STORES:
             command = ["/tikv-server", f"--advertise-addr={service}:20160", f"--pd-endpoints={PD_ENDPOINTS}",
                        f"--labels=host={service}"]  # fmt: skip
-            self.run_container(service, command, [20180], env)
+            self.run_container(service, command, [20180], env, options=options)
         else:
             properties = ["-p", f"tikv.pd={PD_ENDPOINTS}", "-p", "tikv.type=raw"]
-            self.run_container(service, ["/go-ycsb", "run", "tikv", *properties], env=env)
+            self.run_container(service, ["/go-ycsb", "run", "tikv", *properties], env=env, options=options)
 
     async def start_cluster(self, services: Sequence[str] = SERVICES) -> None:
         """Start the containers for `services` concurrently."""
@@ -160,6 +168,7 @@ class RealBed(Bed):
         if volumes:
             self.run_docker_now("volume", "rm", *volumes, code=None)
         self.run_docker_now("image", "rm", self.image, code=None)
+        self._ports.close()
         self._leave_nettools()
 
     def _leave_nettools(self) -> None:
@@ -298,10 +307,10 @@ class RealBed(Bed):
         """Remove a network that has no attached containers."""
         await self.run_docker("network", "rm", name)
 
-    async def recreate_with(self, service: str, *env: str) -> None:
-        """Recreate the container with extra environment variables, which last until the next `heal`."""
+    async def recreate_with(self, service: str, *env: str, options: Sequence[str] = ()) -> None:
+        """Recreate the container with extra environment variables and options, which last until the next `heal`."""
         await self.run_docker("rm", "-f", self.name(service))
-        await asyncio.to_thread(self.create_container, service, *env)
+        await asyncio.to_thread(self.create_container, service, *env, options=options)
 
 
 def _open_lock(name: str) -> IO[str]:

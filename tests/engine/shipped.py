@@ -6,7 +6,6 @@ Tests start and stop the lab with the console's `up` and `down` commands.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,7 +15,17 @@ from tests.support.ports import reserve_port
 from . import images
 from .realbed import RealBed
 
-PORT_VARIABLES = ("PD0_PORT", "PD1_PORT", "PD2_PORT", "TIKV0_STATUS_PORT", "TIKV1_STATUS_PORT", "TIKV2_STATUS_PORT")
+PORT_VARIABLES = (
+    "PD0_PORT",
+    "PD1_PORT",
+    "PD2_PORT",
+    "TIKV0_STATUS_PORT",
+    "TIKV1_STATUS_PORT",
+    "TIKV2_STATUS_PORT",
+    "TIKV0_PORT",
+    "TIKV1_PORT",
+    "TIKV2_PORT",
+)
 IMAGE_VARIABLES = ("PD_IMAGE", "TIKV_IMAGE", "YCSB_IMAGE")
 ENTRY_POINT = 'ENTRYPOINT ["/pd-server"]'  # matches the PD image; the Compose file sets the other entry points
 PROJECT_FILTER = "label=com.docker.compose.project="
@@ -25,10 +34,6 @@ CLIENT_RATE = "150"  # operations per second; low enough for the Python mocks on
 
 class Shipped(RealBed):
     """The lab created by `chaos-console up`, with mock servers instead of the real binaries."""
-
-    def __init__(self, docker_host: str) -> None:
-        super().__init__(docker_host)
-        self._ports = ExitStack()
 
     def prepare(self) -> None:
         """Build only the images, because Compose creates the networks and volumes."""
@@ -60,7 +65,6 @@ class Shipped(RealBed):
         for what, away in (("ps -a", "rm -f -v"), ("network ls", "network rm"), ("volume ls", "volume rm")):
             if found := self.run_docker_now(*what.split(), "-q", "--filter", mark).split():
                 self.run_docker_now(*away.split(), *found, code=None)
-        self._ports.close()
         super().close()
 
 

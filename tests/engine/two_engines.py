@@ -39,7 +39,7 @@ class SecondEngine:
     It needs a separate default bridge, because it would otherwise remove the host's `docker0`.
     """
 
-    host_ports = "61000-61999"  # otherwise both engines would allocate the same loopback ports
+    has_fixed_ports = True
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -90,7 +90,7 @@ class SecondEngine:
 class PodmanEngine(SecondEngine):
     """Podman's Docker-compatible service, with private directories."""
 
-    host_ports = ""  # Podman rejects a range, and picks random free ports
+    has_fixed_ports = False  # Podman picks a free port once, when it creates the container
 
     def _build_command(self) -> list[str]:
         settings = self._folder / "containers.conf"
@@ -140,7 +140,7 @@ class TwoEngineBed:
             _HostBed(url, token, subnet, addresses)
             for url, subnet in zip((first_url, self.second.url), self._subnets, strict=True)
         )
-        self.beds[1].host_ports = self.second.host_ports
+        self.beds[1].has_fixed_ports = self.second.has_fixed_ports
         self.project = self.beds[0].project
         self.address = f"a={first_url} b={self.second.url}"
 

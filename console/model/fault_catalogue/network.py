@@ -15,7 +15,10 @@ NETWORK_FAULTS = (
         family="network",
         title="Partition (from all)",
         signature="running but unreachable; its name does not resolve; PD reports it after 10-20s",
-        help="Disconnects all container networks; revert reconnects them with the same aliases and addresses.",
+        help=(
+            "Disconnects all container networks; revert reconnects them with the same aliases and addresses. "
+            "Drops all packets instead if a reconnect would change its settings."
+        ),
         targets=ANY_SERVER,
         failure_type="error",
         status=CUT_OFF,

@@ -23,7 +23,8 @@ from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
-from .shaping import DomainPartition
+from .interface_state import find_fragile_setting
+from .shaping import FirewallPartition, ShapingUndo
 
 
 class Endpoint(TypedDict):
@@ -42,15 +43,23 @@ class PartitionUndo(InstanceUndo):
     networks: dict[str, Endpoint]  # by network name
 
 
-class Partition(FaultKind[DockerLab, PartitionUndo]):
-    """Disconnects the container from all its networks. The revert restores its aliases and addresses."""
+class Partition(FaultKind[DockerLab, Any]):
+    """Disconnects the container from all its networks. The revert restores its aliases and addresses.
+
+    A container with settings that a reconnect would lose stays connected, and its packets are dropped instead.
+    """
 
     spec = FAULTS[FaultType.PARTITION].with_mechanism("docker network disconnect from all its networks")
 
-    def get_domain_variant(self) -> DomainPartition:
-        return DomainPartition()
+    def get_domain_variant(self) -> FirewallPartition:
+        return FirewallPartition()
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> PartitionUndo:
+    def get_planned_variant(self, undo: Mapping[str, Any]) -> FaultKind[DockerLab, Any]:
+        return FirewallPartition() if "words" in undo else self
+
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> PartitionUndo | ShapingUndo:
+        if setting := await find_fragile_setting(lab, target, spec.id):
+            return await _plan_with_firewall(lab, target, spec, setting)
         # Podman does not report which addresses are static, and assigns a new one on reconnect unless one is given.
         keeps_address = await lab.engine.is_podman()
         networks = {name: _read_endpoint(target, settings, keeps_address) for name, settings in target.networks.items()}
@@ -112,6 +121,15 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
                 options += ["--ip", endpoint["ipv4"]]
             lines.append(shlex.join(["docker", "network", "connect", *options, name, undo["name"]]))
         return "; ".join(lines)
+
+
+async def _plan_with_firewall(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec, setting: str) -> ShapingUndo:
+    kind = FirewallPartition()
+    availability = await kind.check_availability(lab)
+    if not availability.ok:
+        obstacle = "; ".join(filter(None, (availability.reason, availability.remedy)))
+        raise EngineError(f"{target.service} would lose its {setting} on reconnect and needs iptables, but {obstacle}")
+    return await kind.plan(lab, target, spec)
 
 
 def _read_endpoint(target: InstanceFacts, endpoint: Mapping[str, Any], keeps_address: bool) -> Endpoint:

@@ -179,8 +179,8 @@ class Cut(NamespaceFault):
         return ["drop", direction, ",".join(list_addresses(target, far_side, spec))]
 
 
-class DomainPartition(NamespaceFault):
-    """Partitions a whole host or zone with iptables rules, so that its containers can still reach each other."""
+class FirewallPartition(NamespaceFault):
+    """Partitions with iptables rules, which keeps interfaces intact and the containers of a host or zone connected."""
 
     spec = FAULTS[FaultType.PARTITION].with_mechanism(
         "iptables DROP of all traffic except between the targets",

@@ -252,6 +252,7 @@ def build_standard_programs() -> dict[str, Program]:
         "go-ycsb": _run_forever,
         "tikv-server": run_second_store,
         "cat": _run_true,
+        **dict.fromkeys(("ip", "iptables-save", "tc"), _run_true),  # containers have no network settings of their own
         "sh": _run_shell,
         "bash": _run_shell,
         "fallocate": _run_fallocate,
