@@ -198,6 +198,21 @@ class Bed:
                     return found
         return None
 
+    async def post(self, service: str, path: str, body: Any, method: str = "POST") -> None:
+        """Change a setting through the HTTP API of a PD member or store."""
+        request = urllib.request.Request(await self.build_url(service, path), json.dumps(body).encode(), method=method)
+        assert await asyncio.to_thread(_probe_url, request, 5) == 200, (method, path, body)
+
+    async def get(self, service: str, path: str) -> Any:
+        """Return the response of a PD member or store as JSON or text, or None if the request fails."""
+        return await asyncio.to_thread(_fetch, await self.build_url(service, path))
+
+    async def build_url(self, service: str, path: str) -> str:
+        """Return the URL of a path on a service's published HTTP port."""
+        port, _ = HEALTH_PORTS[service.rstrip("0123456789")]
+        bound = (await self.inspect(service))["NetworkSettings"]["Ports"][port]
+        return f"http://127.0.0.1:{bound[0]['HostPort']}{path}"
+
     async def read_pd_state(self) -> dict[str, Any]:
         """Return the PD state that faults can change: leader, schedulers, evictions, limits, rules and labels."""
         api = "/pd/api/v1"
@@ -412,7 +427,7 @@ class SimBed(Bed):
         self.server.close()
 
 
-def _probe_url(url: str, seconds: float) -> int | str:
+def _probe_url(url: str | urllib.request.Request, seconds: float) -> int | str:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         with opener.open(url, timeout=seconds) as answer:
