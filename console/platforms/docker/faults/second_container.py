@@ -59,6 +59,11 @@ async def plan_store(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec)
     return {**container, "memory": target.limits.get("Memory") or STORE_LIMIT_BYTES}
 
 
+def _choose_network(target: InstanceFacts, spec: InjectionSpec) -> str:
+    """Return the target's network that the most instances of the cluster are on."""
+    return max(sorted(target.networks), key=lambda name: sum(name in other.networks for other in spec.others))
+
+
 async def plan_container(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondContainerUndo:
     """Copy the target's image, command, environment and network settings into a plan. Raises EngineError."""
     if not target.networks:
@@ -75,7 +80,7 @@ async def plan_container(lab: DockerLab, target: InstanceFacts, spec: InjectionS
         "entrypoint": list(config.get("Entrypoint") or []),
         "command": list(config.get("Cmd") or []),
         "env": list(config.get("Env") or []),
-        "network": sorted(target.networks)[0],
+        "network": _choose_network(target, spec),
         "resolver": {key: host[key] for key in _RESOLVER_KEYS if host.get(key)},
         "seconds": spec.duration_s + EXTRA_LIFETIME_S,
     }
