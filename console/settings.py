@@ -173,7 +173,7 @@ class LoadSettings(msgspec.Struct, forbid_unknown_fields=True):
     """The `[load]` table: defaults for the built-in workload."""
 
     workload: Literal["a", "b", "c"] = "a"
-    rate: int = 200  # operations per second
+    rate: int | None = None  # operations per second; see `choose_default_rate`
 
 
 class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
@@ -457,7 +457,8 @@ def _evaluate_requirements(settings: Settings) -> Iterator[tuple[bool, str]]:
     for seconds in (diagnose.timeout, diagnose.silence):
         yield seconds is None or 1 <= seconds <= 3600, "diagnose.timeout and diagnose.silence must be 1 to 3600 seconds"
     rate = settings.load.rate
-    yield MIN_RATE <= rate <= MAX_RATE, f"load.rate must be {MIN_RATE} to {MAX_RATE} operations per second"
+    is_rate_valid = rate is None or MIN_RATE <= rate <= MAX_RATE
+    yield is_rate_valid, f"load.rate must be {MIN_RATE} to {MAX_RATE} operations per second"
     yield 0 <= settings.advisor.budget <= 1000, "advisor.budget must be 0 to 1000 USD per day"
 
     record = settings.record

@@ -246,6 +246,7 @@ async def _run_test(
         if test.running_names and not args.yes and not await _confirm(_build_question(scenarios[0].command)):
             raise CommandError("nothing was run", ExitCode.USAGE)
 
+        session.sources.set_operator_idle(idle=True)  # Polling would otherwise take CPU time from a small lab.
         checklist = create_checklist(Task.CLUSTER_TEST, session.project, session.mode, session.clock.speed)
         display = LiveChecklist(checklist, session.now, is_virtual=options.can_use_virtual_time)
         try:

@@ -11,6 +11,8 @@ LOAD_RUN_SUFFIX = "-load"  # run ID suffix that distinguishes workload keys from
 READ_SHARE_BY_WORKLOAD = {"a": 0.5, "b": 0.95, "c": 1.0}  # YCSB's core workloads; the other requests are updates
 MIN_RATE = 1
 MAX_RATE = 10_000
+DEFAULT_RATE = 200
+SHARED_SQL_RATE_PER_CORE = 10  # An idle lab with TiDB already uses a quarter of two cores.
 RECORDS = 300
 RECORD_BYTES = 1000  # as in YCSB
 
@@ -66,6 +68,11 @@ class BuiltinLoadState(Struct, frozen=True):
 def describe_workload(workload: str, rate: int) -> str:
     """Return text such as `YCSB B (95% reads) at 200 ops/s`."""
     return f"YCSB {workload.upper()} ({100 * READ_SHARE_BY_WORKLOAD[workload]:.0f}% reads) at {rate:,} ops/s"
+
+
+def choose_default_rate(shared_cores: int | None) -> int:
+    """Return the rate in ops/s. `shared_cores` is set if TiDB and its stores run on the console's host."""
+    return DEFAULT_RATE if shared_cores is None else min(DEFAULT_RATE, SHARED_SQL_RATE_PER_CORE * shared_cores)
 
 
 def is_load_run(name: str) -> bool:

@@ -229,4 +229,4 @@ def _lacks_timestamps(samples: list[SqlSample]) -> bool:
 
 def describe_login_problem(problem: str) -> str:
     """Return a note that says what the console cannot see without a login, and why it has none."""
-    return f"connection limits, locks and running statements are not monitored: {problem}"
+    return f"no SQL login, so connection limits, locks and running statements are not monitored: {problem}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Callable
 
 import msgspec
@@ -15,12 +16,20 @@ from console.consistency.consent import count_ranges
 from console.faults.builtin_load import read_builtin_load
 from console.faults.sql_endpoint import find_sql_address
 from console.faults.watchdog_process import LOG_NAME
-from console.model.builtin_load import LOAD_RUN_SUFFIX, BuiltinLoadState, LoadPhase, LoadRequest, describe_workload
+from console.model.builtin_load import (
+    LOAD_RUN_SUFFIX,
+    BuiltinLoadState,
+    LoadPhase,
+    LoadRequest,
+    choose_default_rate,
+    describe_workload,
+)
 from console.model.consistency import CheckPreview, format_database
 from console.model.observation import BUILTIN_LOAD, Observation
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.model.session_events import Noted, SessionEvent
+from console.model.traffic_source import has_tidb
 from console.observe.supervised_source import Emit
 from console.storage.load_files import LoadFiles
 from console.util.structs import replace
@@ -45,11 +54,18 @@ class LoadController(ClientController[BuiltinLoadState]):
         self.state: BuiltinLoadState | None = None  # latest report from this or another session's workload
         self.listeners: list[Callable[[BuiltinLoadState], None]] = []
 
+    @property
+    def default_rate(self) -> int:
+        """The rate to use if neither the request nor the settings have one."""
+        actor = self._resources.actor
+        is_shared = actor is not None and actor.lab.shares_console_host and has_tidb(self._resources.pipeline.cluster)
+        return choose_default_rate(os.cpu_count() if is_shared else None)
+
     def _complete(self, request: LoadRequest) -> tuple[str, int, bool]:
         """Return (workload, rate, is_raw) from the request, falling back to the previous one, then the settings."""
         settings = self._resources.settings
         workload = request.workload or self._request.workload or settings.load.workload
-        rate = request.rate or self._request.rate or settings.load.rate
+        rate = request.rate or self._request.rate or settings.load.rate or self.default_rate
         return workload, rate, request.is_raw or self._request.is_raw or settings.safety.raw
 
     async def preview(self, request: LoadRequest) -> CheckPreview:

@@ -25,8 +25,8 @@ from pathlib import Path
 
 CONSOLE = (sys.executable, "-m", "console")
 TIMEOUT_S = 600.0
-WARM_UP_S = 5  # of sysbench
-CONSOLE_WARM_UP_S = 25.0  # The console polls faster until it has learned the response times.
+WARM_UP_S = 3  # of sysbench
+CONSOLE_WARM_UP_S = 18.0  # The console polls faster until it has learned the response times.
 TEST_WINDOW_S = 10  # The data check runs for at least this long before a fault.
 SCREEN = {"COLUMNS": "120", "LINES": "40", "TERM": "xterm-256color"}
 MIN_SHARE_BY_MODE = {"polling": 0.95, "watching": 0.95, "test baseline": 0.80}

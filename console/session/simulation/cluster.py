@@ -49,7 +49,7 @@ def adapt_settings(settings: Settings, spec: ClusterSpec) -> Settings:
     settings = remove_cluster_settings(settings)
     if not spec.tidb:
         return settings
-    load = replace(settings.load, rate=min(settings.load.rate, MAX_SQL_RATE))
+    load = replace(settings.load, rate=min(settings.load.rate or MAX_SQL_RATE, MAX_SQL_RATE))
     return replace(settings, sql=SqlSettings(address=SQL_ENDPOINT), load=load)
 
 
