@@ -217,10 +217,15 @@ class ScratchSpec(Struct, frozen=True):
 
     def find_zone(self, server: str) -> str:
         """Return the `zone` label that a server starts with, or an empty string."""
+        return self.find_labels(server).get("zone", "")
+
+    def find_labels(self, server: str) -> dict[str, str]:
+        """Return the location labels that a server starts with."""
         if server not in self.server_names:
-            return ""
+            return {}
+        prefix = _ZONE_KEY_BY_KIND[get_kind(server)].removesuffix("zone")
         values = self._list_zone_defaults(server) | self.list_chosen(server)
-        return str(values.get(_ZONE_KEY_BY_KIND[get_kind(server)], ""))
+        return {key.removeprefix(prefix): str(value) for key, value in values.items() if key.startswith(prefix)}
 
     def format_config(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> str:
         """Return the config file of one server."""

@@ -68,6 +68,12 @@ def test_zones_are_assigned_in_turn_unless_a_setting_overrides_them() -> None:
     assert configs["tidb0"]["enable-telemetry"] is False
 
 
+def test_servers_keep_their_other_location_labels() -> None:
+    spec = ScratchSpec(zones=3, settings=("pd0:labels.dc=east", "tikv0:server.labels.dc=west"))
+    assert spec.find_labels("pd0") == {"zone": "a", "dc": "east"}
+    assert spec.find_labels("tikv0") == {"zone": "a", "dc": "west"}
+
+
 def test_default_store_count_covers_every_zone() -> None:
     assert parse_lab_block({"zones": 5}).stores == 5
 

@@ -15,6 +15,7 @@ from console.faults.lab import Lab
 from console.faults.scratch.host import ProgressListener, ScratchHost, ScratchPlace
 from console.faults.scratch.record import ScratchRecord
 from console.faults.scratch.start_failure import ServerExit
+from console.model.domains import select_site_labels
 from console.model.lab_sizing import OPEN_FILES_KEYS, estimate_lab_memory
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, get_kind
@@ -294,6 +295,7 @@ def _build_body(record: ScratchRecord, server: str, address: str | None) -> dict
     labels = {PROJECT_LABEL: record.name, SERVICE_LABEL: server, ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "lab"}
     if zone := record.spec.find_zone(server):
         labels[ZONE_LABEL] = zone
+    labels = dict(select_site_labels(record.spec.find_labels(server))) | labels
     return {
         "Entrypoint": ["/bin/sh", "-c", _START, server],
         "Env": [f"CONFIG={record.format_config(server)}", f"DATA={VOLUME}/{server}"],

@@ -12,6 +12,7 @@ from typing import Any
 
 from console.faults.scratch.record import ScratchRecord, get_lab_folder, read_record
 from console.model.component import Role
+from console.model.domains import select_site_labels
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.tls import NO_TLS
 
@@ -39,12 +40,14 @@ class ScratchLab(LocalLab):
         super().__init__(name, name, NO_TLS)
         self._inventory = _ScratchInventory(name, self.pd)
         record = read_record(name)
-        self._zones: dict[str, str] = {}
+        self._labels: dict[str, dict[str, str]] = {}
         if record:
-            self._zones = {server: record.spec.find_zone(server) for server in record.spec.server_names}
+            self._labels = {server: record.spec.find_labels(server) for server in record.spec.server_names}
 
     def build_facts(self, instance: ServerSpec, **state: Any) -> InstanceFacts:
-        return super().build_facts(instance, zone=self._zones.get(instance.name, ""), **state)
+        labels = self._labels.get(instance.name, {})
+        zone = labels.get("zone", "")
+        return super().build_facts(instance, zone=zone, site_labels=select_site_labels(labels), **state)
 
     @property
     def is_allowed(self) -> bool:
