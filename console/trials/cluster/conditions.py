@@ -9,12 +9,13 @@ from console.experiments.runs.harness import POLL_S, RunHarness
 from console.impact.baseline import measure_deviation
 from console.impact.thresholds import BASELINE_S, DEGRADED_SHARE, MIN_STEADY_OPS
 from console.impact.words import round_rate
-from console.model.cluster import BUSY_PRESSURE, TrafficSample
+from console.model.cluster import TrafficSample
 
 from .results import RunConditions, ScenarioResult
 
 MAX_DEVIATION_SHARE = 0.5  # of the baseline. With more noise, ordinary seconds look like a severe slowdown.
 SUGGESTED_OPS = 4 * MIN_STEADY_OPS
+OVERLOAD_PRESSURE = 80.0  # percent. On two cores, a sustainable workload gave about 50, and an unthrottled one 90.
 OVERLOAD_PER_CORE = 2.0  # The load average that counts as an overload, if the kernel does not report CPU pressure.
 MIN_OVERLOADED_SHARE = 0.25  # of a scenario. A fault often relieves the host for a part of it.
 _RATE_OPTIONS = "sysbench --rate, or `rate` under [load]"
@@ -58,7 +59,7 @@ class HostWatch:
             if host.pressure is None:
                 self._overloaded_samples += load >= OVERLOAD_PER_CORE
             else:
-                self._overloaded_samples += host.pressure >= BUSY_PRESSURE
+                self._overloaded_samples += host.pressure >= OVERLOAD_PRESSURE
             self._peak_load = max(self._peak_load, load)
             await self._harness.clock.sleep(POLL_S)
 

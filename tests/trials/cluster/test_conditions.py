@@ -74,7 +74,7 @@ def test_lasting_drop_is_reported(settled_ops: list[int], warning: str | None) -
 
 @pytest.mark.parametrize(
     ("is_shared", "pressure", "load", "is_overloaded"),
-    [(True, 90, 27, True), (True, 10, 27, False), (True, None, 27, True), (False, 90, 27, False)],
+    [(True, 90, 27, True), (True, 60, 27, False), (True, None, 27, True), (False, 90, 27, False)],
 )
 async def test_only_a_shared_host_counts_as_overloaded(is_shared, pressure, load, is_overloaded) -> None:
     harness = Mock()
