@@ -1,7 +1,8 @@
 """Remembers how monitoring logins ended, across runs, so that repeated commands cannot lock an account.
 
 TiDB counts failed logins per account, whichever server or proxy they reach. There is therefore one file for each
-combination of cluster and credentials. Its name is a salted, slow hash, and it holds no secret.
+combination of cluster ID and credentials. A configured address has one too, because it may lead to another cluster than
+the monitored one. A file's name is a salted, slow hash, and it holds no secret.
 """
 
 from __future__ import annotations
@@ -53,13 +54,14 @@ class LoginHistory:
         should_retry: Allow one login despite earlier results.
     """
 
-    def __init__(self, home: Path, pd: PdClient, *, should_retry: bool = False) -> None:
+    def __init__(self, home: Path, pd: PdClient, address: str = "", *, should_retry: bool = False) -> None:
         self._folder = home / FOLDER_NAME
         self._pd = pd
         self._should_retry = should_retry
         self._cluster_id = ""
         self._credentials: Sequence[object] = ()
-        self._file_name = ""
+        self._address = address
+        self._file_names: list[str] = []  # the cluster's, and then the address's
 
     async def select_credentials(self, credentials: Sequence[object]) -> None:
         """Set the credentials of the following attempts. Raises SqlSetupError if the cluster cannot be identified."""
@@ -70,10 +72,8 @@ class LoginHistory:
                 self._cluster_id = read_cluster_id((await self._pd.request_any("GET", "/members")).body)
         if not self._cluster_id:
             raise SqlSetupError("PD has not reported the cluster ID, which is needed to look up rejected logins")
-        digest = await asyncio.to_thread(
-            hashlib.scrypt, ascii(credentials).encode(), salt=self._cluster_id.encode(), n=2**14, r=8, p=1, dklen=16
-        )
-        self._file_name = f"{digest.hex()}.json"
+        scopes = filter(None, (self._cluster_id, self._address))
+        self._file_names = [await asyncio.to_thread(_build_file_name, scope, credentials) for scope in scopes]
         self._credentials = credentials
 
     @contextlib.asynccontextmanager
@@ -82,37 +82,49 @@ class LoginHistory:
 
         The attempt is stored as unanswered before the block, so it also counts if the console is killed.
         """
-        with await asyncio.to_thread(self._open_file) as file:
-            while not try_lock(file.fileno()):  # noqa: ASYNC110 - another process holds the lock
-                await asyncio.sleep(LOCK_POLL_S)
-            record = LoginRecord() if self._should_retry else await asyncio.to_thread(_read_record, file)
+        with contextlib.ExitStack() as stack:
+            files = [stack.enter_context(await asyncio.to_thread(self._open_file, name)) for name in self._file_names]
+            for file in files:
+                while not try_lock(file.fileno()):  # noqa: ASYNC110 - another process holds the lock
+                    await asyncio.sleep(LOCK_POLL_S)
+            records = [LoginRecord()]
+            if not self._should_retry:
+                records = [await asyncio.to_thread(_read_record, file) for file in files]
             self._should_retry = False
-            _check_record(record)
+            for each in records:
+                _check_record(each)
 
+            record = records[0]
             record.unanswered += 1
-            await asyncio.to_thread(self._write_record, file, record)
+            await asyncio.to_thread(self._write_record, files, record)
             try:
                 yield record
             finally:
-                await asyncio.to_thread(self._write_record, file, record)
+                await asyncio.to_thread(self._write_record, files, record)
 
-    def _open_file(self) -> BinaryIO:
+    def _open_file(self, name: str) -> BinaryIO:
         try:
-            path = make_private_folder(self._folder) / self._file_name
+            path = make_private_folder(self._folder) / name
             return open(os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b", buffering=0)
         except OSError as error:
             raise self._build_storage_error(error) from error
 
-    def _write_record(self, file: BinaryIO, record: LoginRecord) -> None:
+    def _write_record(self, files: Sequence[BinaryIO], record: LoginRecord) -> None:
         try:
-            file.seek(0)
-            file.write(msgspec.json.encode(record))
-            file.truncate()
+            for file in files:
+                file.seek(0)
+                file.write(msgspec.json.encode(record))
+                file.truncate()
         except OSError as error:
             raise self._build_storage_error(error) from error
 
     def _build_storage_error(self, error: OSError) -> SqlSetupError:
         return SqlSetupError(f"a rejected login could not be recorded in {self._folder} ({error.strerror})")
+
+
+def _build_file_name(scope: str, credentials: Sequence[object]) -> str:
+    digest = hashlib.scrypt(ascii(credentials).encode(), salt=scope.encode(), n=2**14, r=8, p=1, dklen=16)
+    return f"{digest.hex()}.json"
 
 
 def _read_record(file: BinaryIO) -> LoginRecord:

@@ -22,7 +22,9 @@ from .login_history import RETRY_ADVICE, LoginHistory, LoginRecord
 from .sql_inspection import QUERY_TIMEOUT_S, SessionInspector
 
 CONNECT_TIMEOUT_S = 2.5
-FIRST_LOGIN_TIMEOUT_S = 30.0  # A slow server may still reject the credentials, and that response must not be missed.
+# A slow server may still reject the credentials, and that response must not be missed.
+LOGIN_TIMEOUT_S = 10.0
+FIRST_LOGIN_TIMEOUT_S = 30.0
 _GREETING_BYTES = 5  # the packet header, and the protocol version or an error marker
 _RESULT_BY_CODE = {
     TIMEOUT_CODE: ConnectResult.SILENT,
@@ -164,7 +166,7 @@ class SqlAccess:
 
     @contextlib.asynccontextmanager
     async def _log_in(self, address: str) -> AsyncIterator[SqlSession]:
-        timeout_s = CONNECT_TIMEOUT_S if self._has_logged_in else FIRST_LOGIN_TIMEOUT_S
+        timeout_s = LOGIN_TIMEOUT_S if self._has_logged_in else FIRST_LOGIN_TIMEOUT_S
         session = SqlSession(address)
         with contextlib.closing(session):
             await self._load_credentials()

@@ -17,6 +17,7 @@ import msgspec
 
 from console.consistency.sql_errors import (
     DENIED_CODES,
+    LOGIN_DENIED_CODES,
     MISSING_TABLE_CODES,
     classify_error,
     describe_error,
@@ -67,6 +68,7 @@ class SqlProbe:
         self._settings = settings
         self._servers: list[InstanceFacts] = []
         self._pools: dict[str, SqlPool] = {}  # by address; each pool loads the credentials once
+        self._rejection: tuple[object, ...] = ()  # the arguments of the error that rejected a login
 
     async def check_login(self) -> None:
         """Check that the console can log in to a TiDB server of this cluster. Raises `PlatformError` with a fix."""
@@ -177,9 +179,16 @@ class SqlProbe:
             if len(self._pools) > 2 * MAX_PROBED_SERVERS:  # Forwarded ports change with each restart.
                 self._pools.clear()
             self._pools[address] = SqlPool(self._lab, replace(self._settings, address=address), 0, Random())
+        if self._rejection:  # Further attempts could lock the account.
+            raise aiomysql.OperationalError(*self._rejection)
         pool = self._pools[address]
         with pool.borrow() as session:
-            await pool.connect(session)
+            try:
+                await pool.connect(session)
+            except aiomysql.Error as error:
+                if classify_error(error) in LOGIN_DENIED_CODES:
+                    self._rejection = error.args
+                raise
             yield session
             await session.connection.ensure_closed()
             session.close()

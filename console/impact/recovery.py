@@ -25,6 +25,7 @@ from .thresholds import (
     HOLD_S,
     IMMEDIATE_ONSET_S,
     MAX_ERROR_GAP_S,
+    MAX_NOISE_STALL_S,
     MAX_RECURRENCE_GAP_S,
     MAX_TOLERATED_ERROR_SHARE,
     MIN_MISSED_S,
@@ -79,6 +80,12 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
         return find_longest_s(merge_periods(self.failures, MAX_RECURRENCE_GAP_S))
 
     @property
+    def failed_until_s(self) -> float:
+        """The time from the start of the window until the last failure that is too long to be noise."""
+        failures = merge_periods(self.failures, MIN_MISSED_S)
+        return self._find_end_s(span for span in failures if span.seconds > MAX_NOISE_STALL_S)
+
+    @property
     def recovery(self) -> Bounds:
         """The time from the start of the window until the last disruption ended."""
         measured_s = self._find_end_s(self.disruptions)
@@ -113,6 +120,7 @@ def measure_service(impact: ClientImpact, window: Period, required_ops: float) -
     error_spans = _list_error_spans(periods, errors)
     disruptions = [*error_spans, *_list_losses(periods, samples, required_ops)]
     gaps = [gap for period in periods for gap in period.gaps if gap.seconds >= HOLD_S]
+    gaps += [period.span for period in periods if _is_tool_blocked(period)]
 
     unmeasured = list_unmeasured(samples, window)
     doubtful = [gap for gap in unmeasured if not _is_quick_rerun(gap, periods, disruptions)]
@@ -211,9 +219,14 @@ def _list_losses(
             losses.append(period.span)
         elif period.type is ImpactType.DEGRADED:
             losses += _list_shortfalls(period, samples, required_ops)
-        elif period.tool_failure is not None and period.errors and period.seconds >= MIN_RECURRENCE_S:
-            losses.append(period.span)  # The database keeps the restarted tool from completing any request.
+        elif _is_tool_blocked(period):
+            losses.append(period.span)
     return losses
+
+
+def _is_tool_blocked(period: ImpactPeriod) -> bool:
+    """Return whether the database kept the restarted load tool from completing any request."""
+    return period.tool_failure is not None and period.errors > 0 and period.seconds >= MIN_RECURRENCE_S
 
 
 def _list_shortfalls(period: ImpactPeriod, samples: Sequence[TrafficSample], required_ops: float) -> list[Period]:

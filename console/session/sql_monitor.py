@@ -86,7 +86,8 @@ class SqlMonitor:
         pd = self._sources.pd if self._lab is None else self._lab.pd
         if self._lab is not None and self._lab.connect_simulated_sql is not None:
             return SqlAccess(self._settings, pd, self._lab.connect_simulated_sql)
-        history = LoginHistory(self._resources.home, pd, should_retry=self._resources.should_retry_login)
+        resources = self._resources
+        history = LoginHistory(resources.home, pd, self._settings.address, should_retry=resources.should_retry_login)
         return SqlAccess(self._settings, pd, history=history)
 
     async def run(self) -> None:
@@ -156,9 +157,9 @@ class SqlMonitor:
 
     async def check_credentials(self, address: str) -> None:
         """Raise PlatformError unless other probes can log in at this address without locking the account."""
-        await self._probe_login(address)
-        if self._problem:
-            raise PlatformError(self._problem)
+        result, _ = await self._probe_login(address)
+        if self._problem or result is not ConnectResult.ACCEPTED:
+            raise PlatformError(self._problem or f"{address} {result}")
 
     async def _may_log_in(self) -> bool:
         """Return whether the user gave a password, or the console created the cluster and so knows that it has none."""

@@ -126,10 +126,10 @@ def log_in(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
     return mock
 
 
-async def run_console(home: Path, address: str = ADDRESS, cluster_id: int | None = 7) -> str:
+async def run_console(home: Path, address: str = ADDRESS, cluster_id: int | None = 7, configured: str = "") -> str:
     """Probe the login once, as a new process would, and return the reported problem."""
     pd = Mock(request_any=AsyncMock(return_value=Mock(body={"header": {"cluster_id": cluster_id}})))
-    access = SqlAccess(SqlSettings(), pd, history=LoginHistory(home, pd))
+    access = SqlAccess(SqlSettings(), pd, history=LoginHistory(home, pd, configured))
     await access.probe_login(address)
     await access.close()
     return access.login_problem
@@ -149,6 +149,12 @@ async def test_other_credentials_or_cluster_get_a_login(log_in: AsyncMock, tmp_p
     monkeypatch.setenv(SQL_PASSWORD_VARIABLE, "second-password")
     await run_console(tmp_path)
     assert log_in.call_count == 3
+
+
+async def test_configured_address_is_not_tried_again_beside_another_cluster(log_in: AsyncMock, tmp_path: Path) -> None:
+    for cluster_id in (7, 8):
+        assert "was rejected" in await run_console(tmp_path, cluster_id=cluster_id, configured=ADDRESS)
+    assert log_in.call_count == 1
 
 
 async def test_no_login_is_sent_if_its_rejection_cannot_be_recorded(log_in: AsyncMock, tmp_path: Path) -> None:

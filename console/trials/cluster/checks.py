@@ -19,6 +19,9 @@ from .explanation import REPLAY_STEP, diagnose_delay, explain_pass
 from .results import VERDICT_BY_STATUS, CommandResult, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
 from .scenarios import Scope
 
+WRITES_CHECK = "writes-within-rto"
+READS_CHECK = "reads-within-rto"
+OUTAGE_CHECKS = (WRITES_CHECK, READS_CHECK)  # If these are unknown, they have still measured an outage.
 MAX_WRITE_INTERVAL_S = 10.0  # The data check writes to each range at random, which lengthens the gap around an outage.
 _STATUS_STEP = "Run `chaos-console status`, and read the server logs."
 _WORKLOAD_STEP = "Keep the workload running: remove its time limit, and make it ignore errors."
@@ -196,7 +199,7 @@ def _check_transactions(evidence: ScenarioEvidence) -> CheckResult:
 
 def _check_writes(evidence: ScenarioEvidence) -> CheckResult:
     """Check the data check's writes, because the workload may only read, or may avoid the regions that failed."""
-    name = "writes-within-rto"
+    name = WRITES_CHECK
     gap_s = evidence.data.write_gap_s
     if gap_s <= evidence.rto_s or math.isinf(gap_s):  # If it is unknown, so is `data-intact`.
         return CheckResult(name, CheckStatus.PASS)
@@ -209,7 +212,7 @@ def _check_writes(evidence: ScenarioEvidence) -> CheckResult:
 
 def _check_read_probes(evidence: ScenarioEvidence) -> CheckResult:
     """A stall of the probes alone is no failure, because only the console may have lost its route to a store."""
-    name = "reads-within-rto"
+    name = READS_CHECK
     if evidence.measurement is None or evidence.measurement.probe_stall_s <= evidence.rto_s:
         return CheckResult(name, CheckStatus.PASS)
     stall = format_duration(evidence.measurement.probe_stall_s)

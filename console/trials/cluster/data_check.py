@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from console.consistency.consent import MAX_RANGES
 from console.consistency.sql_errors import DENIED_CODES
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
@@ -24,7 +25,9 @@ READY_TIMEOUT_S = 30.0  # In real time, which the check also uses in a faster si
 async def start_check(harness: RunHarness, baseline_ops: float) -> None:
     """Start the check with new keys. Raises RefusedError."""
     max_rate = MAX_SIMULATED_RATE if is_virtual_time() else MAX_CHECK_RATE
-    rate = min(max_rate, max(MIN_CHECK_RATE, CHECK_SHARE * baseline_ops))
+    # Each store has a key range, and one that is rarely written would look like a write outage.
+    min_rate = max(MIN_CHECK_RATE, min(len(harness.session.cluster.stores), MAX_RANGES))
+    rate = min(max_rate, max(min_rate, CHECK_SHARE * baseline_ops))
     await harness.session.consistency.start(CheckRequest(rate=rate))
 
 

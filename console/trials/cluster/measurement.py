@@ -50,7 +50,7 @@ def measure_fault(
         failover=service.interruption if is_series else service.recovery,
         recovery_s=service.interruption.at_most_s if is_series else service.resumed_s,
         blocked_s=_find_longest_block_s(impact, fault),
-        failure_s=service.failure_s,
+        failure_s=max(service.failure_s, 0.0 if is_series else service.failed_until_s),
         probe_stall_s=_find_longest_probe_stall_s(impact, fault),
         unmeasured_s=sum(span.seconds for span in service.unmeasured),
         reverted_s=fault.seconds,

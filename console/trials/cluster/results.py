@@ -84,7 +84,7 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     tool_down_s: float  # the time in which the user's load tool was restarting
     tool_failure: str = ""  # why it was restarted
     longest_wait_s: float | None = None  # of one SQL request; None if the connections were not observed
-    failure_s: float = 0.0  # the longest interruption that no slowdown explains, during or after the fault
+    failure_s: float = 0.0  # the part of the time compared with the RTO that no slowdown explains
     probe_stall_s: float = 0.0  # the longest stall of the read probes, during or after the fault
     settled_ops: float | None = None  # the mean of the last seconds after the rejoin
     rejoin_blocked_s: float = 0.0  # the longest TSO outage after the revert

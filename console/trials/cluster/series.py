@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from console.experiments.runs.harness import RunHarness
+from console.model.checks import CheckStatus
 from console.model.refusal_code import RefusalCode
 from console.trials.crash_ledger import CrashLedger
 from console.trials.progress import Phase, ProgressListener
 from console.trials.series import Series
 from console.util.structs import replace
 
-from .checks import judge_run
+from .checks import OUTAGE_CHECKS, judge_run
 from .conditions import list_condition_warnings
 from .maintenance import MaintenanceTrial
 from .plan import PlannedScenario
@@ -94,7 +95,9 @@ class _ScenarioSeries(Series[Scenario]):
             if has_started or not evidence.is_interrupted:
                 self._report.runs[self._run_index :] = [result]
 
-        lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not result.is_untestable
+        # A later attempt must not replace an outage that a source has measured.
+        has_outage = any(each.name in OUTAGE_CHECKS and each.status is not CheckStatus.PASS for each in result.checks)
+        lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not (result.is_untestable or has_outage)
         is_transient_refusal = evidence.refusal is not None and evidence.refusal.code in _TRANSIENT_REFUSALS
         # A maintenance command must run only once, and another attempt would meet the same conditions.
         is_repeatable = step.command is None and not evidence.conditions.describe_doubt()

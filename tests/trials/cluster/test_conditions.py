@@ -50,6 +50,11 @@ def test_overload_excuses_only_a_slowdown(percents: list, errors: list, verdicts
     assert (judge(measurement).verdict, judge(measurement, conditions=OVERLOADED).verdict) == verdicts
 
 
+def test_overload_does_not_excuse_an_outage_that_ends_after_the_rto() -> None:
+    measurement = measure([100] * 8 + [0] * 27 + [100] * 25)
+    assert judge(measurement, conditions=OVERLOADED).verdict == "FAIL"
+
+
 def test_sparse_baseline_cannot_pass() -> None:
     result = judge(measure([100] * 30), conditions=RunConditions("the baseline is too sparse", "Run more."))
     assert (result.verdict, result.next_step) == ("INCONCLUSIVE", "Run more.")
