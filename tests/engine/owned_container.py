@@ -21,7 +21,8 @@ OWN_ROUTE = "ip route add 198.18.255.0/24 dev eth0"
 # BusyBox's shell may prefer its own tc, which cannot add qdiscs.
 _DEFINE_TC = 'tc() { "$(ls /usr/sbin/tc /sbin/tc 2>/dev/null | head -n 1)" "$@"; }; '
 _SHOW_NETWORK = "iptables-save | grep -e '^-A' -e '^:.* - '; tc qdisc show | sed 's/refcnt [0-9]*//'; ip route"
-_SHOW_LIMITS = """for group in $(find /cgroup -maxdepth 4 -type d -name '*{id}*' | sort); do
+# Other tests remove their cgroups during the search, which makes `find` print errors.
+_SHOW_LIMITS = """for group in $(find /cgroup -maxdepth 4 -type d -name '*{id}*' 2>/dev/null | sort); do
   cd $group
   grep -sH . cpu.cfs_*_us cpu.max memory.*limit_in_bytes memory.max memory.swap.max blkio.throttle.*_device io.max
 done; true"""

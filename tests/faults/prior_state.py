@@ -66,4 +66,6 @@ async def check_state_is_restored(target: OwnedTarget, kind: str, run_fault: Cal
 
     await run_fault()
 
-    assert await target.capture() == before
+    after = await target.capture()
+    changes = {name: (before[name], after[name]) for name in before if after[name] != before[name]}
+    assert after == before, changes
