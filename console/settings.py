@@ -150,7 +150,7 @@ class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
     """The `[sql]` table: how clients connect to TiDB.
 
     `password` is a secret reference: `env:NAME`, `secret:PATH` or `vault:PATH#KEY`. If it is not set, tests and
-    workloads log in without a password, and monitoring logs in only to the console's own labs.
+    workloads log in without a password, and monitoring logs in only to scratch labs and the simulator.
     """
 
     user: str = "root"

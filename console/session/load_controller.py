@@ -56,7 +56,9 @@ class LoadController(ClientController[BuiltinLoadState]):
 
     @property
     def default_rate(self) -> int:
-        """The rate to use if neither the request nor the settings have one."""
+        """The rate to use if the request has none: the configured one, or else one that suits the host."""
+        if rate := self._resources.settings.load.rate:
+            return rate
         actor = self._resources.actor
         is_shared = actor is not None and actor.lab.shares_console_host and has_tidb(self._resources.pipeline.cluster)
         return choose_default_rate(os.cpu_count() if is_shared else None)
@@ -65,7 +67,7 @@ class LoadController(ClientController[BuiltinLoadState]):
         """Return (workload, rate, is_raw) from the request, falling back to the previous one, then the settings."""
         settings = self._resources.settings
         workload = request.workload or self._request.workload or settings.load.workload
-        rate = request.rate or self._request.rate or settings.load.rate or self.default_rate
+        rate = request.rate or self._request.rate or self.default_rate
         return workload, rate, request.is_raw or self._request.is_raw or settings.safety.raw
 
     async def preview(self, request: LoadRequest) -> CheckPreview:

@@ -121,7 +121,7 @@ async def start_workload(harness: RunHarness, client_timeout_s: float | None) ->
         defaults = harness.settings.load  # Not the values of an earlier `:load`.
         request = LoadRequest(
             defaults.workload,
-            defaults.rate or session.builtin_load.default_rate,
+            session.builtin_load.default_rate,
             sql_timeout_s=client_timeout_s or UNLIMITED_TIMEOUT_S,
             min_threads=min_threads,
         )
