@@ -8,12 +8,12 @@ and requires no privileges.
 from __future__ import annotations
 
 import contextlib
+import glob
 import os
 import socket
 import struct
 import sys
 from collections.abc import Collection, Iterator
-from pathlib import Path
 from typing import NamedTuple
 
 import psutil
@@ -102,7 +102,7 @@ def _list_socket_inodes(pid: int) -> set[int]:
         return set()
     inodes = set()
     for each_pid in (pid, *descendants):
-        for descriptor in Path(f"/proc/{each_pid}/fd").glob("*"):
+        for descriptor in glob.glob(f"/proc/{each_pid}/fd/*"):  # `Path.glob` can raise if the process exits.
             with contextlib.suppress(OSError):  # It was closed in the meantime.
                 target = os.readlink(descriptor)
                 if target.startswith("socket:["):

@@ -14,6 +14,7 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import glob
 import logging
 import os
 import shutil
@@ -383,7 +384,9 @@ class SimServer:
 
 def _remove_leftovers() -> None:
     """Remove the stale sockets and temporary directories left behind by killed simulators."""
-    for path in Path(tempfile.gettempdir()).glob("chaos-sim-*/*.sock"):
+    # Unlike `Path.glob` in Python 3.11, this ignores a directory that another simulator removes during the search.
+    for name in glob.glob("chaos-sim-*/*.sock", root_dir=tempfile.gettempdir()):
+        path = Path(tempfile.gettempdir(), name)
         with contextlib.suppress(OSError):
             folder_stat = path.parent.lstat()
             socket_stat = path.lstat()

@@ -99,6 +99,23 @@ def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pyte
         assert (temporary / "chaos-sim-inner" / "docker.sock").is_symlink()
 
 
+def test_cleanup_ignores_a_simulator_that_exits_meanwhile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    exiting = tmp_path / "chaos-sim-exiting"
+    exiting.mkdir()
+    scandir = os.scandir
+
+    def remove_before_listing(path):
+        if Path(path) == exiting:
+            exiting.rmdir()
+        return scandir(path)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(tempfile, "tempdir", str(tmp_path))
+        patch.setattr(os, "scandir", remove_before_listing)
+        _remove_leftovers()
+    assert not exiting.exists()
+
+
 def test_doctor_warns_about_directory_writable_by_others(capsys: pytest.CaptureFixture[str]) -> None:
     """Whoever can write the journal decides how a fault is reverted."""
     get_state_dir().mkdir(mode=0o700)
