@@ -87,7 +87,8 @@ class Traffic:
         """Return the metrics since the last call, and reset them."""
         now = self._now()
         seconds = round(now - self._counted_since, 4)
-        waits_s = tuple(round(now - sent_at, 1) for sent_at in self._sent_at or [now])
+        idle_threads = self._config.threads - len(self._sent_at)
+        waits_s = tuple(round(now - sent_at, 1) for sent_at in self._sent_at) + (0.0,) * idle_threads
         tick = LoadTick(
             seconds=seconds,
             count=self._count,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -26,7 +27,6 @@ from console.trials.app.report import ApplicationResult, to_data
 from console.trials.app.result import FaultTrial
 from console.util.structs import replace
 
-from .app_result import print_result
 from .application_options import (
     ApplicationArgs,
     ApplicationCommand,
@@ -45,10 +45,11 @@ from .common import (
 )
 from .help_text import CommandGroup
 from .option_groups import ClusterArgs, group_options
-from .result_output import collect_results, publish_if_aborted, result_options
+from .result_output import collect_results, print_result, publish_if_aborted, result_options
 from .run_harness import require_harness
 from .scratch import LabArgs, apply_to_simulator, lab_options, open_own_lab
 from .standard_streams import set_exit_code
+from .task_launcher import build_shell_options
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
 DEFAULT_TIDB_SERVERS = 2  # The minimum needed for failover.
@@ -138,20 +139,22 @@ def _test_and_print(
 
     def publish_partial(exit_code: int) -> None:
         if kept:
-            _print_result(replace(kept[0], interrupt_code=exit_code), args)
+            _print_result(replace(kept[0], interrupt_code=exit_code), results, args)
 
     with publish_if_aborted(publish_partial):
-        test = _run_test(options, lab, faults, results, is_chosen=bool(args.only), keep_result=kept.append)
+        test = _run_test(
+            options, lab, faults, results, cluster_args, is_chosen=bool(args.only), keep_result=kept.append
+        )
         run_async(test, in_virtual_time=options.can_use_virtual_time)
-    return _print_result(kept[0], args)
+    return _print_result(kept[0], results, args)
 
 
-def _print_result(result: ApplicationResult, args: _TestArgs) -> int:
+def _print_result(result: ApplicationResult, results: Results, args: _TestArgs) -> int:
     set_exit_code(result.exit_code)
     if args.as_json:
         emit_json(to_data(result))
-    else:
-        print_result(result)
+    elif results.document is not None:
+        print_result(results.document)
     return result.exit_code
 
 
@@ -199,6 +202,7 @@ async def _run_test(
     lab: ScratchRequest | None,
     faults: Sequence[ApplicationFault],
     results: Results,
+    cluster_args: ClusterArgs,
     *,
     is_chosen: bool,
     keep_result: Callable[[ApplicationResult], None],
@@ -208,8 +212,9 @@ async def _run_test(
     Args:
         keep_result: Receives the result before the session closes, even after an interrupt.
     """
+    from console.experiments.runs.rerun_command import list_cluster_options
     from console.session.application_controller import NotReadyError
-    from console.trials.app.result_rows import add_result
+    from console.trials.app.document import add_result
     from console.trials.app.series import ApplicationTest, refuse_api_v2
     from console.trials.checklist import create_checklist
     from console.trials.runner import TrialError
@@ -224,6 +229,11 @@ async def _run_test(
         if disarmed := session.view().disarmed:
             raise CommandError(f"DISARMED: {describe_disarmed(disarmed)}", ExitCode.REFUSED)
 
+        shell = build_shell_options(cluster_args, session)
+        if lab is not None:
+            lab_words = list_cluster_options(harness, await harness.find_scratch())
+            shell = replace(shell, cluster=tuple(shlex.split(" ".join(lab_words))))
+        shell = replace(shell, only=tuple(fault.name for fault in faults) if is_chosen else ())
         checklist = create_checklist(Task.APP_TEST, session.project, session.mode, session.clock.speed)
         display = LiveChecklist(checklist, session.now, is_virtual=options.can_use_virtual_time)
         test = ApplicationTest(harness, display.handle_event)
@@ -236,7 +246,8 @@ async def _run_test(
             finally:
                 result = test.build_result()
                 keep_result(result)
-                store_checklist(add_result(display.checklist, result), options.home)
+                results.document = add_result(display.checklist, result, shell)
+                store_checklist(results.document, options.home)
                 await _add_trials(results, harness.db, result.trials)
         except TrialError as error:
             raise CommandError(str(error), error.code) from error

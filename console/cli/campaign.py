@@ -15,7 +15,7 @@ from console.experiments.budget import calculate_max_seconds, calculate_max_targ
 from console.experiments.campaign_file import load_campaign
 from console.model.campaign import Campaign, CampaignState, ItemState, format_item_name
 from console.model.exit_codes import ExitCode
-from console.model.experiment import Run, Status, shorten_status
+from console.model.experiment import Run, Status, label_status
 from console.model.run_values import RunEvent
 from console.reports.campaign_report import (
     CampaignRecord,
@@ -438,7 +438,7 @@ def _build_item_row(record: CampaignRecord, item: StoredItem) -> Sequence[object
         status = rollback = "-"
         reason = item.reason
     else:
-        status = shorten_status(run.status)
+        status = label_status(run.status)
         rollback = run.rollback
         reason = "" if run.status == Status.CONFIRMED else run.why
     number = f"{item.seq + 1}.{item.attempt + 1}" if item.attempt else f"{item.seq + 1}"

@@ -7,7 +7,8 @@ import os
 import shlex
 import shutil
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 import click
@@ -15,22 +16,22 @@ from msgspec import Struct
 
 from console.application.load_command import LoadCommand
 from console.experiments.runs.harness import RunHarness
-from console.model.checklist import Checklist
 from console.model.exit_codes import ExitCode
 from console.model.scratch import SETTING_FORM
 from console.model.tasks import Task
 from console.reports.results import Results
 from console.session.options import Options
+from console.trials.background import DASHBOARD_LINK
 from console.trials.checklist import create_checklist
-from console.trials.cluster.lifecycle import ClusterTest, add_report, prepare_test, save_page
-from console.trials.cluster.report import ClusterOverview
+from console.trials.cluster.junit import build_cluster_suite
+from console.trials.cluster.lifecycle import ClusterTest, finish_test, prepare_test
 from console.trials.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
 from console.trials.cluster.scenarios import MAINTENANCE, SCENARIOS, Scenario
 from console.trials.runner import TrialError
 from console.util.structs import replace
 from console.util.virtual_time import stop_virtual_time
 
-from .cluster_result import format_plan, plan_to_data, print_result, to_data
+from .cluster_result import format_plan, plan_to_data, to_data
 from .common import (
     ClusterCommand,
     CommandError,
@@ -48,9 +49,10 @@ from .live_checklist import LiveChecklist, store_checklist
 from .load_option import add_load_command, load_option
 from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs, group_options
-from .result_output import collect_results, publish_if_aborted, result_options
+from .result_output import collect_results, print_result, publish_if_aborted, result_options
 from .run_harness import require_harness
 from .scratch import LabArgs, apply_to_simulator
+from .task_launcher import build_shell_options
 
 MIN_RTO_S = 1.0
 MAX_RTO_S = 500.0  # A fault can last at most 600s.
@@ -58,6 +60,7 @@ MAX_REPEATS = 20
 OBSERVE_TIMEOUT_S = 60.0
 MAX_ANSWER_BYTES = 1024
 _SCENARIO_NAMES = [scenario.name for scenario in SCENARIOS]
+_Planner = Callable[[RunHarness], Awaitable[ClusterTest]]
 
 
 class _TestArgs(Struct, frozen=True, kw_only=True):
@@ -147,9 +150,10 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
         if not options.sim:
             raise CommandError("--set requires --sim; for a scratch lab, pass it to `up --scratch`", ExitCode.USAGE)
         options = apply_to_simulator(options, LabArgs(settings=args.settings))
+    prepare = partial(_prepare, scenarios=scenarios, args=args, cluster_args=cluster_args)
     if args.dry_run:
-        return run_async(_print_plan(options, scenarios, args), in_virtual_time=options.can_use_virtual_time)
-    return collect_results("cluster test", junit, html, lambda results: _test(results, options, scenarios, args))
+        return run_async(_print_plan(options, prepare, args), in_virtual_time=options.can_use_virtual_time)
+    return collect_results("cluster test", junit, html, lambda results: _test(results, options, prepare, args))
 
 
 def _choose_scenarios(only: Sequence[str]) -> list[Scenario]:
@@ -169,10 +173,25 @@ def _build_maintenance(text: str, args: _TestArgs) -> Scenario:
     return replace(MAINTENANCE, command=command)
 
 
-async def _prepare(harness: RunHarness, scenarios: Sequence[Scenario], args: _TestArgs) -> ClusterTest:
+def _list_test_options(args: _TestArgs) -> list[str]:
+    values = {
+        "--location": args.location,
+        "--rto": "" if args.rto_s == DEFAULT_RTO_S else f"{args.rto_s:g}s",
+        "--client-timeout": "" if args.client_timeout_s is None else f"{args.client_timeout_s:g}s",
+        "--repeat": "" if args.repeat == 1 else str(args.repeat),
+    }
+    words = [word for flag, value in values.items() if value for word in (flag, value)]
+    return [*words, "--raw"] if args.is_raw else words
+
+
+async def _prepare(
+    harness: RunHarness, scenarios: Sequence[Scenario], args: _TestArgs, cluster_args: ClusterArgs
+) -> ClusterTest:
     """Wait until the cluster is observed, and plan the test. Raises CommandError."""
     if not await wait_until_observed(harness.session, OBSERVE_TIMEOUT_S, trusts_healthy_startup=True):
         raise build_unobserved_failure(harness.session)
+    shell = build_shell_options(cluster_args, harness.session)
+    only = tuple(each.name for each in scenarios) if args.only else ()
     try:
         return await prepare_test(
             harness,
@@ -181,19 +200,20 @@ async def _prepare(harness: RunHarness, scenarios: Sequence[Scenario], args: _Te
             client_timeout_s=args.client_timeout_s,
             location=args.location,
             repeats=args.repeat,
+            shell=replace(shell, test=(*shell.test, *_list_test_options(args)), only=only),
         )
     except TrialError as error:
         raise CommandError(str(error), error.code) from error
 
 
-async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
+async def _print_plan(options: Options, prepare: _Planner, args: _TestArgs) -> int:
     async with run_session(options, "plan printed") as session:
-        test = await _prepare(require_harness(session, options.home), scenarios, args)
+        test = await prepare(require_harness(session, options.home))
     if args.as_json:
         emit_json({**plan_to_data(test.report, test.plan, args.repeat), "problem": test.problem or None})
     else:
         click.echo(format_plan(test.report, test.plan, args.repeat, options))
-        if command := scenarios[0].command:  # A pipe may be a CI log.
+        if command := test.plan[0].scenario.command:  # A pipe may be a CI log.
             click.echo(f"\nCommand: {shlex.join(command.words) if sys.stdout.isatty() else command.redacted}")
     has_failure = any(each.result and each.result.verdict is ScenarioVerdict.FAIL for each in test.plan)
     if test.problem:
@@ -201,63 +221,57 @@ async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _Te
     return ExitCode.CHECK_FAILED if has_failure else ExitCode.OK
 
 
-def _test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
+def _test(results: Results, options: Options, prepare: _Planner, args: _TestArgs) -> int:
     """Run the test. Once it has started, the result is printed however it ends."""
-    kept: list[Checklist] = []
+    started: list[tuple[ClusterReport, LiveChecklist]] = []
 
     def publish(exit_code: int) -> int:
-        if kept and isinstance(results.overview, ClusterOverview):
-            _publish(results.overview.report, kept[0], options.home, args, exit_code)
+        for report, display in started:
+            results.document, page = finish_test(display.checklist, report, options.home)
+            results.suite = build_cluster_suite(results.title, report)
+            store_checklist(results.document, options.home)
+            if args.as_json:
+                emit_json(to_data(report, page, exit_code))
+            else:
+                print_result(results.document)
         return exit_code
 
     with publish_if_aborted(publish):
-        work = _run_test(results, options, scenarios, args, kept.append)
-        run_async(work, in_virtual_time=options.can_use_virtual_time)
-    assert isinstance(results.overview, ClusterOverview)
-    return publish(results.overview.report.exit_code)
-
-
-def _publish(report: ClusterReport, checklist: Checklist, home: Path, args: _TestArgs, exit_code: int) -> None:
-    page = None
-    try:
-        page = save_page(report, home)
-    except OSError as error:
-        click.echo(f"chaos-console: failed to write the HTML report: {error}", err=True)
-    checklist = add_report(checklist, report, page)
-    store_checklist(checklist, home)
-    if args.as_json:
-        emit_json(to_data(report, page, exit_code))
-    else:
-        print_result(report, checklist.notes)
+        report = run_async(
+            _run_test(options, prepare, args, started.append), in_virtual_time=options.can_use_virtual_time
+        )
+    return publish(report.exit_code)
 
 
 async def _run_test(
-    results: Results,
     options: Options,
-    scenarios: Sequence[Scenario],
+    prepare: _Planner,
     args: _TestArgs,
-    keep_checklist: Callable[[Checklist], None],
-) -> None:
+    note_start: Callable[[tuple[ClusterReport, LiveChecklist]], None],
+) -> ClusterReport:
     async with run_session(options, "test finished") as session:
-        test = await _prepare(require_harness(session, options.home), scenarios, args)
+        test = await prepare(require_harness(session, options.home))
         click.echo(format_plan(test.report, test.plan, args.repeat, options) + "\n", err=True)
         if test.running_names and test.problem:
             raise CommandError(test.problem, ExitCode.NOT_RUN)
-        if test.running_names and not args.yes and not await _confirm(_build_question(scenarios[0].command)):
+        if test.running_names and not args.yes and not await _confirm(_build_question(test.plan[0].scenario.command)):
             raise CommandError("nothing was run", ExitCode.USAGE)
 
+        if (link := DASHBOARD_LINK.get()) is not None:
+            test.keep_results(link.finished)
         session.sources.set_operator_idle(idle=True)  # Polling would otherwise take CPU time from a small lab.
         checklist = create_checklist(Task.CLUSTER_TEST, session.project, session.mode, session.clock.speed)
-        display = LiveChecklist(checklist, session.now, is_virtual=options.can_use_virtual_time)
+        display = LiveChecklist(
+            replace(checklist, limit_s=args.rto_s), session.now, is_virtual=options.can_use_virtual_time
+        )
         try:
             with display.show():
                 await test.start(display.handle_event, confirmed_by="--yes" if args.yes else "prompt")
-                results.overview = ClusterOverview(test.report)
+                note_start((test.report, display))
                 await test.run(display.handle_event)
         except TrialError as error:
             raise CommandError(str(error), error.code) from error
-        finally:
-            keep_checklist(display.checklist)
+    return test.report
 
 
 def _build_question(command: LoadCommand | None) -> str:

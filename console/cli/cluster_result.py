@@ -1,4 +1,4 @@
-"""Formats the plan and the result of `cluster test` as text or JSON."""
+"""Formats the plan of `cluster test` as text or JSON, and its result as JSON."""
 
 from __future__ import annotations
 
@@ -7,33 +7,22 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import click
 from msgspec import to_builtins
 
 from console.session.options import Options
 from console.trials.cluster.plan import PlannedScenario
 from console.trials.cluster.plan_text import describe_role, describe_step, list_cautions, list_facts
-from console.trials.cluster.result_rows import summarize_report
 from console.trials.cluster.results import (
     ClusterReport,
     ScenarioMeasurement,
     ScenarioResult,
-    ScenarioVerdict,
-)
-from console.trials.cluster.summary import (
-    format_verdict,
-    list_details,
-    list_figures,
 )
 from console.util.formatting import pluralize
 
-from .common import print_table
-from .result_summary import format_row, print_summary
 from .wrapped_text import wrap_text
 
 LABEL_WIDTH = 10
 NAME_WIDTH = 21
-_COLUMNS = ("scenario", "outage", "recovery", "lowest", "errors", "rejoin", "lost", "result")
 
 
 def _estimate_s(plan: Sequence[PlannedScenario], repeats: int) -> float:
@@ -55,28 +44,6 @@ def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats:
         duration = pluralize(minutes, "simulated minute" if options.can_use_virtual_time else "minute")
         lines.append(f"{pluralize(repeats * len(faults), 'run')}, about {duration}.")
     return "\n".join(lines).rstrip()
-
-
-def print_result(report: ClusterReport, notes: Sequence[tuple[str, str]]) -> None:
-    """Print the result. Details come first, so that the table and verdict stay visible on a short terminal."""
-    scenarios = report.scenarios
-    for scenario in scenarios:
-        _print_details(scenario)
-    click.echo()
-    print_table([(each.name, *list_figures(each), format_verdict(each)) for each in scenarios], _COLUMNS, gap=" ")
-    click.echo()
-    for label, text in notes:
-        click.echo(format_row(label, text))
-    print_summary(summarize_report(report))
-
-
-def _print_details(scenario: ScenarioResult) -> None:
-    needs_attention = scenario.verdict in (ScenarioVerdict.FAIL, ScenarioVerdict.INCONCLUSIVE)
-    sentences = [scenario.explanation] if needs_attention else []
-    sentences += list_details(scenario)
-    if sentences:
-        click.echo()
-        click.echo(wrap_text(f"{scenario.name}: {' '.join(sentences)}"))
 
 
 def _describe_test(report: ClusterReport) -> dict[str, Any]:

@@ -14,19 +14,19 @@ from console.experiments import library
 from console.experiments.analysis import MANUAL_MARK, is_marked_manual, list_manual_steps
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.run_state import RunState
-from console.experiments.summary import describe_criterion, summarize_result
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run, Status
 from console.model.fault import Refusal
-from console.model.fault_record import FaultRecord
+from console.model.fault_record import FaultRecord, list_injected_since
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
 from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.results import Results
+from console.reports.run_result import build_run_result
 from console.session.options import Options
 from console.storage import StorageError, started_runs
-from console.storage.runs import find_run
+from console.storage.runs import StoredRun, find_run
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -61,13 +61,11 @@ from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs, group_options
 from .option_types import FREE_TEXT
 from .rehearse import rehearse
-from .result_output import collect_results, result_options, send_run_report
-from .result_summary import print_summary
+from .result_output import collect_results, print_result, result_options, send_run_report
 from .run_harness import require_harness
 from .scratch import LabArgs, lab_options, open_own_lab, request_own_lab
 from .tune import tune
 from .verify import verify
-from .wrapped_text import wrap_text
 
 _CODES_THAT_END_SERIES = (ExitCode.REFUSED, ExitCode.ROLLBACK)  # The remaining `--repeat` runs are skipped.
 
@@ -386,7 +384,7 @@ async def _execute_runs(
             assert stored_run is not None, "a run that has ended is stored"
             results.add_run(stored_run)
             if not quiet:
-                _print_result(ended_run, session.view().fault_records, options.home)
+                _print_result(ended_run, stored_run, session.view().fault_records)
             if ended_run.exit_code in _CODES_THAT_END_SERIES:
                 break
     except StorageError as error:
@@ -396,24 +394,17 @@ async def _execute_runs(
     return _Series(finished_runs)
 
 
-def _print_result(run: Run, records: Sequence[FaultRecord], home: Path) -> None:
-    click.echo()
-    print_summary(summarize_result(run, records))
-    click.echo()
-    rows = [describe_criterion(verdict) for verdict in run.verdicts]
-    rows += [(gate.name, gate.message, gate.passed) for gate in run.gates if gate.mandatory and not gate.passed]
-    name_width = max((len(name) for name, _, _ in rows), default=0)
-    for name, measured, passed in rows:
-        word = {True: "PASS", False: "FAIL", None: "?"}[passed]
-        click.echo(wrap_text(measured, f"{word:<4} {name:<{name_width}}  "))
-    click.echo(f"report: {home / 'experiments' / run.id / 'report.md'}")
+def _print_result(run: Run, stored_run: StoredRun, records: Sequence[FaultRecord]) -> None:
+    result = build_run_result(stored_run, list_injected_since(records, run.start) if run.samples else [])
+    notes = [("Report", str(Path(stored_run.folder, "report.md")))]
     if run.status is Status.REJECTED:
-        click.echo(f"for TiKV maintainers: {home / 'experiments' / run.id / ARCHIVE_NAME}")
+        notes.append(("Archive", f"for TiKV maintainers: {Path(stored_run.folder, ARCHIVE_NAME)}"))
+    print_result(replace(result, notes=tuple(notes)))
 
 
 def _print_variance(finished_runs: Sequence[Run]) -> None:
     confirmed_count = sum(run.exit_code == ExitCode.OK for run in finished_runs)
-    click.echo(f"{len(finished_runs)} runs: {confirmed_count} confirmed")
+    click.echo(f"{len(finished_runs)} runs: {confirmed_count} passed")
     _print_spread("detection", [run.detection_s for run in finished_runs])
     _print_spread("recovery", [run.recovery_s for run in finished_runs])
     _print_spread("longest outage", [run.outage_s for run in finished_runs])

@@ -9,6 +9,7 @@ import click
 from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
+from console.model.experiment import label_status
 from console.model.session_api import UnavailableError
 from console.reports.run_comparison import to_markdown
 from console.session.run_reports import Reports
@@ -33,10 +34,10 @@ def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as
     """Compare two runs, such as before and after an upgrade: versions, outage, recovery and significant changes.
 
     A RUN includes all its `--repeat` runs; join others with commas. A change counts only with at least three runs per
-    side, and only if it exceeds their noise. The earlier run comes first, except with --fail-if-worse.
+    side, and only if it exceeds their noise. The second RUN is judged against the first.
     """
     try:
-        comparison = run_async(query_database(lambda db: Reports(db).compare(first, second, keeps_order=fail_if_worse)))
+        comparison = run_async(query_database(lambda db: Reports(db).compare(first, second, keeps_order=True)))
     except UnavailableError as error:
         raise CommandError(f"{error}; see `chaos-console experiment runs`", ExitCode.USAGE) from error
     if as_json:
@@ -68,7 +69,14 @@ def runs(as_json: bool) -> int:
 def _build_row(run: StoredRun | BegunRun) -> tuple[object, ...]:
     if isinstance(run, BegunRun):
         return run.id, run.status, "-", "-", run.place.mode, run.experiment
-    return run.id, run.status, run.rollback, f"{run.ended_wall - run.began_wall:.0f}s", run.mode, run.experiment
+    return (
+        run.id,
+        label_status(run.status),
+        run.rollback,
+        f"{run.ended_wall - run.began_wall:.0f}s",
+        run.mode,
+        run.experiment,
+    )
 
 
 def _to_data(run: StoredRun | BegunRun) -> dict[str, Any]:

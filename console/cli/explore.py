@@ -14,7 +14,7 @@ from console.experiments.chaoslib_journal import build_journal
 from console.experiments.schedule_file import describe_schedule
 from console.model.campaign import Budget
 from console.model.exit_codes import ExitCode
-from console.model.experiment import Run, Status, shorten_status
+from console.model.experiment import Run, Status, label_status
 from console.model.oracles import Oracle
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
@@ -193,7 +193,7 @@ async def _run_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> E
 
         def print_run(run: Run) -> None:
             report = options.home / "experiments" / run.id / "report.md"
-            print_step(shorten_status(run.status), f"{run.why}; report: {report}")
+            print_step(label_status(run.status), f"{run.why}; report: {report}")
 
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)

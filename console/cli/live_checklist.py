@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import sys
 from collections.abc import Callable, Iterator
+from itertools import chain
 from pathlib import Path
 from typing import TextIO, cast
 
@@ -12,15 +13,17 @@ import click
 from rich.console import Console, Group, RenderableType
 from rich.file_proxy import FileProxy
 from rich.live import Live
-from rich.table import Table
 from rich.text import Text
 
 from console.model.checklist import Checklist, ChecklistRow
-from console.model.checks import CheckStatus
 from console.model.run_values import RunEvent
 from console.storage.checklists import save_checklist
+from console.trials.background import show_on_dashboard
 from console.trials.checklist import apply_event
 from console.trials.progress import WARNING_STEP, ProgressEvent
+from console.ui.result_table import draw_rows
+from console.ui.result_text import MAX_COLUMNS, TERMINAL_STYLES, convert_lines
+from console.ui.terminal.plain_characters import can_draw, make_plain
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -29,7 +32,6 @@ from .standard_streams import ErrorStream
 REFRESHES_PER_S = 2
 RESERVED_ROWS = 7  # For the title, column headings and latest step.
 MAX_STEP_LENGTH = 1000
-_COLOR_BY_STATUS = {CheckStatus.PASS: "green", CheckStatus.UNKNOWN: "yellow", CheckStatus.FAIL: "red", None: "dim"}
 
 
 class LiveChecklist:
@@ -43,8 +45,8 @@ class LiveChecklist:
         self._now = now
         self._began = now()
         self._is_virtual = is_virtual
-        self._console = Console(file=sys.__stderr__)  # `sys.stderr` removes escape sequences.
-        self._is_live = sys.stderr.isatty() and self._console.is_interactive
+        self._terminal = Console(file=sys.__stderr__)  # `sys.stderr` removes escape sequences.
+        self._is_live = sys.stderr.isatty() and self._terminal.is_interactive
 
     @contextlib.contextmanager
     def show(self) -> Iterator[None]:
@@ -53,8 +55,8 @@ class LiveChecklist:
             yield
             return
         live = Live(
-            console=self._console,
-            get_renderable=self._render,
+            console=self._terminal,
+            get_renderable=self._draw,
             refresh_per_second=REFRESHES_PER_S,
             transient=True,
             redirect_stdout=False,
@@ -62,7 +64,7 @@ class LiveChecklist:
         )
         live.start(refresh=True)
         try:
-            with contextlib.redirect_stderr(ErrorStream(cast(TextIO, FileProxy(self._console, sys.stderr)))):
+            with contextlib.redirect_stderr(ErrorStream(cast(TextIO, FileProxy(self._terminal, sys.stderr)))):
                 yield  # Other output is sanitized, and appears above the checklist.
         finally:
             with contextlib.suppress(OSError):  # The terminal may have closed.
@@ -71,6 +73,7 @@ class LiveChecklist:
     def handle_event(self, event: ProgressEvent) -> None:
         event = replace(event, step=RunEvent.find_label(event.step))
         self.checklist = apply_event(self.checklist, event, self._now())
+        show_on_dashboard(self.checklist)
         if not event.step:
             return
         stays_on_screen = not event.trial or event.step == WARNING_STEP
@@ -83,14 +86,15 @@ class LiveChecklist:
         minutes, seconds = divmod(int(self._now() - self._began), 60)
         return f"{minutes}:{seconds:02}"
 
-    def _render(self) -> RenderableType:
+    def _draw(self) -> RenderableType:
         checklist = self.checklist
-        table = Table("SCENARIO", "OUTAGE", "STATUS", box=None, pad_edge=False, header_style="dim")
-        for row in _choose_visible_rows(checklist, max(1, self._console.height - RESERVED_ROWS)):
-            color = "bold cyan" if row.phase else _COLOR_BY_STATUS[row.status]
-            table.add_row(Text(row.name), Text(row.outage), Text(row.state, color))
+        rows = _choose_visible_rows(checklist, max(1, self._terminal.height - RESERVED_ROWS))
+        lines = draw_rows(replace(checklist, rows=rows), min(MAX_COLUMNS, self._terminal.width))
+        table = convert_lines(chain.from_iterable(lines), TERMINAL_STYLES)
+        if not can_draw(self._terminal.encoding):
+            table.plain = make_plain(table.plain)
         progress = checklist.describe_progress(None if self._is_virtual else self._now())
-        title = Text(f"\n{checklist.task.heading} · {self._format_elapsed()} · {progress}", "bold")
+        title = Text(f"\n{checklist.heading} · {self._format_elapsed()} · {progress}", "bold")
         return Group(title, table, Text(clean_line(checklist.latest_step, MAX_STEP_LENGTH), "dim"))
 
 
@@ -103,6 +107,7 @@ def _choose_visible_rows(checklist: Checklist, count: int) -> tuple[ChecklistRow
 
 def store_checklist(checklist: Checklist, home: Path) -> None:
     """Save a finished test for the dashboard's reports screen. A failure is reported, but is not fatal."""
+    show_on_dashboard(checklist)
     try:
         save_checklist(home, checklist)
     except OSError as error:

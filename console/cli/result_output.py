@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -19,6 +20,7 @@ from .option_types import UserPath
 from .standard_streams import get_exit_decision
 
 if TYPE_CHECKING:
+    from console.model.checklist import Checklist
     from console.model.experiment import Run
     from console.reports.results import Results
     from console.session.options import Options
@@ -31,6 +33,12 @@ def result_options(command: F) -> F:
     file = UserPath(dir_okay=False, path_type=Path)
     click.option("--html", type=file, help="Also write an HTML report: verdict, chart, timeline.")(command)
     return click.option("--junit", type=file, help="Also write the result as JUnit XML, for CI.")(command)
+
+
+def print_result(result: Checklist) -> None:
+    from console.ui.result_text import write_result
+
+    write_result(result, sys.stdout)
 
 
 def collect_results(title: str, junit: Path | None, html: Path | None, work: Callable[[Results], int]) -> int:

@@ -1,4 +1,4 @@
-"""Connects the dashboard's task launcher to a session, and runs the tasks that need their own session."""
+"""Connects the dashboard's task launcher to a session, and starts a demo, which needs its own session."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
+from console.trials.shell_options import ShellOptions
 from console.util.own_process import build_own_command, build_own_environment
 from console.util.structs import replace
 
@@ -31,33 +32,38 @@ def install_launcher(session: Session, home: Path, args: ClusterArgs) -> None:
         await asyncio.to_thread(importlib.import_module, "console.trials.launcher")
         from console.trials.launcher import TaskLauncher
 
-        return TaskLauncher(session, home, _list_cluster_options(args, session))
+        return TaskLauncher(session, home, build_shell_options(args, session))
 
     session.operations.launcher.load_launcher = load_launcher
 
 
-def _list_cluster_options(args: ClusterArgs, session: Session) -> list[str]:
-    """Return the options that select the session's cluster. They never swap a simulated and a real one."""
+def build_shell_options(args: ClusterArgs, session: Session) -> ShellOptions:
+    """Return the options for the session's cluster and load tool. They never swap a simulated and a real cluster."""
     from console.faults.scratch.record import read_record
 
-    words = []
+    cluster = []
+    test = [] if session.load_tool is None else ["--load", session.load_tool.command.redacted]
     if session.is_embedded:
-        words += ["--sim", *shlex.split(" ".join(session.simulator_options))]
+        cluster.append("--sim")
+        for flag, text in map(shlex.split, session.simulator_options):
+            (test if flag == "--set" else cluster).extend((flag, text))
     elif not replace(args, sim=None).names_cluster:
         # A discovered Compose project is named, because a scratch lab that starts later would take precedence.
         is_compose = not session.settings.kube.namespace and read_record(session.project) is None
-        words += ["--project", session.project] if is_compose else ["--live"]
+        cluster += ["--project", session.project] if is_compose else ["--live"]
     if args.blind:
-        words.append("--blind")
-    values = {"--project": args.project, "--docker-host": args.docker_host, "--sql": args.sql, "--seed": args.seed}
-    for flag, value in values.items():
+        cluster.append("--blind")
+    for flag, value in {"--project": args.project, "--sql": args.sql, "--seed": args.seed}.items():
         if value is not None:
-            words += [flag, str(value)]
+            cluster += [flag, str(value)]
+
+    platform = [] if args.docker_host is None else ["--docker-host", args.docker_host]
     for option in list_platform_options():
         given = args.platform.get(option.name)
+        words = cluster if option.name == "engines" else platform  # `doctor` checks one engine at a time.
         for text in (given,) if isinstance(given, str) else given or ():
             words += [option.flag, text] if text else [option.flag]
-    return words
+    return ShellOptions(cluster=(*cluster, *platform), platform=tuple(platform), test=tuple(test))
 
 
 def replace_process(arguments: Sequence[str]) -> NoReturn:

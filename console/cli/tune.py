@@ -24,8 +24,7 @@ from console.reports.results import Results
 from console.reports.run_comparison import MIN_RUNS
 from console.session.options import Options
 from console.storage import StorageError
-from console.trials.tuning.report import TuningReport
-from console.trials.tuning.summary import summarize_result
+from console.trials.tuning.document import add_comparison
 from console.trials.tuning.verdict import MAX_UNCLEAR_RUNS
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -35,11 +34,10 @@ from .experiment_files import ask_for_approval, load_experiment
 from .help_text import WholeNumber
 from .option_groups import group_options
 from .option_types import UserPath
-from .result_output import collect_results, publish_if_aborted
+from .result_output import collect_results, print_result, publish_if_aborted
 from .run_harness import require_harness
 from .scratch import LabArgs, apply_to_simulator, build_request, lab_options, lab_size_options, open_own_lab
 from .standard_streams import SIGNAL_CODE_BASE, set_exit_code
-from .tune_result import print_report
 
 if TYPE_CHECKING:
     from console.experiments.runs.harness import RunHarness
@@ -89,7 +87,7 @@ def tune(name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
 
 
 def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
-    from console.trials.checklist import create_checklist, finish_checklist
+    from console.trials.checklist import create_checklist
     from console.trials.runner import TrialError
     from console.trials.tuning.tuner import LabOpener, Tuner
 
@@ -118,8 +116,15 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
 
     def publish(stop_reason: str = "") -> int:
         report = tuner.build_report(stop_reason)
-        store_checklist(finish_checklist(display.checklist, summarize_result(report), [report.rollback]), options.home)
-        return _publish_report(report, results, args)
+        results.document = add_comparison(display.checklist, report)
+        store_checklist(results.document, options.home)
+        if report.exit_code is ExitCode.ROLLBACK:
+            set_exit_code(report.exit_code)
+        if args.as_json:
+            emit_json(report.to_data())
+        else:
+            print_result(results.document)
+        return report.exit_code
 
     def publish_partial(exit_code: int) -> None:
         if exit_code > SIGNAL_CODE_BASE:
@@ -137,20 +142,6 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
             # The error is often a side effect, so report the crash or violation.
             click.echo(f"  {clean_line(error, 1000)}", err=True)
     return publish()
-
-
-def _publish_report(report: TuningReport, results: Results, args: _TuneArgs) -> int:
-    """Print the report, add it to the HTML page, and return its exit code."""
-    from console.trials.tuning.page import TuningOverview
-
-    results.overview = TuningOverview(report)
-    if report.exit_code is ExitCode.ROLLBACK:
-        set_exit_code(report.exit_code)
-    if args.as_json:
-        emit_json(report.to_data())
-    else:
-        print_report(report)
-    return report.exit_code
 
 
 @contextlib.asynccontextmanager

@@ -28,7 +28,7 @@ from console.cli.console_screen import require_terminal, show_console
 from console.cli.load_option import add_load_command, load_option
 from console.cli.option_groups import ClusterArgs
 from console.cli.option_types import FREE_TEXT, UserPath
-from console.cli.result_output import send_run_report
+from console.cli.result_output import print_result, send_run_report
 from console.cli.task_launcher import install_launcher
 from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode
@@ -347,7 +347,7 @@ def _print_card(view: View) -> None:
 
     card = ClosingCard(view)
     if card.has_content:
-        click.echo(f"\n{card.format_text(shutil.get_terminal_size().columns)}")
+        print_result(card.build_result())
 
 
 def _report_unsaved(error: Exception) -> None:

@@ -24,18 +24,20 @@ from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id
 from console.experiments.runs.run_files import write_run_files
 from console.faults.revert_procedure import find_worst_outcome
+from console.model.checks import CheckStatus
 from console.model.election_advice import ElectionSettings
 from console.model.exit_codes import ExitCode
-from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
+from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status, find_check_status
 from console.model.fault import Revert
 from console.model.fault_record import FaultRecord
 from console.model.impact_summary import ImpactSummary
 from console.model.listed_rows import DEMO_TITLE_PREFIX
+from console.model.result_summary import Advice, ResultSummary
 from console.model.run_values import RunEvent
-from console.model.view import View
+from console.model.view import Mode, View
 from console.session.live import Session
 from console.storage import Database, runs
-from console.trials.app.advice import list_advice
+from console.trials.app.advice import build_advice, list_advice
 from console.trials.app.result import FaultTrial
 from console.util.formatting import compact_units
 
@@ -156,7 +158,7 @@ def _decide_status(demo_end: DemoEnd, verdicts: Sequence[CriterionVerdict]) -> t
         return Status.FAILED, f"exited with code {demo_end.code}"
     if demo_end.app_trial is not None and demo_end.app_trial.verdict.is_failure:
         return Status.REJECTED, demo_end.app_trial.reason
-    return Status.CONFIRMED, "demo completed"
+    return Status.CONFIRMED, "the fault was detected, and the cluster recovered" if verdicts else "demo completed"
 
 
 def _measure_fault(
@@ -166,8 +168,9 @@ def _measure_fault(
     detection_s = min((delay_s for _, delay_s in detection_times), default=None)
 
     recovery_s = None
-    if record.healthy is not None and record.reverted is not None:
-        recovery_s = max(0.0, record.healthy - record.reverted)
+    ended = record.reverted or record.ended  # A restart ends without a revert.
+    if record.healthy is not None and ended is not None:
+        recovery_s = max(0.0, record.healthy - ended)
 
     deviated = set[str]()
     for incident in view.incidents:
@@ -209,6 +212,23 @@ def _build_experiment(session: Session, demo: DemoRun, demo_end: DemoEnd, target
         source=demo.name,
         failure_type="demo",
     )
+
+
+def judge_demo(session: Session, record: FaultRecord, demo_end: DemoEnd) -> ResultSummary:
+    """Return the verdict that the demo's stored run will have, with the cause of the impact and what to try next."""
+    view = session.view()
+    fault = _measure_fault(session, view, record, _build_samples(view, record), demo_end)
+    run_status, reason = _decide_status(demo_end, fault.verdicts)
+    status = find_check_status(run_status) or CheckStatus.UNKNOWN
+    if demo_end.app_trial is not None:
+        advice = build_advice(demo_end.app_trial)
+        next_step = "To test your own app, see `chaos-console app test --help`"
+    else:
+        sections = None if record.diagnosis is None or record.is_misdiagnosed else record.diagnosis.sections
+        advice = Advice(why="" if sections is None else " ".join(sections.cause[:2]))
+        options = "--sim --tidb 2" if session.mode is Mode.SIMULATED else "--help"
+        next_step = f"Test a whole cluster: `chaos-console cluster test {options}`"
+    return ResultSummary(status=status, verdict=f"{status.label}: {reason}", advice=(advice,), next_steps=(next_step,))
 
 
 def _build_run(session: Session, demo: DemoRun, demo_end: DemoEnd, recording: Path | None) -> Run:

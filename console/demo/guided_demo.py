@@ -35,7 +35,7 @@ from . import captions
 from .application_result import describe_advice, describe_verdict, evaluate_application
 from .captions import AudienceGuess
 from .check_chapters import ConsistencyChapters
-from .demo_run import DemoEnd
+from .demo_run import DemoEnd, judge_demo
 from .detection_chapters import DetectionChapters
 from .election_chapter import show_elections
 from .script import ChapterAct, Script, ScriptChapter
@@ -471,6 +471,7 @@ class GuidedDemo:
             self._stage.print_line(summary)
             if self._app_trial.verdict.is_failure:
                 self._stage.mark_failed()
+        self._stage.result = judge_demo(self._session, record, self.summarize_end(ExitCode.OK))
         self._stage.show_caption(summary)
 
     def _print_milestones(self, record: FaultRecord) -> None:

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from console.model.result_summary import ResultSummary
 from console.model.view import Chapter
 
-from .script import DEFAULTS_BY_ACT, Script, ScriptChapter
+from .script import DEFAULTS_BY_ACT, ChapterAct, Script, ScriptChapter
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -56,6 +57,7 @@ class DemoStage:
         self._caption = ""
         self._describe_state: Callable[[], str] | None = None  # Set while the caption follows the cluster.
         self._failed_index: int | None = None
+        self.result: ResultSummary | None = None
         # `_is_waiting` is set while waiting for the presenter, and `_skip` asks to end a wait for the cluster.
         self._is_aborted = self._going_back = self._skip = self._is_waiting = False
         self.has_timed_out = False  # The latest `wait_until` failed, and the presenter did not cut it short.
@@ -139,6 +141,7 @@ class DemoStage:
             fault_labels=tuple(self.fault_labels.items()),
             has_failed=self._failed_index == self.index,
             tuned_settings=self.tuned_settings,
+            result=self.result if chapter.does is ChapterAct.REPORT else None,
         )
 
     # Waiting

@@ -68,7 +68,11 @@ def _build_facts(run: Run) -> RunFacts:
         "outage_s": run.outage_s,
         "tso_stall_s": run.tso_stall_s,
         "periods": [period.to_data(start) for period in run.periods],
-        "criteria": [{"criterion": v.criterion, "actual": v.actual, "passed": v.passed} for v in run.verdicts],
+        "criteria": [
+            {"criterion": v.criterion, "actual": v.actual, "passed": v.passed, "meaning": v.meaning}
+            for v in run.verdicts
+        ],
+        "on_call": run.experiment.on_call,
         "gates": [{"gate": g.name, "mandatory": g.mandatory, "passed": g.passed, "said": g.message} for g in run.gates],
         "behaviour": [
             {

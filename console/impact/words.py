@@ -50,6 +50,8 @@ def label_period(period: ImpactPeriod) -> str:
         return pluralize(period.errors, "error")
     if period.tool_failure is not None:
         return f"tool down {format_duration(period.seconds)}"
+    if period.type is ImpactType.DEGRADED and period.has_hung:
+        return f"hung {format_duration(period.seconds)}"
     if period.type is ImpactType.HIGH_LATENCY:  # Without "for", the duration would read as the latency.
         return f"{_LABEL_BY_TYPE[period.type]} for {format_duration(period.seconds)}"
     return f"{_LABEL_BY_TYPE[period.type]} {format_duration(period.seconds)}"

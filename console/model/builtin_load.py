@@ -44,7 +44,7 @@ class LoadTick(Struct, frozen=True):
     errors: int = 0  # errors that a real client would have reported
     spent_us: int = 0  # total latency of successful requests, including retries
     error_codes: dict[str, int] = {}  # SQL errors by code
-    waits_s: tuple[float, ...] = ()  # the age of each pending SQL request; a single 0 if there is none
+    waits_s: tuple[float, ...] = ()  # how long each SQL thread has waited for a response, or 0
 
 
 class BuiltinLoadState(Struct, frozen=True):

@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from enum import StrEnum
 
 from msgspec import Struct
 
 from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
+from .labeled_enum import LabeledEnum
 
 CRASH_CHECK = "no-crashes"
 
 
-class CheckStatus(StrEnum):
+class CheckStatus(LabeledEnum):
     """The outcome of a check, best first."""
 
-    PASS = "pass"  # noqa: S105
-    UNKNOWN = "unknown"
-    FAIL = "fail"
+    PASS = "pass", "PASS"
+    UNKNOWN = "unknown", "INCONCLUSIVE"
+    FAIL = "fail", "FAIL"
 
 
 class CheckResult(Struct, frozen=True):

@@ -36,14 +36,7 @@ RESTART_WARNING = (
     "Changing the lease requires a restart: TiKV accepts and reports an online change (SET CONFIG), but existing "
     "regions keep the old lease (`finding-online-lease`)."
 )
-SHORTER_ROLLOUT = (
-    "Roll out the lease to all stores first, with a rolling restart, and only then the shorter election timeout. "
-    "Reverse the order to roll back."
-)
-LONGER_ROLLOUT = (
-    "Roll out the longer election timeout to all stores first, with a rolling restart, and only then the lease. "
-    "Reverse the order to roll back."
-)
+ORDER_WARNING = "Another order, or SET CONFIG, allows stale reads. Reverse the order to roll back."
 PD_ROLLOUT = "Restart one PD member at a time, with all keys changed together."
 
 
@@ -156,36 +149,36 @@ def recommend_for_pd(settings: ElectionSettings) -> Recommendation | None:
 
 
 def describe_rollout(before: ElectionSettings, after: ElectionSettings) -> list[str]:
-    """Return the steps for changing a running cluster from `before` to `after`. Empty if they are equal."""
-    sentences = list[str]()
+    """Return the steps for changing a running cluster from `before` to `after`, in order. Empty if they are equal."""
+    steps = list[str]()
     if set(before.stores.values()) != set(after.stores.values()):
         old = find_deciding(before.stores)
         new = _find_earliest_election(after)
         if old is not None and new is not None:
-            sentences += _describe_store_rollout(old, new)
+            steps += _list_store_steps(old, new)
     if before.pd != after.pd:
-        sentences.append(PD_ROLLOUT)
-    return sentences
+        steps.append(PD_ROLLOUT)
+    return steps
 
 
 def _find_earliest_election(settings: ElectionSettings) -> RaftSettings | None:
     return min(settings.stores.values(), key=lambda each: each.min_election_s, default=None)
 
 
+def _list_store_steps(old: RaftSettings, new: RaftSettings) -> list[str]:
+    """Return the rolling restarts in an order that never lets a lease outlast another store's election timeout."""
+    changes = [f"the tick interval at {tick_ms}ms" for tick_ms in list_intermediate_ticks(old, new)]
+    if replace(old, tick_s=new.tick_s, lease_s=new.lease_s) != new:
+        changes.append("all new settings except the lease")
+    elif old.tick_s != new.tick_s:
+        changes.append(f"the tick interval at {_to_ms(new.tick_s)}ms")
+    lease = f"the lease at {_to_ms(new.lease_s)}ms"
+    changes = [*changes, lease] if new.min_election_s > old.min_election_s else [lease, *changes]
+    return [f"Do a rolling restart with {change}." for change in changes]
+
+
 def _describe_store_rollout(old: RaftSettings, new: RaftSettings) -> list[str]:
-    sentences = list[str]()
-    if new.min_election_s < old.min_election_s:
-        sentences.append(SHORTER_ROLLOUT)
-    elif new.min_election_s > old.min_election_s:
-        sentences.append(LONGER_ROLLOUT)
-    sentences += [RESTART_WARNING, STALE_READ_WARNING]
-    if steps := list_intermediate_ticks(old, new):
-        ticks = ", then ".join(f"{tick_ms}ms" for tick_ms in steps)
-        sentences.append(
-            f"Roll out an intermediate tick interval ({ticks}) before the final one, or followers time out between "
-            "the heartbeats of unchanged leaders and start unnecessary elections."
-        )
-    return sentences
+    return [*_list_store_steps(old, new), ORDER_WARNING, RESTART_WARNING, STALE_READ_WARNING]
 
 
 def list_intermediate_ticks(old: RaftSettings, new: RaftSettings) -> list[int]:

@@ -107,8 +107,24 @@ _CHECK_BY_STATUS = {status: check for check, status in STATUS_BY_CHECK.items()}
 
 
 def shorten_status(status: str) -> str:
-    """Return the short form of a status: CONFIRMED, REJECTED or FAILED."""
+    """Return the form of a status that comparisons use in JSON: CONFIRMED, REJECTED or FAILED."""
     return status.removeprefix("HYPOTHESIS_").removeprefix("EXPERIMENT_")
+
+
+def find_check_status(status: str) -> CheckStatus | None:
+    """Return the verdict that a stored status is displayed as, or None for a run that has not finished."""
+    return next((check for check, each in STATUS_BY_CHECK.items() if each == status), None)
+
+
+def label_status(text: str) -> str:
+    """Replace the stored statuses in a text with the verdicts that all tasks display.
+
+    >>> label_status("HYPOTHESIS_REJECTED"), label_status("2 CONFIRMED, 1 FAILED")
+    ('FAIL', '2 PASS, 1 INCONCLUSIVE')
+    """
+    for check, status in STATUS_BY_CHECK.items():
+        text = text.replace(status, check.label).replace(shorten_status(status), check.label)
+    return text
 
 
 class SteadyStateLimits(Struct, frozen=True):

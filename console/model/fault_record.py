@@ -138,6 +138,10 @@ def align_periods(periods: Iterable[ImpactPeriod], records: Iterable[FaultRecord
     return aligned
 
 
+def list_injected_since(records: Iterable[FaultRecord], since: float) -> list[FaultRecord]:
+    return [record for record in records if record.injections and record.began >= since]
+
+
 def list_injected_spans(records: Iterable[FaultRecord]) -> list[Period]:
     """Return the active period of each injected fault. A fault that is still active ends at infinity."""
     spans = []

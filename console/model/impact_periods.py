@@ -73,6 +73,7 @@ class ImpactPeriod(Struct, frozen=True):
     error_codes: ErrorCodes = ()  # the counts add up to `errors`, unless the source reports no codes
     tool_failure: ToolFailure | None = None  # why there was no traffic, if the console runs the load tool
     is_continuation: bool = False  # the later part of a period that was split at an injection
+    has_hung: bool = False  # a test found that requests hung
 
     @property
     def seconds(self) -> float:

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from console.util.formatting import format_quantity
 
+from .experiment import label_status
 from .labeled_enum import LabeledEnum
 
 DEMO_TITLE_PREFIX = "Demo: "
@@ -41,6 +42,13 @@ class ComparisonRow(Struct, frozen=True):
     better: bool | None = None  # whether the second run is better; None if inconclusive
     is_detail: bool = False  # hidden by default, because the difference is insignificant
 
+    @property
+    def labels(self) -> tuple[str, str]:
+        """Both values, as they are displayed."""
+        if self.name == "status":
+            return label_status(self.first), label_status(self.second)
+        return self.first, self.second
+
 
 class Comparison(Struct, frozen=True):
     """A comparison of two series of runs, each named by its first run."""
@@ -52,6 +60,7 @@ class Comparison(Struct, frozen=True):
     series: tuple[tuple[float | None, ...], tuple[float | None, ...]] = ((), ())
     verdict: str = ""
     is_worse: bool | None = None  # whether the second is worse in any metric; None if inconclusive
+    names: tuple[str, str] = ("first", "second")
 
 
 class FoundIn(LabeledEnum):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 PHASES: tuple[Literal["baseline", "fault", "after"], ...] = ("baseline", "fault", "after")
 
@@ -14,6 +14,7 @@ class CriterionFacts(TypedDict):
     criterion: str
     actual: str  # what was measured
     passed: bool | None  # None if it could not be measured
+    meaning: NotRequired[str]  # how it was measured
 
 
 class GateFacts(TypedDict):
@@ -63,7 +64,7 @@ class RunFacts(TypedDict, total=False):
     outage: str  # description of the longest outage
     outage_s: float | None
     tso_stall_s: float | None  # the longest time in which transactions were blocked
-    periods: list[dict[str, object]]  # client impact periods (docs/reference/workloads.md); added in version 0.7.0
+    periods: list[dict[str, Any]]  # client impact periods (docs/reference/workloads.md); added in version 0.7.0
     criteria: list[CriterionFacts]
     gates: list[GateFacts]
     behaviour: list[BehaviourFacts]
@@ -85,6 +86,7 @@ class RunFacts(TypedDict, total=False):
     deviated: list[str]  # the components that left their steady state
     seen_s: dict[str, float]  # time to detect, by source
     explained: str
+    on_call: str
     advice: list[str]
     detection_s: float | None
     recovery_s: float | None

@@ -40,6 +40,9 @@ class ReportsApi(Protocol):
     async def list_tests(self) -> tuple[Checklist, ...]:
         """Return the stored cluster tests, app tests and tuning comparisons, newest first."""
 
+    async def read_result(self, run: str) -> Checklist | None:
+        """Return the result of a finished run, or None for any other entry. Raises UnavailableError."""
+
     async def read_report(self, run: str) -> tuple[str, ...]:
         """Return the lines of a run's report (Markdown)."""
 
@@ -177,13 +180,22 @@ class ConsistencyApi(Protocol):
 
 
 class TasksApi(Protocol):
-    """Plans tasks and starts tests. A test's progress is in `View.checklist`, and the kill switch stops it."""
+    """Plans tasks and starts tests. A test's progress is in `View.checklist`."""
 
     async def plan(self, task: Task) -> TaskPlan:
         """Describe what a task would do, or why it cannot start. This can take several seconds."""
 
     def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
-        """Run the selected scenarios of the latest plan in this session. Raises RefusedError."""
+        """Run the selected scenarios of a plan. Raises RefusedError."""
+
+    def stop(self, reason: str) -> None:
+        """Cancel the running task without waiting. It reverts its fault, and keeps its results."""
+
+    async def rerun(self, plan: TaskPlan) -> None:
+        """Start a plan from `Checklist.plan_simulated_rerun`. Raises RefusedError."""
+
+    def fast_forward(self) -> None:
+        """Finish a simulated test in virtual time."""
 
 
 class Live(Protocol):

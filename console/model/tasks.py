@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from enum import StrEnum
 
 from msgspec import Struct
 
-TEST_RUNNING = "a test is running; ctrl+r stops it"
+from .application import SIMULATED_SCHEME
+
+TEST_RUNNING = "a test is running; X stops it"
+_SIMULATOR_FLAGS = ("--sim", "--blind", "--raw")
+_SIMULATOR_OPTIONS = (
+    *("--stores", "--tidb", "--zones", "--seed", "--set"),
+    *("--rto", "--client-timeout", "--location", "--repeat", "--within", "--startup-timeout"),
+)
 
 
 class Task(StrEnum):
@@ -46,6 +53,8 @@ class TaskPlan(Struct, frozen=True, kw_only=True):
     options: tuple[str, ...] = ()  # Of the equivalent shell command.
     problem: str = ""  # Why it cannot start, and how to fix that.
     needs_own_session: bool = False  # The console exits, and the shell command takes its place.
+    is_background: bool = False  # The shell command runs on its own cluster, and the dashboard shows its progress.
+    with_tidb: TaskPlan | None = None  # The alternative for a simulated cluster that has no TiDB servers.
 
     @property
     def available_names(self) -> list[str]:
@@ -73,3 +82,19 @@ def format_estimate(seconds: float) -> str:
     ('~1min', '~8min')
     """
     return f"~{max(1, round(seconds / 60))}min"
+
+
+def is_simulator_only(options: Sequence[str]) -> bool:
+    """Return whether a test with these options involves no real cluster, program or file.
+
+    >>> is_simulator_only(["--sim", "--tidb", "2"]), is_simulator_only(["--sim", "--load", "sysbench run"])
+    (True, False)
+    """
+    words = iter(options)
+    for word in words:
+        if word not in _SIMULATOR_FLAGS:
+            value = next(words, "-")
+            is_sample_app = word == "--url" and value.startswith(SIMULATED_SCHEME)
+            if value.startswith("-") or not (word in _SIMULATOR_OPTIONS or is_sample_app):
+                return False
+    return "--sim" in options

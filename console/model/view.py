@@ -136,6 +136,7 @@ class Chapter(Struct, frozen=True):
     fault_labels: tuple[tuple[str, str], ...] = ()  # (injection ID, label) for the result, such as "before tuning"
     has_failed: bool = False  # the caption reports a failed test
     tuned_settings: str = ""  # the settings that the demo changed, with their old and new values
+    result: ResultSummary | None = None  # the demo's verdict, in the chapter that shows it
 
 
 class ExperimentEntry(Struct, frozen=True):
@@ -188,7 +189,7 @@ class ExperimentRun(Struct, frozen=True):
     verdicts: tuple[ResultRow, ...] = ()  # one for each criterion
     gates: tuple[ResultRow, ...] = ()
     status: str = ""  # empty while it runs
-    summary: ResultSummary | None = None  # None while it runs
+    result: Checklist | None = None  # None while it runs
     report: str = ""  # path of the report
     phase: str = ""  # baseline, fault or recovery
     gauges: tuple[Gauge, ...] = ()
@@ -259,6 +260,7 @@ class View(Struct, frozen=True):
     drill: DrillSheet | None = None
     why_simulated: str = ""  # why the simulator replaced a real cluster; empty if it was requested
     is_opinion_hidden: bool = False  # incidents and diagnoses are hidden so that participants can find the fault
+    result_chapter: Chapter | None = None  # outlasts its demo, until the next injection
     is_presented: bool = False  # presentation mode, which hides users, hosts, processes and paths
     was_simulated: bool = False  # replay of a simulated cluster
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from console.model.campaign import CampaignSpending, CampaignState, ItemState
 from console.model.exit_codes import ExitCode
-from console.model.experiment import shorten_status
+from console.model.experiment import label_status
 from console.model.run_values import BudgetPart
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
@@ -299,7 +299,7 @@ def _build_row(record: CampaignRecord, item: StoredItem, axes: Sequence[str]) ->
     if run is None:
         run_id = f"`{item.run}`" if item.run else "-"
         return _join_cells([escape_markdown_cell(item.name), *values, item.state.label, "-", "-", "-", "-", run_id])
-    status = shorten_status(run.status)
+    status = label_status(run.status)
     times = map(_format_seconds, (run.outage_s, run.detection_s, run.recovery_s))
     return _join_cells([escape_markdown_cell(item.name), *values, status, run.rollback, *times, f"`{run.id}`"])
 

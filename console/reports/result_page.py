@@ -2,38 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from importlib.resources import files
 from itertools import groupby
 from typing import Any
 from xml.etree.ElementTree import Element, SubElement, tostring
 
+from console import __version__
 from console.model.consistency import EVIDENCE_CELL, FAILED_CELL, UNKNOWN_CELL
 from console.model.exit_codes import ExitCode
-from console.model.experiment import shorten_status
 from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES
 from console.model.run_values import MeasureKey, RunEvent
 from console.storage.runs import StoredRun
-from console.util.formatting import compact_units, format_quantity, format_utc
+from console.util.formatting import compact_units, format_quantity
+from console.util.structs import replace
 
 from .campaign_report import get_exit_code, list_spending
 from .markup import OwnText
 from .markup import build_element as tag
-from .results import Results, RunCheck, list_criteria, list_mandatory_gates
+from .result_article import build_article, build_badge, build_section, build_table, build_verdict
+from .results import Results, list_mandatory_gates
 from .run_plot import LEVEL_COLOURS, draw_chart
 from .run_report import LANES_LEGEND
+from .run_result import build_run_result
 
-# A tone is a CSS class that sets the color. All other exit codes are "bad".
-TONES: dict[int, str] = {ExitCode.OK: "good", ExitCode.CHECK_FAILED: "warn"}
-_CHECK_BADGES = {True: ("PASS", "good"), False: ("FAIL", "bad"), None: ("NOT CHECKED", "warn")}
 _TONE_BY_CELL = {FAILED_CELL: "warn", UNKNOWN_CELL: "warn", EVIDENCE_CELL: "bad", "#": "fault"}
 _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 
 def build_page(results: Results) -> str:
     """Return the HTML page. An overview precedes the run details, unless the results are just one standalone run."""
-    is_part_of_series = results.campaign is not None or results.overview is not None
+    is_part_of_series = results.campaign is not None or results.document is not None
     is_single = len(results.runs) == 1 and not is_part_of_series and not results.problem
     heading = "h1" if is_single else "h2"
     articles = [_build_run(run, n, heading) for n, (_, run) in enumerate(results.runs, 1)]
@@ -45,8 +45,10 @@ def build_page(results: Results) -> str:
         tag("title", f"{results.title} · Chaos Console"),
     )
     SubElement(head, "style").text = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
-    if results.overview is not None:
-        overview = results.overview.build_article(results.title)
+    if (document := results.document) is not None:
+        problem = (("Error", results.problem),)
+        version = tag("p", f"chaos-console {__version__}", class_="origin")
+        overview = build_article(replace(document, facts=(*document.facts, *problem)), version)
     else:
         overview = _build_overview(results)
     body = tag("body", None if is_single else overview, *articles)
@@ -80,13 +82,13 @@ def _build_overview(results: Results) -> Element:
         ]
         outage = campaign_record.outage
 
-    tone = TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad")
-    headline = f"{confirmed_count} of {total} confirmed" if total else "No result"
+    tone = "good" if max(codes, default=ExitCode.NOT_RUN) == ExitCode.OK else "bad"
+    headline = f"{confirmed_count} of {total} passed" if total else "No result"
     return tag(
         "article",
         tag("p", " · ".join(("Chaos Console", *origin)), class_="origin"),
         tag("h1", results.title),
-        build_verdict(tone, headline, outage, results.problem),
+        build_verdict(tone, headline, tag("p", outage), tag("p", results.problem)),
         build_section("Runs", build_table((), rows, "runs")),
         build_section("Budget", build_table(("part", "spent", "% of limit"), budget, "figures")),
     )
@@ -94,55 +96,25 @@ def _build_overview(results: Results) -> Element:
 
 def _build_run(run: StoredRun, number: int, heading: str) -> Element:
     facts = run.facts
-    code = get_exit_code(run)
-    status = run.status.replace("_", " ").capitalize() if code != ExitCode.REFUSED else "Refused"
-    if run.rollback != "COMPLETE":
-        status += f", rollback {run.rollback}"
-    origin = (f"{run.mode} cluster {run.project}", format_utc(run.began_wall), run.id)
-    return tag(
-        "article",
-        tag("p", " · ".join(origin), class_="origin"),
-        tag(heading, run.experiment),
-        tag("p", facts.get("hypothesis"), class_="hypothesis"),
-        build_verdict(TONES.get(code, "bad"), status, run.outage, f"{run.why[:1].upper()}{run.why[1:]}"),
-        build_section("Manual steps", _build_list(facts.get("manual_steps", ()))),
+    article = build_article(
+        replace(build_run_result(run), facts=(("Hypothesis", facts.get("hypothesis", "")),)),
         build_section("Crashes", _build_crashes(facts.get("crashes", ()))),
-        _build_figures(run),
         build_section("Throughput", draw_chart(facts), _build_legend(run)),
         build_section("Consistency", _build_consistency(run)),
         tag(
             "div",
             build_section("Timeline", _build_timeline(run)),
-            build_section("Criteria", _build_checks(list_criteria(run))),
             build_section("Unexpected", _build_list(facts.get("unexpected", ()))),
             build_section("Recommendations", _build_list(facts.get("advice", ()))),
             build_section("Medians", _build_medians(run)),
-            build_section("Mandatory gates", _build_checks(list_mandatory_gates(run))),
+            build_section("Passed gates", _build_gates(run)),
             class_="columns",
         ),
         tag("p", facts.get("how"), class_="origin"),
-        id=f"run-{number}",
+        heading=heading,
     )
-
-
-def build_verdict(tone: str, status: str, outage: str, reason: str) -> Element:
-    """Return the verdict banner of an article."""
-    outage_note = tag("strong", outage, class_="outage") if outage else None
-    return tag("div", tag("strong", status), outage_note, tag("p", reason), class_=f"verdict {tone}")
-
-
-def _build_figures(run: StoredRun) -> Element:
-    figures = {
-        "Longest outage": "none" if run.outage_s == 0 else _format_seconds(run.outage_s),
-        "Time to detect": _format_seconds(run.detection_s),
-        "Time to recover": _format_seconds(run.recovery_s),
-        "Rollback": run.rollback,
-    }
-    return tag("dl", *(tag("div", tag("dt", name), tag("dd", value)) for name, value in figures.items()))
-
-
-def _format_seconds(seconds: float | None) -> str:
-    return "–" if seconds is None else f"{seconds:.1f}s"
+    article.set("id", f"run-{number}")
+    return article
 
 
 def _build_legend(run: StoredRun) -> Element | None:
@@ -205,44 +177,18 @@ def _build_medians(run: StoredRun) -> Element | None:
     return build_table(("", *PHASES), rows, "figures")
 
 
-def _build_checks(checks: Sequence[RunCheck]) -> Element | None:
-    rows = []
-    for check in checks:
-        word, tone = _CHECK_BADGES[check.passed]
-        name = compact_units(check.name)
-        measured = compact_units(check.measured)
-        rows.append((tag("div", tag("b", name), tag("small", measured)), _build_badge(word, tone)))
-    return build_table((), rows, "checks")
-
-
 def _build_status_badge(run: StoredRun) -> Element:
-    word = shorten_status(run.status) if run.rollback == "COMPLETE" else f"ROLLBACK {run.rollback}"
-    return _build_badge(word, TONES.get(get_exit_code(run), "bad"))
+    summary = build_run_result(run).summary
+    assert summary is not None
+    return build_badge(summary.label, summary.status)
 
 
-def _build_badge(word: str, tone: str) -> Element:
-    return tag("span", word, class_=f"badge {tone}")
-
-
-def build_section(title: str, content: Element | None, note: Element | None = None) -> Element | None:
-    """Return a titled section, or None if it has no content."""
-    return None if content is None else tag("section", tag("h3", title), content, note)
+def _build_gates(run: StoredRun) -> Element | None:
+    rows = [(gate.name, compact_units(gate.measured)) for gate in list_mandatory_gates(run) if gate.passed]
+    return build_table((), rows, "facts")
 
 
 def _build_list(items: Sequence[str]) -> Element | None:
     if not items:
         return None
     return tag("ul", *(tag("li", item) for item in items))
-
-
-def build_table(head: Sequence[str], rows: Iterable[Sequence[Element | str]], kind: str) -> Element | None:
-    """Return a table with the CSS class `kind`, or None if it has no rows."""
-    body = [_build_row("td", row) for row in rows]
-    if not body:
-        return None
-    header = _build_row("th", head) if head else None
-    return tag("table", header, *body, class_=kind)
-
-
-def _build_row(cell_tag: str, cells: Sequence[Element | str]) -> Element:
-    return tag("tr", *(tag(cell_tag, cell) for cell in cells))

@@ -5,25 +5,18 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Sequence
-from typing import Protocol
 from xml.etree.ElementTree import Element, indent, tostring
 
 from msgspec import Struct, field
 
 from console.model.campaign import CampaignState
+from console.model.checklist import Checklist
 from console.model.exit_codes import ExitCode
 from console.storage.runs import StoredRun
 
 from .campaign_report import CampaignRecord, choose_exit_code, get_exit_code
 from .markup import OwnText
 from .markup import build_element as tag
-
-
-class Overview(Protocol):
-    """A command's own summary, which heads the HTML page and can add a JUnit suite."""
-
-    def build_article(self, title: str) -> Element: ...
-    def build_suite(self, title: str) -> Element | None: ...
 
 
 class RunCheck(Struct, frozen=True):
@@ -45,7 +38,8 @@ class Results(Struct):
     runs: list[tuple[str, StoredRun]] = field(default_factory=list)
     left_out: list[tuple[str, str]] = field(default_factory=list)
     campaign: CampaignRecord | None = None
-    overview: Overview | None = None
+    document: Checklist | None = None  # heads the HTML page
+    suite: Element | None = None  # the JUnit suite of a test that stores no runs
     problem: str = ""  # why the command did not finish; `problem_code` is its exit code
     problem_code: int = ExitCode.NOT_RUN
     _names: Counter[str] = field(default_factory=Counter)
@@ -92,8 +86,8 @@ def list_mandatory_gates(run: StoredRun) -> list[RunCheck]:
 def build_junit(results: Results) -> str:
     """Return the JUnit XML document. It contains a failure or error whenever the exit code is nonzero."""
     suites = [_build_run_suite(name, run) for name, run in results.runs]
-    if results.overview is not None and (own_suite := results.overview.build_suite(results.title)) is not None:
-        suites.append(own_suite)
+    if results.suite is not None:
+        suites.append(results.suite)
     for name, reason in results.left_out:
         suites.append(build_suite(name, [build_case(name, "verdict", tag("skipped", message=reason))]))
     if results.problem:

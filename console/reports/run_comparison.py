@@ -67,7 +67,7 @@ WRITE_STALL_METRIC = Metric(
 )
 
 
-def compare_runs(first: Series, second: Series) -> Comparison:
+def compare_runs(first: Series, second: Series, names: tuple[str, str] = ("first", "second")) -> Comparison:
     """Compare the outcomes, metrics and criteria of two series. Differences are second minus first."""
     compare_texts = partial(_compare_texts, first, second)
     rows = [
@@ -93,7 +93,8 @@ def compare_runs(first: Series, second: Series) -> Comparison:
         build_entry(second[0]),
         tuple(rows),
         (_read_throughput_samples(first[0].facts), _read_throughput_samples(second[0].facts)),
-        verdict=_describe_verdict(rows, obstacle),
+        verdict=_describe_verdict(rows, obstacle, names[1]),
+        names=names,
         is_worse=_evaluate_worse(rows, obstacle),
     )
 
@@ -116,12 +117,14 @@ def build_entry(run: StoredRun) -> ReportEntry:
 
 def to_markdown(comparison: Comparison, *, with_details: bool = False) -> str:
     """Return the comparison as Markdown."""
-    head = [f"# {comparison.first.id} and {comparison.second.id}", "", escape_markdown_cell(comparison.verdict), ""]
-    table = format_table_head("", "first", "second", "second minus first")
+    first, second = comparison.names
+    title = f"# {comparison.first.id} ({first}) and {comparison.second.id} ({second})"
+    head = [title, "", escape_markdown_cell(comparison.verdict), ""]
+    table = format_table_head("", first, second, f"{second} minus {first}")
     rows = []
     for row in comparison.rows:
         if with_details or not row.is_detail:
-            cells = " | ".join(map(escape_markdown_cell, (row.name, row.first, row.second)))
+            cells = " | ".join(map(escape_markdown_cell, (row.name, *row.labels)))
             rows.append(f"| {cells} | {_describe_difference(row)} |")
     return "\n".join([*head, *table, *rows]) + "\n"
 
@@ -147,13 +150,13 @@ def _evaluate_worse(rows: Sequence[ComparisonRow], obstacle: str) -> bool | None
     return any(row.better is False for row in rows)
 
 
-def _describe_verdict(rows: Sequence[ComparisonRow], obstacle: str) -> str:
+def _describe_verdict(rows: Sequence[ComparisonRow], obstacle: str, second_name: str) -> str:
     if obstacle:
         return f"The comparison is inconclusive: {obstacle}."
     sentences = []
     for word, better in (("worse", False), ("better", True)):
         if names := [row.name for row in rows if row.better is better]:
-            sentences.append(f"The second is {word} in {join_words(names)}.")
+            sentences.append(f"The {second_name} is {word} in {join_words(names)}.")
     return " ".join(sentences) or "All differences are within run-to-run noise."
 
 

@@ -12,12 +12,14 @@ from console.extras import load_extra
 from console.model.crash import Crash
 from console.model.election_settings import RaftSettings
 from console.model.fault import Revert
+from console.model.fault_record import list_injected_since
 from console.model.observation import Observation
 from console.model.session_api import AdvisorApi, Demo, SessionApi
 from console.model.session_events import Noted
 from console.model.view import Chapter, ComponentDetails, View
 from console.util.own_process import BEAT_S
 from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .game_master import remove_opinion
 from .ingestion import Ingestion
@@ -55,6 +57,7 @@ class Session(SessionParts):
     _ingestion: Ingestion = field(init=False)
     _view: View | None = None
     _chapter: Chapter | None = None
+    _result_chapter: tuple[float, Chapter] | None = None  # The last demo's verdict, and when it was shown.
     _demo: Demo | None = None
     _is_presentation_mode: bool = False  # a demo is running or has run
     _are_incidents_hidden: bool = False  # True while participants are guessing the fault
@@ -197,6 +200,8 @@ class Session(SessionParts):
         view = build_view(
             self, why_simulated=self.why_simulated, chapter=self._chapter, is_presented=self._is_presentation_mode
         )
+        if self._result_chapter is not None and not list_injected_since(view.fault_records, self._result_chapter[0]):
+            view = replace(view, result_chapter=self._result_chapter[1])
         self._view = remove_opinion(view) if self._are_incidents_hidden else view
         return self._view
 
@@ -334,4 +339,6 @@ class Session(SessionParts):
     def set_chapter(self, chapter: Chapter | None) -> None:
         """Set or clear the displayed demo chapter."""
         self._chapter = chapter
+        if chapter is not None:
+            self._result_chapter = None if chapter.result is None else (self.now(), chapter)
         self.changes.note_change()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from console.model.checklist import Checklist
 from console.model.listed_rows import Comparison, ReportEntry
 from console.model.session_api import UnavailableError
+from console.model.tasks import Task
 from console.storage import Database, StorageError, runs
 from console.util.safe_output import clean_line
 
@@ -54,6 +55,16 @@ class Reports:
         except StorageError as error:
             raise UnavailableError(str(error)) from error
         return tuple(sorted(entries, key=lambda e: -e.began_wall)[:MAX_RUNS])
+
+    async def read_result(self, run: str) -> Checklist | None:
+        """Return the result of a finished run, or None for any other entry. Raises UnavailableError."""
+        from console.reports.run_result import build_run_result
+
+        try:
+            stored_run = None if self._db is None else await runs.find_run(self._db, run)
+        except StorageError as error:
+            raise UnavailableError(str(error)) from error
+        return None if stored_run is None else build_run_result(stored_run)
 
     async def read_report(self, run: str) -> tuple[str, ...]:
         """Return the sanitized Markdown lines of a run or campaign report, or a line that explains the error."""
@@ -105,9 +116,19 @@ class Reports:
                 sides = [await _find_runs(self._db, names) for names in (first, second)]
         except StorageError as error:
             raise UnavailableError(str(error)) from error
-        if not keeps_order:
-            sides.sort(key=lambda side: side[0].began_wall)
-        return compare_runs(sides[0], sides[1])
+        names = await self._name_tuning_sides({side[0].id for side in sides})
+        if not keeps_order:  # The baseline sorts before the candidate, although it runs later.
+            sides.sort(key=lambda side: (names.get(side[0].id, ""), side[0].began_wall))
+        before, after = sides
+        return compare_runs(before, after, (names.get(before[0].id, "first"), names.get(after[0].id, "second")))
+
+    async def _name_tuning_sides(self, run_ids: set[str]) -> dict[str, str]:
+        """Return `baseline` and `candidate` by run ID, if the runs are the two sides of one tuning result."""
+        for test in await self.list_tests():
+            names = {run: row.name for row in test.rows for run in run_ids.intersection(row.runs)}
+            if test.task is Task.TUNE and len(set(names.values())) == 2:
+                return names
+        return {}
 
 
 async def _find_side(db: Database, names: str) -> list[runs.StoredRun]:

@@ -6,19 +6,21 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import Protocol
 
 from console.model.checklist import Checklist
-from console.model.session_api import RefusedError, TasksApi
+from console.model.session_api import RefusedError
 from console.model.tasks import Task, TaskPlan
 
 UNAVAILABLE = "tasks are unavailable in this session; open the console with `chaos-console`"
 
 
-class Launcher(TasksApi, Protocol):
-    """Plans tasks and runs tests."""
+class Launcher(Protocol):
+    """Plans and runs tasks, as described by `TasksApi`."""
 
     checklist: Checklist | None  # The running or most recent test.
 
-    def stop(self, reason: str) -> None:
-        """Cancel the running test without waiting. It injects nothing more, and keeps its results."""
+    async def plan(self, task: Task) -> TaskPlan: ...
+    def start(self, plan: TaskPlan, selection: Collection[str]) -> None: ...
+    def stop(self, reason: str) -> None: ...
+    def fast_forward(self) -> None: ...
 
 
 class TaskController:
@@ -32,13 +34,19 @@ class TaskController:
     def checklist(self) -> Checklist | None:
         return None if self._launcher is None else self._launcher.checklist
 
-    async def plan(self, task: Task) -> TaskPlan:
-        if self.load_launcher is None:
-            return TaskPlan(task=task, problem=UNAVAILABLE)
-        if self._launcher is None:
+    async def _load(self) -> Launcher | None:
+        if self._launcher is None and self.load_launcher is not None:
             launcher = await self.load_launcher()
             self._launcher = self._launcher or launcher  # A concurrent call may have finished first.
-        return await self._launcher.plan(task)
+        return self._launcher
+
+    async def plan(self, task: Task) -> TaskPlan:
+        launcher = await self._load()
+        return TaskPlan(task=task, problem=UNAVAILABLE) if launcher is None else await launcher.plan(task)
+
+    async def rerun(self, plan: TaskPlan) -> None:
+        await self._load()
+        self.start(plan, ())
 
     def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
         if self._launcher is None:
@@ -48,3 +56,7 @@ class TaskController:
     def stop(self, reason: str) -> None:
         if self._launcher is not None:
             self._launcher.stop(reason)
+
+    def fast_forward(self) -> None:
+        if self._launcher is not None:
+            self._launcher.fast_forward()

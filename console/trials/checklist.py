@@ -7,22 +7,35 @@ from collections.abc import Sequence
 
 from console.experiments.runs.experiment import create_run_id
 from console.impact.cluster_status import build_cluster_status
-from console.model.checklist import Checklist, ScenarioChart
+from console.model.application import Period
+from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
+from console.model.checks import CheckStatus
 from console.model.fault import Outcome
 from console.model.fault_record import align_periods
 from console.model.result_summary import ResultSummary
 from console.model.tasks import Task
 from console.model.view import View
+from console.util.formatting import pluralize
 from console.util.structs import replace
 
 from .progress import ProgressEvent
 
 CHART_LEAD_S = 10.0  # A chart starts this long before the injection.
+_FIGURE_TITLES = {Task.CLUSTER_TEST: "recovery", Task.APP_TEST: "app lag", Task.TUNE: "outage"}
 
 
 def create_checklist(task: Task, project: str, mode: str, speed: float = 1.0) -> Checklist:
     now = time.time()
-    return Checklist(id=create_run_id(now), task=task, project=project, mode=mode, began_wall=now, speed=speed)
+    return Checklist(
+        id=create_run_id(now),
+        task=task,
+        project=project,
+        mode=mode,
+        began_wall=now,
+        speed=speed,
+        figure_title=_FIGURE_TITLES[task],
+        row_title="settings" if task is Task.TUNE else "scenario",
+    )
 
 
 def apply_event(checklist: Checklist, event: ProgressEvent, now: float) -> Checklist:
@@ -43,21 +56,21 @@ def apply_event(checklist: Checklist, event: ProgressEvent, now: float) -> Check
     return replace(checklist, rows=tuple(rows.values()), latest_step=latest_step)
 
 
-def finish_checklist(
-    checklist: Checklist, summary: ResultSummary, rollbacks: Sequence[Outcome], notes: Sequence[tuple[str, str]] = ()
-) -> Checklist:
+def finish_checklist(checklist: Checklist, summary: ResultSummary, rollbacks: Sequence[Outcome]) -> Checklist:
     """Add the overall result. Scenarios without a verdict are marked as skipped."""
-    rows = tuple(replace(row, phase="", verdict=row.verdict or "SKIP") for row in checklist.rows)
+    rows = tuple(
+        replace(row, phase="", verdict=row.verdict or "SKIP", is_unreached=not row.verdict) for row in checklist.rows
+    )
     rollback = max(rollbacks, key=list(Outcome).index, default=Outcome.COMPLETE)
-    return replace(checklist, rows=rows, summary=summary, rollback=rollback, notes=tuple(notes), is_stopping=False)
+    return replace(checklist, rows=rows, summary=summary, rollback=rollback, is_stopping=False)
 
 
-def capture_chart(view: View, injected_at: float, baseline_ops: float | None = None) -> ScenarioChart | None:
+def capture_chart(view: View, fault: Period, baseline_ops: float | None = None) -> ScenarioChart | None:
     """Copy the dashboard's chart since just before an injection, because the session keeps only recent samples."""
     impact = build_cluster_status(view).client_impact
     if impact.traffic is None:
         return None
-    since = injected_at - CHART_LEAD_S
+    since = fault.began - CHART_LEAD_S
     samples = [sample for sample in impact.traffic.samples if sample.t >= since]
     if not samples:
         return None
@@ -67,4 +80,18 @@ def capture_chart(view: View, injected_at: float, baseline_ops: float | None = N
         rates=tuple((round(each.t, 2), round(each.seconds, 2), round(each.ops, 1)) for each in samples),
         periods=tuple(period for period in align_periods(impact.periods, view.fault_records) if period.ended > since),
         marks=tuple((t, mark) for t, mark in view.marks if t >= since),
+        injected_at=fault.began,
+        fault_s=fault.seconds,
     )
+
+
+def count_verdicts(rows: Sequence[ChecklistRow], *, passed: str, failed: str) -> str:
+    """Return a headline such as `3 of 15 scenarios failed, 1 skipped`, with the given words for the outcome."""
+    statuses = [row.status for row in rows]
+    judged = len(rows) - statuses.count(None)
+    status, outcome = (CheckStatus.FAIL, failed) if CheckStatus.FAIL in statuses else (CheckStatus.PASS, passed)
+    parts = [f"{statuses.count(status)} of {pluralize(judged, 'scenario')} {outcome}"] if status in statuses else []
+    for other, word in ((CheckStatus.UNKNOWN, "inconclusive"), (None, "skipped")):
+        if count := statuses.count(other):
+            parts.append(f"{count if parts else pluralize(count, 'scenario')} {word}")
+    return ", ".join(parts) or "no scenarios ran"

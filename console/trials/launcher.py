@@ -1,10 +1,10 @@
-"""Plans tasks for the dashboard, and runs one test at a time in its session."""
+"""Plans tasks for the dashboard, and runs one at a time, in its session or in the background."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
 
@@ -16,45 +16,51 @@ from console.model.exit_codes import ExitCode
 from console.model.result_summary import build_unmeasured_summary
 from console.model.session_api import RefusedError
 from console.model.session_events import Noted
-from console.model.tasks import TEST_RUNNING, Task, TaskPlan
+from console.model.tasks import TEST_RUNNING, Task, TaskPlan, is_simulator_only
+from console.model.view import Mode
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
 from console.storage.checklists import save_checklist
 from console.util.structs import replace
 
 from . import task_plans
+from .app.document import add_result
 from .app.faults import APPLICATION_FAULTS
-from .app.result_rows import add_result
 from .app.series import ApplicationTest, refuse_api_v2
+from .background import run_in_background
 from .checklist import apply_event, create_checklist, finish_checklist
-from .cluster.lifecycle import ClusterTest, add_report, prepare_test, save_page
+from .cluster.lifecycle import ClusterTest, finish_test, prepare_test
+from .cluster.results import ScenarioVerdict
 from .cluster.scenarios import SCENARIOS, get_selectable_name
 from .progress import REPEATING_STEP, WARNING_STEP, ProgressEvent
 from .runner import TrialError, defer_interrupt
 from .session_workload import SessionWorkload
+from .shell_options import ShellOptions
 
 LOG = logging.getLogger(__name__)
 DISARM_POLL_S = 0.25
 STARTUP_TIMEOUT_S = 20.0
-_TONE_BY_STATUS = {CheckStatus.PASS: "good", CheckStatus.UNKNOWN: "warn", CheckStatus.FAIL: "bad"}
+_TONE_BY_STATUS = {None: "info", CheckStatus.PASS: "good", CheckStatus.UNKNOWN: "warn", CheckStatus.FAIL: "bad"}
 
 
 class TaskLauncher:
     """Implements the session's `Launcher`. Tests run the same code as their commands.
 
     Args:
-        cluster_options: The command-line options that select the session's cluster.
+        shell: The command-line options that select the session's cluster.
     """
 
-    def __init__(self, session: Session, home: Path, cluster_options: Sequence[str]) -> None:
+    def __init__(self, session: Session, home: Path, shell: ShellOptions) -> None:
         self._session = session
         self._harness = RunHarness(session, home)
-        self._cluster_options = cluster_options
+        self._shell = shell
         self.checklist: Checklist | None = None
         self._planned: tuple[TaskPlan, ClusterTest] | None = None
         self._work: asyncio.Task[None] | None = None
         self._add_result: Callable[[Checklist], Checklist] | None = None  # Set once there is a result. It may block.
+        self._background_result: Checklist | None = None
         self._stop_reason = ""
+        self._is_fast_forwarding = False
 
     # Planning
 
@@ -64,7 +70,7 @@ class TaskLauncher:
             return TaskPlan(task=task, problem=obstacle)
         await session.wait_until(lambda: bool(session.cluster.leader and session.cluster.stores), STARTUP_TIMEOUT_S)
         if task is Task.DEMO:
-            return await asyncio.to_thread(task_plans.plan_demo, session, self._cluster_options)
+            return await asyncio.to_thread(task_plans.plan_demo, session, self._shell.cluster)
         if task is Task.TUNE:
             return task_plans.plan_tuning(session, await self._harness.find_scratch())
         try:
@@ -77,14 +83,14 @@ class TaskLauncher:
             await refuse_api_v2(self._harness.actor.lab)
             await self._session.application.wait_until_ready()
         is_scratch = await self._harness.find_scratch() is not None
-        return task_plans.plan_app_test(self._session, self._cluster_options, is_scratch=is_scratch)
+        return task_plans.plan_app_test(self._session, self._shell.cluster, is_scratch=is_scratch)
 
     async def _plan_cluster_test(self) -> TaskPlan:
         if self._session.application.settings is not None:
             problem = "this console measures an app (--url, or [app] in the config); run `chaos-console cluster test`"
             raise TrialError(problem, ExitCode.USAGE)
-        test = await prepare_test(self._harness, SCENARIOS)
-        plan = task_plans.plan_cluster_test(test, self._cluster_options)
+        test = await prepare_test(self._harness, SCENARIOS, shell=self._shell)
+        plan = task_plans.plan_cluster_test(test)
         self._planned = (plan, test)
         return plan
 
@@ -113,24 +119,57 @@ class TaskLauncher:
     def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
         if problem := self._find_obstacle() or plan.problem:
             raise RefusedError(problem)
-        if plan.task is Task.CLUSTER_TEST:
-            run = partial(self._run_cluster_test, self._take_cluster_test(plan, selection))
-        else:
-            run = partial(self._run_app_test, None if plan.is_complete(selection) else selection)
         session = self._session
+        is_watched_cluster_test = plan.task is Task.CLUSTER_TEST and not plan.is_background
+        test = self._take_cluster_test(plan, selection) if is_watched_cluster_test else None
         self._stop_reason = ""
-        self._add_result = None
-        checklist = create_checklist(plan.task, session.project, session.mode, session.clock.speed)
-        self._show(checklist)
+        self._add_result = self._background_result = None
+        self._is_fast_forwarding = False
+        mode = Mode.SIMULATED if is_simulator_only(plan.options) else session.mode
+        checklist = create_checklist(plan.task, session.project, mode, session.clock.speed)
+        simulator_options = plan.options if is_simulator_only(plan.options) else ()
+        self._show(replace(checklist, is_background=plan.is_background, simulator_options=simulator_options))
         session.report_action(f"{plan.task} started")
-        workload = SessionWorkload(session)
-
-        async def run_alone() -> None:
-            await workload.stop()
-            await run()
-
-        self._work = asyncio.create_task(run_alone(), name=plan.task)
+        workload = None if plan.is_background else SessionWorkload(session)
+        self._work = asyncio.create_task(self._run_task(plan, selection, test, workload), name=plan.task)
         session.start_task(f"test {checklist.id}", self._supervise(self._work, workload))
+
+    async def _run_task(
+        self, plan: TaskPlan, selection: Collection[str], test: ClusterTest | None, workload: SessionWorkload | None
+    ) -> None:
+        """Run a test in this session, and a background task or the rest of a fast-forwarded test as a command."""
+        if workload is not None:
+            only = None if plan.is_complete(selection) else selection
+            try:
+                with self._session.sql_monitor.pause():
+                    await workload.stop()
+                    await (self._run_app_test(only) if test is None else self._run_cluster_test(test))
+            except asyncio.CancelledError:
+                assert self._work is not None
+                if not self._is_fast_forwarding or self._work.uncancel():
+                    raise
+            else:
+                return
+        judged = (ScenarioVerdict.PASS, ScenarioVerdict.FAIL)
+        finished = [] if test is None else [run for run in test.report.runs if run.verdict in judged]
+        arguments = plan.list_arguments(selection)
+        if plan.task is Task.CLUSTER_TEST:
+            arguments.append("--yes")
+        await run_in_background(arguments, self._harness.home, self._show_background, finished)
+
+    def _show_background(self, update: Checklist) -> None:
+        assert self.checklist is not None
+        update = replace(update, id=self.checklist.id, is_background=True)
+        if update.is_running:
+            self._show(replace(update, is_stopping=self.checklist.is_stopping))
+        else:
+            self._background_result = update
+
+    def fast_forward(self) -> None:
+        if self.checklist is not None and self.checklist.can_fast_forward and self._work is not None:
+            self._is_fast_forwarding = True
+            self._work.cancel()
+            self._show(replace(self.checklist, is_background=True, latest_step="switching to virtual time"))
 
     def _take_cluster_test(self, plan: TaskPlan, selection: Collection[str]) -> ClusterTest:
         """Return the test that the user has confirmed. Raises RefusedError if that plan was used or replaced."""
@@ -140,6 +179,9 @@ class TaskLauncher:
         self._planned = None
         if not plan.is_complete(selection):
             test.plan = [each for each in test.plan if get_selectable_name(each.scenario.name) in selection]
+            test.report.shell = replace(
+                self._shell, only=tuple(name for name in plan.available_names if name in selection)
+            )
         return test
 
     def stop(self, reason: str) -> None:
@@ -150,21 +192,23 @@ class TaskLauncher:
             self._work.cancel()
         self._show(replace(self.checklist, is_stopping=True))
 
-    async def _supervise(self, work: asyncio.Task[None], workload: SessionWorkload) -> None:
+    async def _supervise(self, work: asyncio.Task[None], workload: SessionWorkload | None) -> None:
         """Run a test until it ends or the console is disarmed, which another process can do too."""
         try:
-            with self._session.sql_monitor.pause():
-                while not work.done():
-                    if self._harness.actor.disarmed:
-                        self.stop("the kill switch was used")
-                    await asyncio.wait({work}, timeout=DISARM_POLL_S)
-            await self._session.consistency.stop()  # The test may have been stopped while it was starting a check.
-            await workload.restore()
+            while not work.done():
+                if self._harness.actor.disarmed:
+                    self.stop("the kill switch was used")
+                await asyncio.wait({work}, timeout=DISARM_POLL_S)
+            if workload is not None:
+                await self._session.consistency.stop()  # The test may have been stopped while it was starting a check.
+                await workload.restore()
         finally:
             work.cancel()  # If the session is closing, this skips the rest of the data check.
             await defer_interrupt(self._publish(work))
 
     async def _run_cluster_test(self, test: ClusterTest) -> None:
+        assert self.checklist is not None
+        self._show(replace(self.checklist, limit_s=test.report.rto_s))
         await test.start(self._handle_event, confirmed_by="dashboard")
         self._add_result = partial(self._add_cluster_report, test)
         await test.run(self._handle_event)
@@ -173,12 +217,7 @@ class TaskLauncher:
         report = test.report
         if report.stop_reason and self._stop_reason:
             report.stop_reason = self._stop_reason
-        page = None
-        try:
-            page = save_page(report, self._harness.home)
-        except OSError as error:
-            report.warnings.append(f"failed to write the HTML report: {error}")
-        return add_report(checklist, report, page)
+        return finish_test(checklist, report, self._harness.home)[0]
 
     async def _run_app_test(self, only: Collection[str] | None) -> None:
         faults = [fault for fault in APPLICATION_FAULTS if only is None or fault.name in only]
@@ -188,12 +227,16 @@ class TaskLauncher:
         try:
             await test.run_faults(faults, is_chosen=only is not None)
         finally:
-            self._add_result = partial(add_result, result=test.build_result())
+            self._add_result = partial(
+                add_result, result=test.build_result(), shell=replace(self._shell, only=tuple(sorted(only or ())))
+            )
 
     # Results
 
     def _handle_event(self, event: ProgressEvent) -> None:
         assert self.checklist is not None
+        if self._is_fast_forwarding:  # The interrupted scenario will run again.
+            return
         self._show(apply_event(self.checklist, event, self._session.now()))
         if event.step in (REPEATING_STEP, WARNING_STEP) or (event.step and not event.trial):
             self._note(f"{event.step}: {event.detail}", "warn" if event.step == WARNING_STEP else "info")
@@ -206,10 +249,12 @@ class TaskLauncher:
         if error is not None:
             LOG.error("%s failed", self.checklist.task, exc_info=error)
             self._note(f"{self.checklist.task} failed: {error}", "bad")
-        summary = build_unmeasured_summary(f"NO RESULT: {error or self._stop_reason}", "Start the test again.")
+        summary = build_unmeasured_summary(f"INCONCLUSIVE: {error or self._stop_reason}", "Start the test again.")
         checklist = finish_checklist(self.checklist, summary, ())
         try:
-            if self._add_result is not None:
+            if self._background_result is not None:  # The command has saved it.
+                checklist = self._background_result
+            elif self._add_result is not None:
                 checklist = await asyncio.to_thread(self._add_result, self.checklist)
                 await asyncio.to_thread(save_checklist, self._harness.home, checklist)
         except OSError as save_error:

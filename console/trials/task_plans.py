@@ -10,16 +10,16 @@ from console.extras import load_extra
 from console.faults.scratch.evidence import format_place
 from console.faults.scratch.record import ScratchRecord
 from console.faults.write_consent import suggest_config_remedy
-from console.model.tasks import Task, TaskChoice, TaskPlan
+from console.model.tasks import Task, TaskChoice, TaskPlan, is_simulator_only
 from console.model.view import Mode
 from console.session.live import Session
 from console.util.structs import replace
 
 from .app.faults import APPLICATION_FAULTS, FAULT_ESTIMATE_S, ApplicationFault
 from .cluster.lifecycle import ClusterTest
-from .cluster.plan_text import describe_step, list_cautions, list_facts
-from .cluster.results import ScenarioVerdict
-from .cluster.scenarios import get_selectable_name
+from .cluster.plan_text import describe_role, describe_step, list_cautions, list_facts
+from .cluster.results import DEFAULT_RTO_S, ScenarioVerdict
+from .cluster.scenarios import SCENARIOS, get_selectable_name
 
 DEFAULT_DEMO = "store-kill"
 SAMPLE_APP = "sim:sql-no-timeout"
@@ -29,7 +29,7 @@ _TUNING_CHOICES = (
 )
 
 
-def plan_cluster_test(test: ClusterTest, cluster_options: Sequence[str]) -> TaskPlan:
+def plan_cluster_test(test: ClusterTest) -> TaskPlan:
     session = test.harness.session
     choices: dict[str, TaskChoice] = {}
     for planned in test.plan:
@@ -43,14 +43,29 @@ def plan_cluster_test(test: ClusterTest, cluster_options: Sequence[str]) -> Task
                 choice, description=f"{choice.description}; {choices[name].description}", is_available=True
             )
         choices[name] = choice
-    load_options = () if session.load_tool is None else ("--load", session.load_tool.command.redacted)
+    options = (*test.report.shell.cluster, *test.report.shell.test)
+    lacks_tidb = is_simulator_only(options) and not test.report.through_sql
     cautions = [("Warning", caution) for caution in list_cautions(test.report, test.plan)]
     return TaskPlan(
         task=Task.CLUSTER_TEST,
         facts=(*list_facts(test.report), *cautions),
         choices=tuple(choices.values()),
-        options=(*cluster_options, *load_options),
+        options=options,
+        with_tidb=_plan_tidb_test() if lacks_tidb else None,
         problem=suggest_config_remedy(test.problem),
+    )
+
+
+def _plan_tidb_test() -> TaskPlan:
+    return TaskPlan(
+        task=Task.CLUSTER_TEST,
+        facts=(
+            ("Cluster", "a second simulator: three zones, with two TiDB servers behind HAProxy"),
+            ("Pass", f"service returns within {DEFAULT_RTO_S:g}s, also on rejoin, and no write is lost"),
+        ),
+        choices=tuple(TaskChoice(each.name, f"{each.kind} on {describe_role(each)}") for each in SCENARIOS),
+        options=("--sim", "--tidb", "2"),
+        is_background=True,
     )
 
 
@@ -66,8 +81,8 @@ def plan_app_test(session: Session, cluster_options: Sequence[str], *, is_scratc
                 ("Instead", "try a sample SQL app without timeouts, on its own simulated cluster"),
             ),
             choices=tuple(TaskChoice(fault.name, fault.describe()) for fault in APPLICATION_FAULTS),
-            options=("--url", SAMPLE_APP),
-            needs_own_session=True,
+            options=("--sim", "--url", SAMPLE_APP),
+            is_background=True,
         )
 
     data = "checked by --verify after each fault" if application.verify else "not checked without --verify COMMAND"
@@ -123,7 +138,7 @@ def plan_tuning(session: Session, scratch: ScratchRecord | None) -> TaskPlan:
         options = shlex.split(format_place(scratch))
         facts.append(("Needs", "memory for a second scratch lab, and 15 to 40 minutes. This lab is not changed."))
     return TaskPlan(
-        task=Task.TUNE, facts=tuple(facts), choices=_TUNING_CHOICES, options=tuple(options), needs_own_session=True
+        task=Task.TUNE, facts=tuple(facts), choices=_TUNING_CHOICES, options=tuple(options), is_background=True
     )
 
 

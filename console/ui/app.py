@@ -274,10 +274,13 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.switch_screen(DetailsScreen(component, only_log))
 
     async def show_dashboard(self) -> Dashboard:
-        """Close every other screen."""
-        while not isinstance(self.current, Dashboard):
-            await self.pop_screen()
-        return self.current
+        """Close every other screen. The dashboard may then open the progress of a background task."""
+        dashboard = self.screen_stack[0]
+        assert isinstance(dashboard, Dashboard)
+        for screen in reversed(self.screen_stack[1:]):
+            if screen is self.current:
+                await self.pop_screen()
+        return dashboard
 
     async def show_stores(self) -> None:
         """Return to the dashboard and show the stores in full screen."""

@@ -96,9 +96,10 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
 
 def _print_exit_messages(app: ConsoleApp) -> None:
     """Print the session summary, the shutdown messages and any errors to stderr."""
-    summary = "" if app.crash or app.chosen_drill else app.shutdown.format_card()
+    if not (app.crash or app.chosen_drill):
+        app.shutdown.print_result(is_ascii=app.is_ascii)
     errors = f"{SCREEN_ERRORS_MESSAGE} See {LOG_FILE} in the data directory for tracebacks." if app.error_places else ""
-    for message in (summary, *app.shutdown.list_last_messages(), errors, app.crash):
+    for message in (*app.shutdown.list_last_messages(), errors, app.crash):
         if message:
             text = make_plain(message) if app.is_ascii else message
             sys.stderr.write(f"{text}\n")

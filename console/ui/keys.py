@@ -23,7 +23,7 @@ class Where(StrEnum):
     FAULTS = "Faults"
     DIAGNOSIS = "Diagnosis"
     CHECKLIST = "Test checklist"
-    FAILED_TEST = "After a failed test"
+    TEST = "During and after a test"
     TASKS = "Task launcher"
     RESULTS = "Test results"
     DETAILS = "Details"
@@ -235,17 +235,23 @@ KEY_TABLE: tuple[Key, ...] = (
 
     Key("choose", "enter", "result", "verdict, chart and next step of the selected scenario", Where.CHECKLIST,
         footer_rank=99),
-    Key("rerun", "F", "rerun failures", "rerun the failed and inconclusive scenarios", Where.FAILED_TEST,
-        footer_rank=98, changes_cluster=True),
+    Key("rerun", "F", "rerun failures", "rerun the failures; on the simulator, with the fix", Where.TEST,
+        footer_rank=100, changes_cluster=True),
+    Key("stop-test", "X", "stop", "stop the test, revert its fault and keep its results", Where.TEST, footer_rank=100),
+    Key("fast-forward", "right_square_bracket", "fast-forward", "finish a simulated test in virtual time", Where.TEST,
+        footer_rank=100),
 
     Key("start-task", "enter", "start", "confirm the plan and start", Where.TASKS, footer_rank=99),
+    Key("add-tidb", "plus", "add TiDB", "test a simulated TiDB cluster instead", Where.TASKS, footer_rank=99),
     Key("select", "space", "select", "select or deselect the scenario", Where.TASKS, footer_rank=98),
-    Key("select-all", "a", "all/none", "select all scenarios, or none", Where.TASKS, footer_rank=96),
-    Key("next-task(1)", "tab,right,l", "next task", "next task", Where.TASKS, footer_rank=97),
+    Key("select-all", "a", "all", "select all scenarios, or none", Where.TASKS, footer_rank=96),
+    Key("next-task(1)", "tab,right,l", "task", "next task", Where.TASKS, footer_rank=97),
     Key("next-task(-1)", "shift+tab,left,h", "previous task", "previous task", Where.TASKS),
 
-    Key("page(-1)", "left,h,shift+tab", "previous", "previous scenario, or the summary", Where.RESULTS, footer_rank=96),
-    Key("page(1)", "right,l,tab", "next scenario", "next scenario, or the summary", Where.RESULTS, footer_rank=97),
+    Key("choose", "enter", "details", "chart and checks of the selected scenario", Where.RESULTS, footer_rank=97),
+    Key("copy", "c", "copy command", "copy the commands to the clipboard and a file", Where.RESULTS, footer_rank=96),
+    Key("page(-1)", "left,h,shift+tab", "previous", "previous scenario, or the summary", Where.RESULTS, footer_rank=86),
+    Key("page(1)", "right,l,tab", "next", "next scenario, or the summary", Where.RESULTS, footer_rank=89),
 
     Key("hold", "space", "pause", "pause or resume scrolling", Where.DIAGNOSIS, footer_rank=80),
     Key("decide", "enter", "run test", "run a read-only test to decide between two hypotheses", Where.DIAGNOSIS,
@@ -328,7 +334,7 @@ KEY_TABLE: tuple[Key, ...] = (
 
     Key("next", "space", "next", "next chapter", Where.DEMO, footer_rank=99, verb="next"),
     Key("advance", "pagedown,right", "next", "next chapter, for presentation clickers", Where.DEMO, priority=True),
-    Key("previous", "backspace", "back", "previous chapter; reverts faults first", Where.DEMO,
+    Key("previous", "backspace", "previous", "previous chapter; reverts faults first", Where.DEMO,
         footer_rank=97, verb="previous"),
     Key("answer", "", "answer", "submit your diagnosis in a drill or demo", Where.DEMO,
         verb="answer", usage="KIND [COMPONENT]"),

@@ -1,53 +1,177 @@
-"""Draws the result layout that experiments and all tests share, and the rows of a test's checklist."""
+"""Draws a result document as styled lines, for both the dashboard and the terminal."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
+from itertools import chain, zip_longest
 
-from console.model.checklist import Checklist, ChecklistRow
-from console.model.checks import CheckStatus
-from console.model.result_summary import LABEL_WIDTH, ResultSummary
+from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
+from console.model.checks import CheckResult, CheckStatus
+from console.model.impact_periods import Source
+from console.model.result_summary import Advice, ResultSummary
+from console.model.view import Mode
+from console.util.formatting import join_words
 
-from .styled_text import Line, line, pad, wrap_after
-from .table import Column, fit_column, fit_grid
-from .widgets.listing import Row
+from .result_table import GLYPH_BY_STATUS, STYLE_BY_STATUS, draw_rows
+from .styled_text import EMPTY_LINE, Line, join_ends, line, measure_width, pad, wrap_after
+from .widgets.chart import AXIS_WIDTH, draw_chart
+from .widgets.large_digits import draw_large_digits
+from .widgets.time_axis import fit_time_axis
+from .wrapped_table import (
+    COLUMN_GAP,
+    COMMAND_STYLE,
+    draw_facts,
+    draw_labeled,
+    draw_prose,
+    draw_table,
+    fold_lines,
+)
 
-STYLE_BY_STATUS = {CheckStatus.PASS: "ok", CheckStatus.UNKNOWN: "warn", CheckStatus.FAIL: "bad", None: "dim"}
-MAX_STATUS_WIDTH = 14
+MIN_CHART_ROWS = 7  # With its title.
+MAX_CHART_ROWS = 22
+MIN_CHART_COLUMNS = 20
+CHECKS_WIDTH = 30
+MIN_SPLIT_COLUMNS = 100  # From this width on, a row's checks are beside its chart.
+HIGHLIGHT_WIDTH = 24
+_CHART_TITLE_BY_SOURCE = {
+    Source.PROBES: "Available regions (read probes)",
+    Source.STORES: "Requests/s (store metrics)",
+    Source.TIDB: "QPS (TiDB metrics)",
+    Source.APPLICATION: "Successful app probes per second",
+}
 
 
-def draw_facts(
-    facts: Iterable[tuple[str, str]], columns: int, style: str = "t", label_width: int = LABEL_WIDTH
-) -> list[Line]:
-    """Draw each text beside its label, with a hanging indent."""
-    lines = []
-    for label, text in facts:
-        lines += wrap_after(pad(line((label, "head")), label_width), text, max(1, columns - label_width), style)
-    return lines
+def stack(*sections: Sequence[Line]) -> list[Line]:
+    """Join the sections that have lines, with a blank line between them."""
+    return [each for section in sections if section for each in (EMPTY_LINE, *section)][1:]
 
 
-def draw_summary(summary: ResultSummary, columns: int) -> list[Line]:
-    verdict, *other_rows = summary.list_rows()
-    return draw_facts([verdict], columns, STYLE_BY_STATUS[summary.status]) + draw_facts(other_rows, columns)
+def draw_result(result: Checklist, columns: int, height: int = 0) -> list[Line]:
+    """Draw a whole result for a screen. Large digits and the chart fill what remains of `height` rows."""
+    banner = draw_banner(result, columns)
+    table = list(chain.from_iterable(draw_rows(result, columns)))
+    text = fold_lines(stack(table, draw_conclusion(result, columns), draw_notes(result, columns)), columns)
+    highlights = _draw_highlights(result.highlights[: columns // HIGHLIGHT_WIDTH])
+    lines = stack(banner, highlights, text)
+    if len(lines) > height:
+        lines = stack(banner, text)
+    return stack(lines, draw_throughput(result.chart, columns, height - len(lines) - 1))
 
 
-def choose_row_style(row: ChecklistRow) -> str:
-    return "act" if row.phase else STYLE_BY_STATUS[row.status]
+def draw_banner(result: Checklist, columns: int) -> list[Line]:
+    """Draw the verdict. The data check and the mode follow on the right."""
+    summary = result.summary
+    if summary is None:
+        lines = [line((" RUNNING ", "chip-act"), "  ", (result.describe_progress(None), "strong"))]
+    else:
+        lines = _draw_verdict(summary, columns)
+    mode = ("  SIMULATED", "info") if result.mode == Mode.SIMULATED else ""
+    tags = line("" if summary is None else summary.data_label, mode)
+    if measure_width(lines[-1]) + measure_width(tags) + 2 > columns and tags:
+        lines.append(EMPTY_LINE)
+    return [*lines[:-1], join_ends(lines[-1], tags, columns) if tags else lines[-1]]
 
 
-def build_checklist_rows(checklist: Checklist, columns: int) -> list[Row]:
-    """Return the column headings and a selectable row for each scenario."""
-    status = fit_column(Column("status", "STATUS", width=9), [row.state for row in checklist.rows], MAX_STATUS_WIDTH)
-    outage = Column("outage", "OUTAGE", width=6, keep=90, right=True)
-    name_room = max(1, columns - status.width - outage.width - 2)
-    name = fit_column(Column("name", "SCENARIO", width=8), [row.name for row in checklist.rows], name_room)
-    table = fit_grid((name, outage, status), columns)
-    rows = [Row(table.build_header())]
-    for row in checklist.rows:
-        cells = {
-            "name": (row.name, "t" if row.phase or row.status else "dim"),
-            "outage": (row.outage, "t"),
-            "status": (row.state, choose_row_style(row)),
-        }
-        rows.append(Row(table.build_row(cells), row.name))
-    return rows
+def _draw_verdict(summary: ResultSummary, columns: int) -> list[Line]:
+    chip = "chip-quiet" if summary.status is None else f"chip-{STYLE_BY_STATUS[summary.status]}"
+    head = line((f" {summary.label} ", chip), "  ")
+    return wrap_after(head, summary.reason, columns - measure_width(head), "strong")
+
+
+def _draw_highlights(highlights: Sequence[tuple[str, float]]) -> list[Line]:
+    blocks = []
+    for caption, seconds in highlights:
+        top, middle, bottom = draw_large_digits(f"{seconds:.1f}" if seconds < 10 else f"{seconds:.0f}", "accent")
+        blocks.append(
+            [pad(each, HIGHLIGHT_WIDTH) for each in (top, (*middle, (" s", "accent")), bottom, line(caption))]
+        )
+    return [tuple(chain.from_iterable(parts)) for parts in zip(*blocks, strict=True)]
+
+
+def draw_conclusion(result: Checklist, columns: int) -> list[Line]:
+    """Draw what follows the table: the checks, the facts that qualify the verdict, and the advice."""
+    summary = result.summary
+    if summary is None:
+        return draw_facts([("Step", result.latest_step)], columns, "dim")
+    facts = [("Clients", summary.client_impact), ("Data", "" if summary.data_label else summary.data), *result.facts]
+    return stack(_draw_checks(result.checks, columns), _draw_explanation(facts, summary, columns))
+
+
+def draw_notes(result: Checklist, columns: int) -> list[Line]:
+    data = result.summary.data if result.summary is not None and result.summary.data_label else ""
+    return draw_facts([("Data", data), *result.notes], columns, "dim")
+
+
+def _draw_checks(checks: Sequence[CheckResult], columns: int, *, is_brief: bool = False) -> list[Line]:
+    rows = []
+    for check in sorted(checks, key=lambda check: check.status is CheckStatus.PASS):
+        style = STYLE_BY_STATUS[check.status]
+        name = line((f"{GLYPH_BY_STATUS[check.status]} ", style), (check.name, "t" if style == "ok" else style))
+        rows.append([name] if is_brief else [name, line((check.explanation, "dim"))])
+    return draw_table(rows, columns, wrapped=(0, 1)) if rows else []
+
+
+def _draw_explanation(facts: Sequence[tuple[str, str]], summary: ResultSummary, columns: int) -> list[Line]:
+    """Draw the facts, advice and next steps. The labels take little room, so that commands fit on one line."""
+    steps = [("Next", step) for step in dict.fromkeys(summary.next_steps)]
+    labels = [label for label, text in (*facts, *steps) if text]
+    labels += [label for advice in summary.advice for label, lines in _draw_advice(advice, columns).items() if lines]
+    width = max(map(len, labels), default=0) + COLUMN_GAP
+    blocks = []
+    for advice in summary.advice:
+        parts = _draw_advice(advice, columns - width).items()
+        blocks.append([each for label, lines in parts for each in draw_labeled(label, lines, width)])
+    return draw_facts(facts, columns, "t", width) + stack(*blocks) + draw_facts(steps, columns, "t", width)
+
+
+def _draw_advice(advice: Advice, columns: int) -> dict[str, list[Line]]:
+    why = f"{join_words(advice.scenarios)}: {advice.why}" if advice.scenarios else advice.why
+    config = [line((text, "accent")) for text in advice.config.splitlines()]
+    steps = []
+    for number, step in enumerate(advice.rollout, 1):
+        steps += wrap_after(line((f"{number}. ", "strong")), step, columns - len(f"{number}. "))
+    return {
+        "Why": draw_prose(why, columns),
+        "Fix": draw_prose(advice.fix, columns) + config,
+        "Steps": steps,
+        "Risk": draw_prose(advice.risk, columns),
+        "Try": [line((command, COMMAND_STYLE)) for command in advice.commands],
+    }
+
+
+def draw_row_page(row: ChecklistRow, columns: int, height: int) -> list[Line]:
+    """Draw everything that is known about one row."""
+    summary = row.summary
+    details = [
+        *((title.capitalize(), text) for title, text in row.columns),
+        *(("Details", each) for each in row.details),
+    ]
+    if summary is None:
+        return draw_facts([("Status", row.state), ("Outage", row.figure), *details], columns)
+    facts = [("Clients", summary.client_impact), ("Data", summary.data)]
+    lines = fold_lines(stack(_draw_verdict(summary, columns), _draw_explanation(facts, summary, columns)), columns)
+    notes = fold_lines(draw_facts(details, columns, "dim"), columns)
+    chart = draw_chart_and_checks(row, columns, max(MIN_CHART_ROWS, height - len(lines) - len(notes) - 2))
+    is_split = columns >= MIN_SPLIT_COLUMNS
+    checks = [check for check in row.checks if not is_split or check.status is not CheckStatus.PASS]
+    return stack(lines, chart, notes, _draw_checks(checks, columns))
+
+
+def draw_chart_and_checks(row: ChecklistRow, columns: int, height: int) -> list[Line]:
+    """Draw a row's chart in `height` rows, beside its checks if there is room."""
+    if columns < MIN_SPLIT_COLUMNS or not row.checks or height < MIN_CHART_ROWS:
+        return draw_throughput(row.chart, columns, height)
+    checks = [line(("Checks", "head")), *_draw_checks(row.checks, CHECKS_WIDTH, is_brief=True)]
+    if len(checks) > height:
+        checks[height - 1 :] = [line((f"  and {len(checks) - height + 1} more", "dim"))]
+    chart = draw_throughput(row.chart, columns - CHECKS_WIDTH, height)
+    return [(*pad(left, CHECKS_WIDTH), *right) for left, right in zip_longest(checks, chart, fillvalue=EMPTY_LINE)]
+
+
+def draw_throughput(chart: ScenarioChart | None, columns: int, height: int) -> list[Line]:
+    """Draw a chart with its title, or nothing if it does not fit."""
+    if chart is None or not chart.rates or columns < MIN_CHART_COLUMNS or height < MIN_CHART_ROWS:
+        return []
+    axis = fit_time_axis(chart.samples, chart.marks, columns - AXIS_WIDTH)
+    title = line((_CHART_TITLE_BY_SOURCE.get(chart.source, "Client throughput (ops/s)"), "head"))
+    return [title, *draw_chart(chart, chart.periods, chart.marks, axis, min(height, MAX_CHART_ROWS) - 1)]

@@ -41,9 +41,10 @@ def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
 def save_card(view: View, directory: Path) -> tuple[str, str]:
     """Save the session summary and return a (message, tone) pair for the footer."""
     from .closing_card import ClosingCard
+    from .result_export import save_result
 
     try:
-        page = ClosingCard(view).save(directory)
+        page = save_result(ClosingCard(view).build_result(), directory)
     except OSError as error:
         return (f"failed to save summary: {error.strerror or error} ({directory})", "bad")
     location = f"{page.name} in the screenshot directory" if view.is_presented else str(page)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import sys
 import threading
 from collections.abc import Sequence
@@ -83,14 +82,13 @@ class Shutdown:
         out = [f"{r.outcome.value} {r.kind} on {r.component}: {r.detail}" for r in self.results]
         return [clean_line(text, 300) for text in (*out, self.last_message, self.error) if text]
 
-    def format_card(self) -> str:
-        """Return the session summary for the terminal, or an empty string if there is nothing to report."""
+    def print_result(self, *, is_ascii: bool) -> None:
+        """Print the session summary, if there is anything to report."""
         from .closing_card import ClosingCard
+        from .result_text import write_result
 
-        card = None if self.session is None else ClosingCard(self.session.view())
-        if card is None or not card.has_content:
-            return ""
-        return card.format_text(shutil.get_terminal_size().columns)
+        if self.session is not None and (card := ClosingCard(self.session.view())).has_content:
+            write_result(card.build_result(), sys.stderr, is_ascii=is_ascii)
 
     def force_exit(self) -> None:
         """Schedule a hard exit in case a thread is stuck on the terminal. The session must already be closed."""

@@ -51,6 +51,17 @@ def join_words(words: Sequence[str]) -> str:
 MAX_LISTED_CHOICES = 12  # maximum number of choices listed next to a suggestion
 
 
+def format_sentence(clause: str) -> str:
+    """Capitalize a clause, unless it starts with a name such as `tikv1`, and end it with a period.
+
+    >>> format_sentence("the app hung"), format_sentence("tikv1 crashed.")
+    ('The app hung.', 'tikv1 crashed.')
+    """
+    if clause.partition(" ")[0].isalpha():
+        clause = clause[0].upper() + clause[1:]
+    return f"{clause.removesuffix('.')}." if clause else ""
+
+
 def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
     """Return a one-line error for an unknown name, with the closest match and all choices if there are few."""
     nearest_name = find_nearest(word, choices)

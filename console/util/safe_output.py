@@ -59,6 +59,10 @@ def clean_lines(lines: Iterable[str], limit: int) -> tuple[str, ...]:
     return tuple(clean_line(line, limit) for line in redact_secrets(text).split("\n"))
 
 
+class StyledOutput(str):
+    """Output whose text is already sanitized. A `CleanStream` keeps its color sequences."""
+
+
 class CleanStream:
     """A text stream wrapper that removes known secrets and escape sequences.
 
@@ -69,7 +73,8 @@ class CleanStream:
         self._stream = stream
 
     def write(self, text: str) -> int:
-        self._stream.write(strip_unprintable(redact_known_secrets(text)))
+        redacted = redact_known_secrets(text)
+        self._stream.write(redacted if isinstance(text, StyledOutput) else strip_unprintable(redacted))
         return len(text)
 
     @property

@@ -93,6 +93,7 @@ class DemoSession:
         pass
 
     actor = None
+    mode = Mode.LIVE
 
     @property
     def clock(self) -> Any:

@@ -15,8 +15,8 @@ from console.impact.cluster_status import build_cluster_status
 from console.model.exit_codes import ExitCode
 from console.model.health.component_status import UNSEEN
 from console.session.game_master import GAME_MASTER as GAME_MASTER
-from console.ui.closing_card import ClosingCard
 from tests.faults.fixtures import KINDS
+from tests.support.results import format_session
 
 # The start of a line that each demo must print. "rules:" introduces the rule-based diagnosis.
 EXPECTED_LINES = {
@@ -89,10 +89,11 @@ def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
 def test_self_ending_fault_has_ended_in_every_view() -> None:
     """A rolling restart ends without a revert. UNSEEN would mark a fault that is active but has no symptoms."""
     frames = play_demo(load_scripts()["rolling-restart"], seed=1).frames
-    card = " ".join(ClosingCard(frames[-1]).format_text().split())
-    # The summary row has the fault, its targets, its duration, the time to detect, and PD's reaction.
-    assert re.search(r"rolling-restart 3 servers \d+s 0.0s ended before PD noticed", card), card
-    assert "checked throughout the fault" in card
+    card = " ".join(format_session(frames[-1]).split())
+    # The summary row has the fault, its targets, the time to detect, its duration, and PD's reaction.
+    assert re.search(r"rolling-restart 3 servers 0.0s \d+s ended first", card), card
+    assert card.startswith("PASS")
+    assert "Checked throughout the fault" in card
     assert not [event for event in frames[-1].timeline if "fault still active" in event.text]
     assert not [view for view in frames if UNSEEN in build_cluster_status(view).unhealthy_components.values()]
 

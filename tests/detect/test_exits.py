@@ -14,8 +14,8 @@ from console.detect.crashes import OrderedEnd, list_crashes
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.crash import EndReason
 from console.model.fault_record import FaultRecord, RecordedIncident
-from console.ui.closing_card import ClosingCard
 from console.util.structs import replace
+from tests.support.results import format_session
 from tests.ui import fakes
 
 from .builders import ENDED, end_server
@@ -29,7 +29,7 @@ def format_summary(pipeline: DiagnosisPipeline, *records: FaultRecord) -> str:
     """Return the end-of-session summary, which includes a line about crashes."""
     incidents = tuple(pipeline.detection.incidents)
     view = replace(fakes.build_view(), cluster=pipeline.cluster, incidents=incidents, fault_records=records)
-    return ClosingCard(view).format_text()
+    return format_session(view)
 
 
 @pytest.mark.parametrize(

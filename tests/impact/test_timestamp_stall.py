@@ -16,7 +16,7 @@ from console.impact.measurement import measure_impact
 from console.impact.words import describe_impact, summarize_impact
 from console.model.observation import Observation, is_urgent
 from console.model.reads import READER
-from console.ui.closing_card import ClosingCard
+from tests.support.results import format_session
 from tests.ui.map_reading import read_map
 from tests.ui.playing import play
 
@@ -105,4 +105,4 @@ async def test_paused_pd_leader_blocks_transactions_but_not_rawkv() -> None:
     begin, end = (event.text for event in views[-1].timeline if event.source == "clients")
     assert begin == "transactions blocked"
     length = end.removeprefix("transactions resumed after ")
-    assert f"transactions blocked for {length}" in ClosingCard(views[-1]).format_text()
+    assert f"transactions blocked for {length}" in format_session(views[-1])

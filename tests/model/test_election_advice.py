@@ -12,9 +12,7 @@ from random import Random
 import pytest
 
 from console.model.election_advice import (
-    LONGER_ROLLOUT,
     RESTART_WARNING,
-    SHORTER_ROLLOUT,
     ElectionSettings,
     advise_on_leases,
     describe_rollout,
@@ -46,7 +44,7 @@ def test_advice_for_defaults_has_settings_trade_off_and_order() -> None:
     assert pd.settings == ("pd:election-interval=1000ms", "pd:tick-interval=100ms", "pd:lease=2")
 
     ScratchSpec(settings=(*stores.settings, *pd.settings)).check()  # raises if `--set` would reject them
-    for words in ("from 10–20s to 2–4s", "Trade-off", "lease to all stores first", "finding-stale-read"):
+    for words in ("from 10–20s to 2–4s", "Trade-off", "restart with the lease at 1800ms", "finding-stale-read"):
         assert words in stores.describe()
 
 
@@ -105,14 +103,16 @@ def test_a_tick_rolled_out_before_the_lease_is_a_conflict() -> None:
 
 def test_the_order_of_a_rollout_depends_on_its_direction() -> None:
     """To shorten elections, the lease changes first. To lengthen them, it changes last."""
-    assert describe_rollout(DEFAULTS, TUNED)[0] == SHORTER_ROLLOUT
-    assert describe_rollout(TUNED, DEFAULTS)[0] == LONGER_ROLLOUT
+    shorter = [step.partition(" with the ")[2] for step in describe_rollout(DEFAULTS, TUNED)[:3]]
+    longer = [step.partition(" with the ")[2] for step in describe_rollout(TUNED, DEFAULTS)[:3]]
+    assert shorter == ["lease at 1800ms.", "tick interval at 500ms.", "tick interval at 200ms."]
+    assert longer == ["tick interval at 500ms.", "tick interval at 1000ms.", "lease at 9000ms."]
     assert describe_rollout(DEFAULTS, DEFAULTS) == []
 
 
 def test_a_lease_change_always_names_the_restart() -> None:
     lease_only = ElectionSettings({"tikv0": RaftSettings(lease_s=1.8)}, PdSettings())
-    assert describe_rollout(DEFAULTS, lease_only)[0] == RESTART_WARNING
+    assert describe_rollout(DEFAULTS, lease_only) == ["Do a rolling restart with the lease at 1800ms."]
     # The short lease may have been set online, so the advice still includes it.
     assert RESTART_WARNING in recommend_for_stores(lease_only).rollout
 

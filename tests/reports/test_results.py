@@ -79,11 +79,11 @@ def report_run(run: Run, folder: Path, without: tuple[str, ...] = ()) -> tuple[E
 @pytest.mark.parametrize(
     ("world_options", "problem_tags", "status"),
     [
-        pytest.param({}, [], "Hypothesis confirmed", id="most throughput remains"),
-        pytest.param({"loss": 1.0}, ["failure"], "Hypothesis rejected", id="all throughput lost"),
-        pytest.param({"halt_at": 20.0}, ["error"], "Experiment failed", id="kill switch at 20s"),
-        pytest.param({"refusal": Refusal("QUORUM", "a majority")}, ["error"], "Refused", id="injection refused"),
-        pytest.param({"outcome": Outcome.PARTIAL}, ["error"], "rollback PARTIAL", id="incomplete revert"),
+        pytest.param({}, [], "PASS: ", id="most throughput remains"),
+        pytest.param({"loss": 1.0}, ["failure"], "FAIL: ", id="all throughput lost"),
+        pytest.param({"halt_at": 20.0}, ["error"], "INCONCLUSIVE: ", id="kill switch at 20s"),
+        pytest.param({"refusal": Refusal("QUORUM", "a majority")}, ["error"], "REFUSED: ", id="injection refused"),
+        pytest.param({"outcome": Outcome.PARTIAL}, ["error"], "REVERT PARTIAL: ", id="incomplete revert"),
     ],
 )
 def test_each_run_outcome_has_its_junit_element(
@@ -117,7 +117,8 @@ def test_markup_is_escaped_in_junit_and_html(tmp_path: Path) -> None:
     assert root[0].get("name") == MARKUP  # Only the control characters were removed.
     # The criterion looks like the assignment of a secret, but must not be redacted.
     assert root.find(".//testcase[@name='logged_secrets = 0']") is not None
-    assert page.texts.count(MARKUP) == 5  # title, hypothesis, why, mark and advice
+    assert page.texts.count(MARKUP) == 4  # title, hypothesis, mark and advice
+    assert f"PASS: {MARKUP}" in page.texts
     assert page.tags.isdisjoint({"script", "img", "link", "em"})
     assert "hunter2secret" not in "".join(page.texts)
 
@@ -125,7 +126,7 @@ def test_markup_is_escaped_in_junit_and_html(tmp_path: Path) -> None:
 def test_run_from_older_version_shows_no_outage_value(tmp_path: Path) -> None:
     run = asyncio.run(run_experiment(FakeWorld()))
     _, page = report_run(run, tmp_path, without=("outage", "outage_s", "timeline", "hypothesis", "unexpected", "how"))
-    assert page.texts[page.texts.index("Longest outage") + 1] == "–"
+    assert page.texts[page.texts.index("Clients") + 1] == "not measured"
     assert "polyline" in page.tags  # The throughput chart is still drawn.
 
 

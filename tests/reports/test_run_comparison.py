@@ -74,7 +74,7 @@ async def test_single_runs_are_compared_by_outcome_only(tmp_path: Path) -> None:
     assert len(comparison.series[0]) == len(confirmed.samples)
     assert comparison.is_worse is None
     assert "estimating noise requires 3 runs per side" in to_markdown(comparison)
-    assert "| status | CONFIRMED | REJECTED | differs, worse |" in to_markdown(comparison)
+    assert "| status | PASS | FAIL | differs, worse |" in to_markdown(comparison)
     await db.close()
 
 

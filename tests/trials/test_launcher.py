@@ -19,8 +19,10 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import ApplicationSettings
 from console.storage.checklists import list_checklist_files, read_checklist
+from console.trials.background import run_in_background
+from console.trials.runner import TrialError
 from console.trials.session_workload import SessionWorkload
-from console.util.virtual_time import run_in_virtual_time
+from console.util.virtual_time import run_in_virtual_time, stop_virtual_time
 from tests.ui.driving import open_app
 
 from .virtual_commands import wait_for_injections
@@ -70,7 +72,7 @@ def test_result_matches_the_dashboard_and_is_stored(run_in_session):
         (row,) = checklist.rows
         assert checklist.verdict == "PASS"
         assert len(session.actor.injections) == 1
-        assert row.outage == f"{row.chart.periods[0].seconds:.0f}s"  # The table and its chart agree.
+        assert row.clients == f"stalled {row.chart.periods[0].seconds:.0f}s"  # The table and its chart agree.
         assert await session.lookups.reports.list_tests() == (checklist,)
 
     run_in_session(script)
@@ -86,7 +88,7 @@ def test_kill_switch_stops_the_test_and_keeps_its_results(run_in_session):
         checklist = await wait_for_result(session)
         # The second scenario was cut short.
         assert [row.verdict for row in checklist.rows] == ["PASS", "INCONCLUSIVE", "SKIP"]
-        assert ("Stopped", "the kill switch was used") in checklist.notes
+        assert ("Stopped", "the kill switch was used") in checklist.facts
 
         plan = await session.live.launcher.plan(Task.CLUSTER_TEST)
         assert "press A" in plan.problem  # The kill switch disarms the console, and A re-arms it.
@@ -118,7 +120,7 @@ def test_quitting_reverts_and_saves_the_test(run_in_session, tmp_path):
 
     run_in_session(script)
     (path,) = list_checklist_files(tmp_path)
-    assert ("Stopped", "the console was closed") in read_checklist(path).notes
+    assert ("Stopped", "the console was closed") in read_checklist(path).facts
 
 
 def test_result_is_saved_if_the_session_closes_as_the_workload_stops(run_in_session, tmp_path, monkeypatch):
@@ -225,3 +227,61 @@ def test_app_test_does_not_start_on_damaged_data(run_in_session, monkeypatch):
         assert not session.actor.injections
 
     run_in_session(script, application=ApplicationSettings("sim:healthy", verify="audit"))
+
+
+def test_stop_reverts_without_disarming(run_in_session):
+    async def script(session):
+        await start_test(session, "store-kill", "store-pause")
+        await wait_for_injections(session)
+        session.live.launcher.stop("stopped")
+        checklist = await wait_for_result(session)
+        assert checklist.list_failures() == ("store-kill", "store-pause")
+        assert not (await session.live.launcher.plan(Task.CLUSTER_TEST)).problem
+
+    run_in_session(script)
+
+
+@pytest.fixture
+def wait_for_child(monkeypatch):
+    """Stop the session's virtual clock while a real child process runs."""
+
+    async def run(*arguments):
+        with stop_virtual_time():
+            await run_in_background(*arguments)
+
+    monkeypatch.setattr("console.trials.launcher.run_in_background", run)
+
+
+@pytest.mark.usefixtures("wait_for_child")
+def test_fast_forward_keeps_finished_rows_and_the_fix_passes(run_in_session, tmp_path):
+    async def script(session):
+        await start_test(session, "tidb-kill", "tidb-pause")
+        await wait_for_injections(session, count=2)
+        watched = session.view().checklist.rows[0]
+
+        session.live.launcher.fast_forward()
+        failed = await wait_for_result(session)
+        assert (failed.rows[0].figure, failed.rows[0].chart.rates) == (watched.figure, watched.chart.rates)
+        assert failed.rows[1].clients.endswith(" of 8 hung")
+
+        await session.live.launcher.rerun(failed.plan_simulated_rerun())
+        assert [(row.name, row.verdict) for row in (await wait_for_result(session)).rows] == [("tidb-pause", "PASS")]
+
+    run_in_session(script, tidb=2, zones=3)
+    assert sorted(read_checklist(path).verdict for path in list_checklist_files(tmp_path)) == ["FAIL", "PASS"]
+
+
+async def test_stopped_background_task_reports_what_it_has(tmp_path):
+    updates = asyncio.Queue()
+    task = asyncio.create_task(run_in_background(["cluster", "test", "--sim", "--yes"], tmp_path, updates.put_nowait))
+    while not any(row.phase for row in (await updates.get()).rows):
+        pass
+    task.cancel()
+    await asyncio.wait({task})
+    *_, result = (updates.get_nowait() for _ in range(updates.qsize()))
+    assert (result.verdict, result.rollback) == ("INCONCLUSIVE", "COMPLETE")
+
+
+async def test_background_task_without_a_result_raises_its_error(tmp_path):
+    with pytest.raises(TrialError, match=r"^--rto must be"):
+        await run_in_background(["cluster", "test", "--sim", "--rto", "900s"], tmp_path, pytest.fail)

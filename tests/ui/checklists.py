@@ -29,11 +29,11 @@ CHART = ScenarioChart(
     marks=((STALL.began, "fault"),),
 )
 PASSED_ROW = ChecklistRow(
-    name="store-kill", estimate_s=60, outage="12s", verdict="PASS", status=CheckStatus.PASS, rerun_as="store-kill"
+    name="store-kill", estimate_s=60, figure="12s", verdict="PASS", status=CheckStatus.PASS, rerun_as="store-kill"
 )
 FAILED_ROW = ChecklistRow(
     name="tidb-pause",
-    outage="40s",
+    figure="40s",
     verdict="FAIL",
     status=CheckStatus.FAIL,
     summary=FAILURE,

@@ -36,6 +36,9 @@ class FakeReports:
     async def list_tests(self) -> tuple[Checklist, ...]:
         return self.session.past_tests
 
+    async def read_result(self, _run: str) -> None:
+        return None
+
     async def read_report(self, run: str) -> tuple[str, ...]:
         self.session._record("report", run)
         return tuple(screen_data.REPORT_TEXT.splitlines())
@@ -168,6 +171,15 @@ class FakeTasks:
     def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
         self.session._record("start test", plan.task, sorted(selection))
         self.session.set(replace(self.session.shown, checklist=checklists.RUNNING))
+
+    async def rerun(self, plan: TaskPlan) -> None:
+        self.session._record("rerun", plan.list_arguments(()))
+
+    def stop(self, _reason: str) -> None:
+        self.session._record("stop test")
+
+    def fast_forward(self) -> None:
+        self.session._record("fast-forward")
 
 
 @dataclass

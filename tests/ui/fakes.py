@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.model.checks import CheckStatus
+from console.model.checklist import Checklist
+from console.model.checks import CheckResult, CheckStatus
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
 from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict
 from console.model.diagnosis import DiagnosisStatus
@@ -97,12 +98,20 @@ def build_ended_experiment() -> View:
         (("throughput >= 50%", "96.1%", True), ("recovery < 120s", "130s", False)),
         (("Rollback Complete", "COMPLETE: reverted and verified", True), ("No Data Corruption", "no client", None)),
         "HYPOTHESIS_REJECTED",
-        ResultSummary(
-            status=CheckStatus.FAIL,
-            verdict="FAIL (hypothesis rejected): recovery < 120s failed: 130s",
-            client_impact="kill tikv1: clients stalled 12s",
-            data="not checked",
-            next_steps=("find what delays recovery after the revert",),
+        Checklist(
+            id="r1",
+            task=None,
+            project="lab",
+            mode="LIVE",
+            began_wall=0,
+            checks=(CheckResult("recovery < 120s", CheckStatus.FAIL, "130s"),),
+            summary=ResultSummary(
+                status=CheckStatus.FAIL,
+                verdict="FAIL: recovery < 120s failed: 130s",
+                client_impact="kill tikv1: clients stalled 12s",
+                data="not checked",
+                next_steps=("find what delays recovery after the revert",),
+            ),
         ),
         "/home/op/.local/state/chaos-console/experiments/20251120T120000-ab12cd/report.md",
     )

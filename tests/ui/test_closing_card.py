@@ -18,10 +18,11 @@ from console.model.crash import Crash, CrashLog
 from console.model.fault_record import FaultRecord
 from console.session.records.tracker import FaultTracker
 from console.ui.closing_card import ClosingCard
-from console.ui.styled_text import get_plain_text
+from console.ui.result_export import draw_svg, format_markdown
 from console.util.private_text import hide_private
 from console.util.structs import replace
 from tests.detect.builders import ENDED, end_server
+from tests.support.results import format_result, format_session
 
 from . import fakes
 from .driving import open_app
@@ -34,22 +35,22 @@ STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6
 @pytest.mark.thorough
 def test_card_lists_each_fault_with_its_measurements() -> None:
     view = play(*STEPS)[-1]
-    rows = [" ".join(row.split()) for row in ClosingCard(view).format_text().splitlines()]
+    rows = [" ".join(row.split()) for row in format_session(view).splitlines()]
     stalled_s = view.verdicts[view.fault_records[0].incident].stalled_s
 
-    assert rows[0] == "Chaos Console: 2 faults on a simulated TiKV cluster of 3 stores"
-    assert rows[3].startswith("1 kill tikv1 22s 0.1s ")
+    assert rows[0] == "SUMMARY 2 faults on a simulated TiKV cluster of 3 stores SIMULATED"
+    assert rows[3].startswith("· 1 kill tikv1 0.1s 22s ")
     assert rows[3].endswith(f"stalled {stalled_s:.0f}s")
-    assert rows[4].startswith("2 pause pd0 ")
+    assert rows[4].startswith("· 2 pause pd0 ")
     assert rows[4].endswith("unaffected")
     assert rows[-3].endswith("no violation")
-    assert rows[-2] == "checked throughout faults 1 and 2, with leader reads"
+    assert rows[-2] == "Checked throughout faults 1 and 2, with leader reads"
 
 
 def read_card(*records: FaultRecord, checks: tuple[CheckState, ...] = ()) -> list[str]:
     view = fakes.build_view()
     cluster = replace(view.cluster, consistency=checks[-1] if checks else None, earlier_checks=checks[:-1])
-    text = ClosingCard(replace(view, cluster=cluster, fault_records=records)).format_text()
+    text = format_session(replace(view, cluster=cluster, fault_records=records))
     return [" ".join(row.split()) for row in text.splitlines()]
 
 
@@ -74,33 +75,32 @@ def test_summary_lists_coverage_and_read_mode_of_each_check() -> None:
     rows = read_card(*faults, checks=(first, replace(second, was_stale=True)))
     text = " ".join(rows)
 
-    assert "data throughout fault 1 and during part of fault 2, with leader reads; 9 operations checked" in text
-    assert any(row.startswith("data throughout fault 6, with stale follower reads") for row in rows)
-    assert "unchecked faults 3 to 5" in rows
+    assert "Data throughout fault 1 and during part of fault 2, with leader reads; 9 operations checked" in text
+    assert any(row.startswith("throughout fault 6, with stale follower reads") for row in rows)
+    assert "faults 3 to 5: not checked" in rows
 
 
 def test_summary_separates_short_fault_from_external_incident() -> None:
     external = FaultRecord("latency pd2", began=50.0, injections=(), lanes=(("probe", 50.0),), running=False)
     rows = read_card(build_fault(10.0), external)
     assert "1 fault on" in rows[0]
-    assert rows[3].startswith("pause tikv1 8s 1.0s reverted before PD noticed")
-    assert rows[5].startswith("incident (not injected)")
-    assert rows[6].startswith("latency pd2")
+    assert rows[3].startswith("· pause tikv1 1.0s 8s reverted first")
+    assert rows[4].startswith("· latency pd2 not injected")
 
 
 @pytest.mark.thorough
 def test_ongoing_stall_is_shown_as_lower_bound() -> None:
     """6s after the kill, clients still wait for new leaders."""
     during = next(view for view in play(*STEPS) if view.latest_record and view.now - view.latest_record.began > 6)
-    assert "s or more" in ClosingCard(during).format_text()
+    assert "s or more" in format_session(during)
 
 
-@pytest.mark.parametrize(("columns", "words"), [(80, "reverted before PD noticed"), (72, "reverted first")])
-def test_summary_of_ten_faults_fits_narrow_terminal(columns: int, words: str) -> None:
+@pytest.mark.parametrize("columns", [80, 72])
+def test_summary_of_ten_faults_fits_narrow_terminal(columns: int) -> None:
     view = replace(fakes.build_view(), fault_records=tuple(map(build_fault, range(10, 210, 20))))
-    text = ClosingCard(view).format_text(columns)
+    text = format_session(view, columns)
     assert max(map(len, text.splitlines())) <= columns
-    assert text.count(words) == 10
+    assert text.count("reverted first") == 10
 
 
 def test_summary_marks_detected_but_misdiagnosed_fault() -> None:
@@ -110,7 +110,7 @@ def test_summary_marks_detected_but_misdiagnosed_fault() -> None:
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
     tracker.update([injection], pipeline.diagnosed, None, pipeline.cluster)
     card = ClosingCard(replace(fakes.build_view(), fault_records=tracker.records))
-    fault_row = card.format_text().splitlines()[3]
+    fault_row = format_result(card.build_result()).splitlines()[3]
 
     assert "s, misdiagnosed" in fault_row
 
@@ -121,7 +121,7 @@ def test_idle_session_has_no_summary() -> None:
 
 def test_summary_marks_data_as_not_checked() -> None:
     """The sample view has a fault, but no consistency check."""
-    assert "data        not checked" in ClosingCard(fakes.build_explained()).format_text()
+    assert "Data     not checked" in format_session(fakes.build_explained())
 
 
 async def test_save_key_writes_svg_and_markdown(tmp_path) -> None:
@@ -131,7 +131,7 @@ async def test_save_key_writes_svg_and_markdown(tmp_path) -> None:
     page, picture = sorted((tmp_path / "cards").iterdir())
 
     assert f"]({picture.name})" in page.read_text()
-    assert "| 1 | kill tikv1 | 22s | 0.1s |" in page.read_text()
+    assert "| 1 kill tikv1 | 0.1s | 22s |" in page.read_text()
     assert "▒" in "".join(ET.parse(picture).getroot().itertext())  # the stall in the chart
     assert 'url("http' not in picture.read_text(), "the SVG loads nothing from the network"
 
@@ -143,11 +143,15 @@ def test_summary_omits_hosts_paths_and_markup_from_crash() -> None:
     cluster = replace(view.cluster, stores=stores, crashes=(Crash("db7.corp.example", t=1.0, log=crash_log),))
     card = ClosingCard(replace(view, cluster=cluster, project="anns-lab"))
 
-    for text in (card.format_text(), card.format_markdown("card.svg"), card.draw_svg()):
+    for text in (
+        format_result(card.build_result()),
+        format_markdown(card.build_result(), "card.svg"),
+        draw_svg(card.build_result()),
+    ):
         for private_text in ("corp", "/ann", "anns", "10.0.3.7"):
             assert private_text not in text
         assert "server.rs:12" in text
-    assert "<b>" not in card.format_markdown("card.svg") + card.draw_svg()
+    assert "<b>" not in format_markdown(card.build_result(), "card.svg") + draw_svg(card.build_result())
 
 
 @pytest.mark.parametrize(
@@ -165,15 +169,14 @@ def test_private_text_is_hidden_and_the_rest_stays(text: str, shown: str) -> Non
 
 
 @pytest.mark.thorough
-def test_the_tuning_result_labels_its_rows_and_draws_both_checks() -> None:
+def test_tuning_demo_keeps_its_verdict_and_labels_after_it_ends() -> None:
     """The tuning demo kills tikv1 before and after it shortens the election timeout, each time under a check."""
-    result = [view for view in play_demo(find_script("tuning"), seed=1).frames if view.chapter is not None][-1]
-    rows = [get_plain_text(row) for row in ClosingCard(result).draw_body(columns=116, rows=34)]
-    assert "kill tikv1, before tuning" in rows[2]
-    assert "kill tikv1, after tuning" in rows[3]
-    tuned, before, after = (" ".join(row.split()) for row in rows[5:8])
-    assert tuned == "tuned raft-base-tick-interval 1s → 200ms, raft-store-max-leader-lease 9s → 1.8s"
-    assert re.fullmatch(r"data throughout fault 1 \(before tuning\): .* no violation", before)
-    assert re.fullmatch(r"data throughout fault 2 \(after tuning\): .* no violation", after)
-    strip = [row for row in rows if row.startswith("data")][-1]
-    assert len(strip.split()) == 3  # the label, and one segment per check
+    result = ClosingCard(play_demo(find_script("tuning"), seed=1).session.view()).build_result()
+    assert result.verdict == "PASS"
+    assert [row.name for row in result.rows] == ["1 kill tikv1, before tuning", "2 kill tikv1, after tuning"]
+    stalls = dict(result.highlights)
+    assert stalls["stall before tuning"] > 2 * stalls["stall after tuning"]
+    tuned, before, after = (text for _, text in result.facts[:3])
+    assert tuned == "raft-base-tick-interval 1s → 200ms, raft-store-max-leader-lease 9s → 1.8s"
+    assert re.fullmatch(r"throughout fault 1 \(before tuning\): .* no violation", before)
+    assert re.fullmatch(r"throughout fault 2 \(after tuning\): .* no violation", after)

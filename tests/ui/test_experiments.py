@@ -50,11 +50,11 @@ async def test_ended_run_shows_its_result() -> None:
     async with open_app(size=(120, 40), view=fakes.build_ended_experiment()) as ui:
         await ui.press("e")
         text = ui.read_text("#course")
-        for expected in ("kill on tikv1", "PASS throughput >= 50%", "FAIL recovery < 120s", "Verdict        FAIL"):
+        for expected in ("kill on tikv1", "✖ recovery < 120s", " FAIL "):
             assert expected in text
 
         await ui.press("j")
-        assert "Verdict        FAIL" not in ui.read_text("#course"), "the verdict belongs to the previous experiment"
+        assert " FAIL " not in ui.read_text("#course"), "the verdict belongs to the previous experiment"
 
 
 @pytest.mark.thorough

@@ -182,7 +182,7 @@ async def test_abort_demo_command_needs_no_confirmation() -> None:
 
 async def test_the_keys_of_a_demo_are_shown_on_80_columns() -> None:
     async with open_app(view=fakes.build_demo(), size=(80, 24)) as ui:
-        for key in ("space next", "backspace back", "esc end", "f inject", "? help"):
+        for key in ("space next", "backspace previous", "esc end", "f inject", "? help"):
             assert key in ui.read_text("Footer")
 
 

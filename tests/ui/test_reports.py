@@ -17,8 +17,8 @@ from .fake_session import FakeSession
 async def test_report_follows_cursor() -> None:
     async with open_app(size=(120, 40)) as ui:
         await ui.press("R")
-        assert "CONFIRMED" in ui.read_text("#reports")
-        assert "5 runs" in ui.read_text("#reports")
+        assert "PASS" in ui.read_text("#reports")
+        assert "5 results" in ui.read_text("#reports")
         text = ui.read_text("#reading")
         assert "Throughput >= 50% failed" in text
         assert "FAIL" in text
@@ -79,7 +79,7 @@ async def test_enter_focuses_report_and_esc_returns_to_list() -> None:
 async def test_screen_handles_no_runs_and_an_unreadable_database() -> None:
     async with open_app(FakeSession(past=()), size=(80, 24)) as ui:
         await ui.press("R")
-        assert "No tests or experiment runs yet" in ui.read_text("#reports")
+        assert "No results yet" in ui.read_text("#reports")
         await ui.press("m", "enter")  # Neither key may fail on an empty list.
     async with open_app(FakeSession(unavailable="console.db: disk I/O error"), size=(80, 24)) as ui:
         await ui.press("R")

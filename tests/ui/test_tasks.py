@@ -100,7 +100,7 @@ async def test_running_test_refuses_other_changes():
 async def test_finished_test_shows_its_results_and_reruns_the_failures():
     async with open_app(size=(80, 24), view=build_view(RUNNING)) as ui:
         await ui.show(build_view(FAILED))
-        assert "FAIL: 1 passed, 1 failed" in ui.screen_text
+        assert "FAIL   1 passed, 1 failed" in ui.screen_text
 
         await ui.press("escape", "enter")  # Close the summary, and open the failed scenario.
         for text in ("Requests hung until the revert", "Enable HTTP health checks", "stalled 40s", "F rerun failures"):
@@ -121,7 +121,7 @@ async def test_arming_does_not_start_a_blocked_rerun():
 async def test_rerun_of_a_stored_test_needs_confirmation():
     async with open_app(FakeSession(past_tests=(FAILED,))) as ui:
         await ui.press("R")  # Open the reports screen.
-        assert "Cluster test: lab" in ui.screen_text
+        assert "Cluster test lab" in ui.screen_text
 
         await ui.press("enter", "F")
         assert ui.is_screen(TasksScreen)
@@ -131,6 +131,51 @@ async def test_rerun_of_a_stored_test_needs_confirmation():
 
 async def test_fault_after_a_test_brings_back_the_faults_pane():
     async with open_app(view=build_view(FAILED)) as ui:
+        await ui.press("escape")  # Close the result.
         await ui.show(replace(fakes.build_injected(), checklist=FAILED))
         assert "Faults" in ui.screen_text
         assert "tidb-pause" not in ui.screen_text
+
+
+@pytest.mark.parametrize(("options", "can_fast_forward"), [(("--sim",), True), ((), False)])
+async def test_any_test_can_be_stopped_and_a_simulated_one_fast_forwarded(options, can_fast_forward):
+    async with open_app(size=(80, 24), view=build_view(replace(RUNNING, simulator_options=options))) as ui:
+        assert "X stop" in ui.screen_text
+        assert ("] fast-forward" in ui.screen_text) == can_fast_forward
+        await ui.press("right_square_bracket", "X")
+        assert bool(ui.session.list_calls("fast-forward")) == can_fast_forward
+        assert ui.session.list_calls("stop test")
+
+
+@pytest.mark.parametrize(
+    ("options", "is_run"),
+    [("--sim --set proxy.health-check=http", True), ("--sim --during reboot", False), ("--tiup lab", False)],
+)
+async def test_stored_fix_is_rerun_only_on_the_simulator(options, is_run):
+    stored = replace(FAILED, has_simulated_fix=True, simulator_options=tuple(options.split()))
+    async with open_app(FakeSession(past_tests=(stored,))) as ui:
+        await ui.press("R")
+        await ui.press("enter")
+        assert ("F rerun with fix" in ui.screen_text) == is_run
+        await ui.press("F")
+        arguments = ["cluster", "test", *options.split(), "--only=tidb-pause"]
+        assert ui.session.list_calls("rerun") == ([(arguments,)] if is_run else [])
+
+
+async def test_advice_stays_visible_while_a_long_table_scrolls():
+    rows = (*(replace(FAILED.rows[0], name=f"scenario-{n}") for n in range(20)), FAILED.rows[1])
+    async with open_app(size=(80, 24), view=build_view(replace(FAILED, rows=rows))) as ui:
+        assert "✖ tidb-pause" in ui.screen_text
+        await ui.press("G")
+        for text in ("FAIL ", "✓ scenario-19", "Enable HTTP health checks"):
+            assert text in ui.screen_text
+
+
+async def test_runs_of_a_task_are_listed_only_by_a_filter():
+    session = FakeSession()
+    session.past_tests = (replace(FAILED, rows=(replace(FAILED.rows[0], runs=tuple(run.id for run in session.past)),)),)
+    async with open_app(session) as ui:
+        await ui.press("R")
+        assert " 1 result " in ui.screen_text
+        await ui.run_command("filter -")
+        assert f"of {len(session.past) + 1} results" in ui.screen_text

@@ -12,6 +12,7 @@ from console.model.fault_record import FaultRecord
 from console.model.view import View
 from console.ui.closing_card import ClosingCard
 from console.ui.panes.timer import list_later_timings, list_timings
+from console.ui.result_export import format_markdown
 from console.util.formatting import format_duration
 
 DURATION = r"(\d+s|\d+min(?: \d+s)?)"
@@ -100,7 +101,7 @@ def check_durations(record: FaultRecord, view: View) -> None:
 
 def check_summary(view: View) -> None:
     """Check that the summary shows the same times as the timer for each injected fault."""
-    text = " ".join(ClosingCard(view).format_markdown("").replace("\\", "").split())
+    text = " ".join(format_markdown(ClosingCard(view).build_result(), "").replace("\\", "").split())
     for record in [each for each in view.fault_records if each.injections and not each.before][-30:]:
         lanes = read_lanes(record, view)
         lasted = format_duration(lanes["reverted"] - record.began) if "reverted" in lanes else ""

@@ -8,20 +8,22 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from console.model.checks import CheckStatus
+from console.model.checklist import Checklist
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.fault import Outcome
-from console.model.result_summary import ResultSummary
+from console.model.fault_record import list_injected_since
+from console.model.result_summary import build_unmeasured_summary
 from console.model.run_values import Gate
 from console.model.session_api import RefusedError
 from console.model.tasks import TEST_RUNNING
 from console.model.view import ExperimentEntry, ExperimentRun
+from console.reports.run_result import build_run_result, describe_criterion
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
+from console.storage.runs import find_run
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from ..summary import describe_criterion, summarize_result
 from .harness import RunHarness
 
 if TYPE_CHECKING:
@@ -112,24 +114,25 @@ class LibraryExperiments:
 
         try:
             run = await run_experiment(harness, experiment, add_step, on_sample=self._update_status)
+            stored_run = await find_run(harness.db, run.id)
         except (StorageError, OSError) as error:
             reason = f"failed to save the run: {error}"
-            summary = ResultSummary(
-                status=CheckStatus.UNKNOWN,
-                verdict=clean_line(f"INCONCLUSIVE: {reason}", 400),
-                client_impact="unknown",
-                data="unknown",
-                next_steps=("check the data directory with `chaos-console doctor`",),
+            verdict = clean_line(f"INCONCLUSIVE: {reason}", 400)
+            summary = build_unmeasured_summary(verdict, "Check the data directory with `chaos-console doctor`.")
+            result = Checklist(
+                id="", task=None, project=harness.project, mode=harness.mode, began_wall=0.0, summary=summary
             )
             if self.run is not None:
-                self.run = replace(self.run, status=Status.FAILED.value, summary=summary)
+                self.run = replace(self.run, status=Status.FAILED.value, result=result)
             self._session.report_action(f"experiment {experiment.name}: EXPERIMENT_FAILED, {reason}")
         else:
+            assert stored_run is not None, "a run that has ended is stored"
+            records = list_injected_since(self._session.view().fault_records, run.start) if run.samples else []
             if self.run is not None:
                 self.run = replace(
                     self.run,
                     status=run.status.value,
-                    summary=summarize_result(run, self._session.view().fault_records),
+                    result=build_run_result(stored_run, records),
                     verdicts=tuple(map(describe_criterion, run.verdicts)),
                     gates=_build_gate_rows(run.gates),
                     report=self._get_report_path(run),

@@ -10,7 +10,7 @@ from console.faults.scratch.evidence import list_size_options
 from console.model.application import SimulatedKind
 from console.model.election_settings import RaftSettings
 from console.model.scratch import ScratchSpec
-from console.session.options import SIMULATED_STORES, Options
+from console.session.options import SIMULATED_SQL_ZONES, SIMULATED_STORES, Options
 from console.session.resources import SessionResources
 from console.settings import Settings, SqlSettings, remove_cluster_settings
 from console.sim.application import SimulatedApplication, WorldCall
@@ -41,7 +41,8 @@ def build_cluster_spec(options: Options) -> ClusterSpec:
 def list_simulator_options(options: Options) -> tuple[str, ...]:
     size = ScratchSpec(stores=options.stores, tidb=options.tidb, zones=options.zones)
     settings = (f"--set {shlex.quote(setting)}" for setting in options.simulated_settings)
-    return *list_size_options(size, ScratchSpec(stores=SIMULATED_STORES)), *settings
+    default = ScratchSpec(stores=SIMULATED_STORES, zones=SIMULATED_SQL_ZONES if options.tidb else 0)
+    return *list_size_options(size, default), *settings
 
 
 def adapt_settings(settings: Settings, spec: ClusterSpec) -> Settings:

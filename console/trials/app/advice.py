@@ -7,20 +7,18 @@ from collections.abc import Iterator, Sequence
 
 from console.experiments.hardening import advise_on_data
 from console.model.application import DataStatus, ProbeErrorKind
-from console.util.formatting import join_words
+from console.model.result_summary import Advice
+from console.util.formatting import format_sentence, join_words
 
 from .pool_advice import advise_on_pool
 from .result import FaultTrial, Survival
 
-_IDEMPOTENCY_WARNING = (
-    "A commit that failed or timed out may have been applied. Retry only idempotent transactions, for example by "
-    "storing a request ID in the same transaction."
-)
+_IDEMPOTENCY_WARNING = "A commit that failed or timed out may have been applied. Retry only idempotent transactions."
 _TIMEOUT_ADVICE = (
     "requests hung while the server was unresponsive. Set a timeout on every call, including transaction begin, and "
     "retry with a new client."
 )
-_CRASH_ADVICE = "see the app output. If a client error caused the exit, catch it and retry with backoff."
+_CRASH_ADVICE = "the app exited. If its output shows a client error, catch it and retry with backoff."
 _FAILOVER_ADVICE = "requests failed until the server returned. Check that the app retries against the other servers."
 _RETRY_ADVICE = (_TIMEOUT_ADVICE, _CRASH_ADVICE, _FAILOVER_ADVICE)
 _PANIC_ADVICE = "the app panicked. If the panic is in the client library, upgrade it or report the bug."
@@ -33,8 +31,25 @@ def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
         for sentence in _advise(trial):
             faults_by_advice[sentence].append(trial.fault)
     advice = [f"{join_words(faults)}: {sentence}" for sentence, faults in faults_by_advice.items()]
-    suggests_retries = faults_by_advice.keys() & {*_RETRY_ADVICE, *map(advise_on_pool, trials)}
-    return [*advice, _IDEMPOTENCY_WARNING] if suggests_retries else advice
+    return advice + list_warnings(trials)
+
+
+def build_advice(trial: FaultTrial) -> Advice:
+    """Return the cause of one fault's verdict, and its fix. A suggestion of several sentences starts with the cause."""
+    causes = []
+    fixes = []
+    for suggestion in _advise(trial):
+        *cause, fix = suggestion.split(". ", maxsplit=1)
+        causes += cause
+        fixes.append(fix)
+    why = " ".join(map(format_sentence, causes or [trial.reason]))
+    return Advice(why=why, fix=" ".join(map(format_sentence, fixes)))
+
+
+def list_warnings(trials: Sequence[FaultTrial]) -> list[str]:
+    """Return the risk of retrying, if the advice suggests retries."""
+    sentences = {sentence for trial in trials for sentence in _advise(trial)}
+    return [_IDEMPOTENCY_WARNING] if sentences & {*_RETRY_ADVICE, *map(advise_on_pool, trials)} else []
 
 
 def _advise(trial: FaultTrial) -> Iterator[str]:
@@ -62,7 +77,7 @@ def _advise_on_stuck_app(trial: FaultTrial) -> str:
     if trial.error_kind is ProbeErrorKind.UNREACHABLE:
         return "the app stopped accepting connections. Check its output for a crashed server process."
     if not trial.control:
-        return "restart the app. If that fixes it, the cause is in-process state, such as a stale client."
+        return "the app stayed down. If a restart fixes it, the cause is in-process state, such as a stale client."
     return (
         "a restart fixed it, so the cause is in-process state. If the errors come from the client library, "
         "recreate the client after repeated failures."

@@ -22,11 +22,11 @@ from console.trials.series import Series
 from console.util.correlation import use_correlation_id
 from console.util.structs import replace
 
+from .document import build_row
 from .faults import API_V2_REFUSAL, FAULT_ESTIMATE_S, ApplicationFault
 from .regions import RegionCoverage, RegionSpreader
 from .report import ApplicationResult
 from .result import FaultTrial, Survival
-from .result_rows import build_row
 from .sql_targets import SqlTargets
 from .stored_run import store_trial
 from .trial import ApplicationTrial, SeriesState
@@ -193,7 +193,9 @@ class ApplicationTest(Series[ApplicationFault]):
         self._update_rows(self._results)
 
     def _update_rows(self, names: Iterable[str]) -> None:
-        self.progress.update_rows(build_row(self._results[name], self._charts.get(name)) for name in names)
+        self.progress.update_rows(
+            build_row(self._results[name], self._charts.get(name), self._settings.within) for name in names
+        )
 
     async def _find_unmet_requirement(self, fault: ApplicationFault) -> str:
         """Describe an unmet requirement for a fault, or return an empty string."""
@@ -218,7 +220,7 @@ class ApplicationTest(Series[ApplicationFault]):
             finally:
                 self._results[fault.name] = trial.judge()
                 if trial.evidence.fault is not None:
-                    self._charts[fault.name] = capture_chart(self._session.view(), trial.evidence.fault.began)
+                    self._charts[fault.name] = capture_chart(self._session.view(), trial.evidence.fault)
                 if trial.evidence.injections:
                     await defer_interrupt(self._store_result(trial))
 

@@ -19,8 +19,13 @@ from .explanation import REPLAY_STEP, diagnose_delay, explain_pass
 from .results import VERDICT_BY_STATUS, CommandResult, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
 from .scenarios import Scope
 
+RECOVERY_CHECK = "failover-within-rto"
+TRANSACTIONS_CHECK = "transactions-within-rto"
+HANG_CHECK = "no-hung-requests"
+REJOIN_CHECK = "rejoin-within-rto"
 WRITES_CHECK = "writes-within-rto"
 READS_CHECK = "reads-within-rto"
+FAILOVER_CHECKS = (RECOVERY_CHECK, TRANSACTIONS_CHECK, HANG_CHECK, WRITES_CHECK)
 OUTAGE_CHECKS = (WRITES_CHECK, READS_CHECK)  # If these are unknown, they have still measured an outage.
 MAX_WRITE_INTERVAL_S = 10.0  # The data check writes to each range at random, which lengthens the gap around an outage.
 _STATUS_STEP = "Run `chaos-console status`, and read the server logs."
@@ -39,12 +44,13 @@ def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
 
     decisive = merge_results([*checks, *setup_checks])
     has_passed = decisive.status is CheckStatus.PASS
+    has_missed_rto = decisive.status is CheckStatus.FAIL and decisive.name in FAILOVER_CHECKS
     return ScenarioResult(
         name=evidence.scenario.name,
-        title=evidence.scenario.title,
         verdict=VERDICT_BY_STATUS[decisive.status],
         explanation=explain_pass(evidence) if has_passed else decisive.explanation,
         next_step=decisive.next_step,
+        advice=diagnose_delay(evidence) if has_missed_rto else None,
         target=evidence.target,
         servers=evidence.servers,
         measurement=_add_waits(evidence),
@@ -71,6 +77,7 @@ def _add_waits(evidence: ScenarioEvidence) -> ScenarioMeasurement | None:
     recovery_s = measurement.recovery_s
     if evidence.waits.hung_count and not evidence.has_timely_timeout:
         recovery_s = None
+        measurement = replace(measurement, hung_connections=(evidence.waits.hung_count, evidence.waits.connections))
     elif recovery_s is not None:
         recovery_s = max(recovery_s, evidence.hung_until_s)
     return replace(measurement, recovery_s=recovery_s, longest_wait_s=evidence.waits.longest_s)
@@ -113,7 +120,7 @@ def _check_setup(evidence: ScenarioEvidence) -> list[CheckResult]:
     if _can_hang_connections(evidence) and not evidence.waits.is_observed:
         explanation = "The workload's SQL connections are not visible, so some of them may have hung."
         next_step = "Use the built-in workload, or run the tool directly on this Linux host against the --sql endpoint."
-        checks.append(CheckResult("no-hung-requests", CheckStatus.UNKNOWN, explanation, next_step))
+        checks.append(CheckResult(HANG_CHECK, CheckStatus.UNKNOWN, explanation, next_step))
     return checks
 
 
@@ -145,7 +152,7 @@ def _check_data(data: DataResult) -> CheckResult:
 
 
 def _check_failover(evidence: ScenarioEvidence) -> CheckResult:
-    name = "failover-within-rto"
+    name = RECOVERY_CHECK
     measurement = evidence.measurement
     if measurement is None or not measurement.baseline_ops:
         return CheckResult(name, CheckStatus.UNKNOWN, "The workload was not measured.", _WORKLOAD_STEP)
@@ -174,13 +181,16 @@ def _describe_delay(evidence: ScenarioEvidence, measurement: ScenarioMeasurement
 
 
 def _fail_rto(name: str, symptom: str, evidence: ScenarioEvidence) -> CheckResult:
-    cause, next_step = diagnose_delay(evidence)
-    return CheckResult(name, CheckStatus.FAIL, f"{symptom} (RTO {evidence.rto_s:g}s){cause}.", next_step)
+    advice = diagnose_delay(evidence)
+    explanation = f"{symptom} (RTO {evidence.rto_s:g}s)."
+    if advice is None:
+        return CheckResult(name, CheckStatus.FAIL, explanation, REPLAY_STEP)
+    return CheckResult(name, CheckStatus.FAIL, f"{explanation} {advice.why}".rstrip(), advice.format_next_step())
 
 
 def _check_transactions(evidence: ScenarioEvidence) -> CheckResult:
     """Check that PD issued timestamps. The workload alone cannot show that, because RawKV and some reads need none."""
-    name = "transactions-within-rto"
+    name = TRANSACTIONS_CHECK
     measurement = evidence.measurement
     if measurement is None:
         return CheckResult(name, CheckStatus.UNKNOWN, "Transactions were not measured.")
@@ -221,7 +231,7 @@ def _check_read_probes(evidence: ScenarioEvidence) -> CheckResult:
 
 
 def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
-    name = "no-hung-requests"
+    name = HANG_CHECK
     waits = evidence.waits
     if evidence.hung_until_s > evidence.rto_s:
         subject = pluralize(waits.hung_count, "connection") if waits.hung_count else "A request"
@@ -236,7 +246,7 @@ def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
 
 
 def _check_rejoin(evidence: ScenarioEvidence) -> CheckResult:
-    name = "rejoin-within-rto"
+    name = REJOIN_CHECK
     has_hung = evidence.rejoin_wait_s > evidence.rto_s and not evidence.has_timely_timeout
     if evidence.unrecovered:
         event = "revert" if evidence.command is None else "command"

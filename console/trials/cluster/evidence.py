@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from console.faults.scratch.record import ScratchRecord
 from console.impact.thresholds import MIN_HUNG_S
 from console.model.election_settings import PdSettings, RaftSettings
 from console.trials.evidence import Evidence
+from console.trials.shell_options import ShellOptions
 
 from .hung_requests import RequestWaits
 from .results import CommandResult, DataResult, RunConditions, ScenarioMeasurement
@@ -24,7 +26,8 @@ class ScenarioEvidence(Evidence):
     has_tiproxy: bool = False
     balancer_advice: str = ""  # See `Traits`.
     is_simulated: bool = False
-    is_scratch: bool = False
+    scratch: ScratchRecord | None = None
+    shell: ShellOptions = field(default_factory=ShellOptions)
     is_tool_external: bool = False  # A real load tool runs beside the simulator, which cannot count its requests.
 
     target: str = ""

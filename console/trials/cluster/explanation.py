@@ -3,63 +3,81 @@
 from __future__ import annotations
 
 from console.diagnose.election_words import describe_pd_wait, describe_raft_wait
+from console.faults.scratch.evidence import format_place, format_up_command
 from console.impact.thresholds import MIN_HUNG_S
+from console.model.result_summary import Advice
 from console.model.vocabulary import FaultType
+from console.trials.shell_options import ShellOptions
 from console.util.formatting import format_duration, join_words, pluralize
+from console.util.structs import replace
 
 from .evidence import ScenarioEvidence
 from .scenarios import Scope
 
 MIN_MENTIONED_DROP = 0.25  # Mention a lasting throughput drop only above this fraction of baseline.
-REPLAY_STEP = "Open the recording with `chaos-console replay` to see what the clients waited for."
-_TUNING_STEP = "Shorten the election timeout. `chaos-console experiment tune {experiment}` measures a safe setting."
+REPLAY_STEP = "See what the clients waited for: `chaos-console replay`."
+HTTP_CHECK_OPTIONS = ("--set", "proxy.health-check=http")
+HTTP_CHECK_CONFIG = "option httpchk GET /status\ndefault-server check port 10080 on-marked-down shutdown-sessions"
 
 
-def diagnose_delay(evidence: ScenarioEvidence) -> tuple[str, str]:
-    """Return a clause that gives the cause of a slow failover, if the evidence supports one, and the next step."""
+def diagnose_delay(evidence: ScenarioEvidence) -> Advice | None:
+    """Return the cause of a slow failover and its fix, if the evidence supports one."""
     raft = evidence.raft
     pd = evidence.pd
     if raft is not None and raft.max_outage_s > evidence.rto_s:
-        return _format_cause(describe_raft_wait(raft)), _TUNING_STEP.format(experiment="domain-n-1")
+        return _recommend_tuning(describe_raft_wait(raft), "domain-n-1", evidence)
     if pd is not None and pd.max_outage_s > evidence.rto_s:
-        return _format_cause(describe_pd_wait(pd)), _TUNING_STEP.format(experiment="infra-pd-leader-killed")
+        return _recommend_tuning(describe_pd_wait(pd), "infra-pd-leader-killed", evidence)
     if evidence.sql_targets and evidence.is_storage_available:
-        servers = join_words(evidence.sql_targets)
-        cause = f": storage was available, but clients did not move from {servers} to a healthy TiDB server"
-        return cause, _recommend_proxy_setting(evidence)
+        return _recommend_proxy_setting(evidence)
     if evidence.scenario.kind is FaultType.DISK_HANG and raft is not None:
-        return "", "Check that PD runs evict-slow-store-scheduler (`pd-ctl scheduler show`)."
-    return "", REPLAY_STEP
+        return Advice(fix="Check that PD runs evict-slow-store-scheduler (`pd-ctl scheduler show`).")
+    return None
 
 
-def _format_cause(sentence: str) -> str:
-    clause = sentence.removesuffix(".")
-    if not clause.startswith("PD"):
-        clause = clause[0].lower() + clause[1:]
-    return f": {clause}"
+def _recommend_tuning(why: str, experiment: str, evidence: ScenarioEvidence) -> Advice:
+    command = f"chaos-console experiment tune {experiment}"
+    if evidence.is_simulated:
+        command += " --sim"
+    elif evidence.scratch is not None:
+        command += f" {format_place(evidence.scratch)}"
+    return Advice(why=why, fix="Shorten the election timeout. Tuning measures a safe setting.", commands=(command,))
 
 
-def _recommend_proxy_setting(evidence: ScenarioEvidence) -> str:
+def _recommend_proxy_setting(evidence: ScenarioEvidence) -> Advice:
+    why = "Storage was available, but clients stayed on a failed TiDB server."
     if evidence.has_tiproxy:
-        return (
+        fix = (
             "TiProxy cannot migrate the sessions of a server that fails abruptly. Make your applications reconnect, "
             "give them a read timeout, and pass it as `--client-timeout`."
         )
+        return Advice(why=why, fix=fix)
     if evidence.balancer_advice:
-        return evidence.balancer_advice
+        return Advice(why=why, fix=evidence.balancer_advice)
     if evidence.scenario.kind is FaultType.KILL:
-        return "Use a proxy with health checks. In HAProxy, add `check inter 2000 rise 2 fall 3` to each server."
-    advice = (
-        "Make the proxy check TiDB's status port and close the sessions of a failed server. In HAProxy, add "
-        "`option httpchk GET /status`, and `check port 10080 on-marked-down shutdown-sessions` to each server."
-    )
-    if evidence.is_scratch:
-        advice += " To try it, create the scratch lab with `--set proxy.health-check=http`."
-    elif evidence.is_simulated:
-        advice += " To try it, add `--set proxy.health-check=http`."
-    if evidence.client_timeout_s is None:
-        advice += " If your applications have a read timeout, pass it as `--client-timeout`."
-    return advice
+        return Advice(
+            why=why,
+            fix="Use a proxy with health checks. In HAProxy:",
+            config="default-server check inter 2000 rise 2 fall 3",
+        )
+
+    shell = evidence.shell
+    settings = shell.test if evidence.scratch is None else evidence.scratch.spec.settings
+    if HTTP_CHECK_OPTIONS[1] in settings:
+        return Advice(
+            why=why, fix="The proxy needs several failed health checks. Shorten their interval, or raise --rto."
+        )
+    commands = [shell.format_command("cluster test")]
+    if evidence.is_simulated:
+        commands = [add_http_check(shell).format_command("cluster test")]
+    elif evidence.scratch is not None:
+        commands[:0] = ["chaos-console down", " ".join([format_up_command(evidence.scratch), *HTTP_CHECK_OPTIONS])]
+    fix = "Make the proxy detect that, and close its sessions. In HAProxy:"
+    return Advice(why=why, fix=fix, config=HTTP_CHECK_CONFIG, commands=() if evidence.command else tuple(commands))
+
+
+def add_http_check(shell: ShellOptions) -> ShellOptions:
+    return replace(shell, test=(*shell.test, *HTTP_CHECK_OPTIONS))
 
 
 def explain_pass(evidence: ScenarioEvidence) -> str:

@@ -30,6 +30,7 @@ class RequestWaits(Struct, frozen=True, kw_only=True):
     longest_s: float = 0.0
     hung_until_s: float = 0.0  # The last time since the start of the fault at which a connection was hung.
     hung_count: int = 0  # The connections that were hung at the latest sample.
+    connections: int = 0  # All connections at that sample.
     ended_by: str = ""  # Set if something other than the cluster ended a wait, so that its full length is unknown.
 
 
@@ -72,6 +73,7 @@ class HangWatch:
                 self.waits = replace(
                     self.waits,
                     is_observed=True,
+                    connections=len(waits),
                     longest_s=max(self.waits.longest_s, longest_s),
                     hung_count=sum(wait_s >= MIN_HUNG_S for wait_s in caused_waits),
                 )

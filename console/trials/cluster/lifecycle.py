@@ -14,20 +14,20 @@ from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.reports.result_page import build_page
 from console.reports.results import Results
-from console.trials.checklist import finish_checklist
 from console.trials.crash_ledger import CrashLedger
 from console.trials.progress import Progress, ProgressListener
 from console.trials.runner import TrialError
+from console.trials.shell_options import ShellOptions
 from console.util.data_folder import claim_path, make_private_folder
+from console.util.structs import replace
 
+from .document import add_report
 from .plan import PlannedScenario, UnknownLocationError, plan_test
-from .report import ClusterOverview
-from .result_rows import build_row, summarize_report
-from .results import DEFAULT_RTO_S, REPORTS_FOLDER, ClusterReport
+from .results import DEFAULT_RTO_S, REPORTS_FOLDER, ClusterReport, ScenarioResult
+from .rows import build_row
 from .scenarios import Scenario
 from .series import run_scenarios
 from .setup import check_prerequisites, describe_workload, list_servers, list_warnings, start_workload
-from .summary import list_notes
 from .watch import ClusterWatch
 
 HEALTH_TIMEOUT_S = 20.0
@@ -48,6 +48,11 @@ class ClusterTest:
     def running_names(self) -> list[str]:
         """The scenarios that the topology alone does not decide."""
         return [each.scenario.name for each in self.plan if each.result is None]
+
+    def keep_results(self, results: Sequence[ScenarioResult]) -> None:
+        """Report these results instead of running their scenarios."""
+        by_name = {result.name: result for result in results}
+        self.plan = [replace(each, result=by_name.get(each.scenario.name, each.result)) for each in self.plan]
 
     async def start(self, listener: ProgressListener, *, confirmed_by: str) -> None:
         """Audit the confirmation and start the workload. Raises TrialError."""
@@ -74,7 +79,7 @@ class ClusterTest:
 
     def _build_planned_row(self, planned: PlannedScenario) -> ChecklistRow:
         if planned.result is not None:
-            return build_row(planned.result)
+            return build_row(planned.result, self.report)
         estimate_s = 0.0 if planned.scenario.command else self.repeats * planned.estimate_s
         return ChecklistRow(name=planned.scenario.name, estimate_s=estimate_s)
 
@@ -93,6 +98,7 @@ async def prepare_test(
     client_timeout_s: float | None = None,
     location: str = "",
     repeats: int = 1,
+    shell: ShellOptions,
 ) -> ClusterTest:
     """Wait for a healthy cluster and plan the test, without changing anything. Raises TrialError."""
     watch = ClusterWatch(harness, rto_s)
@@ -117,23 +123,27 @@ async def prepare_test(
         servers=await list_servers(harness),
         workload=describe_workload(harness),
         record=str(harness.record_path or ""),
+        shell=shell,
     )
-    return ClusterTest(harness, report, plan, await check_prerequisites(harness, report), repeats)
+    test = ClusterTest(harness, report, plan, await check_prerequisites(harness, report), repeats)
+    test.keep_results([report.complete_commands(each.result) for each in plan if each.result is not None])
+    return test
 
 
-def save_page(report: ClusterReport, home: Path) -> Path:
+def save_page(result: Checklist, home: Path) -> Path:
     """Save the HTML report in the data directory, so that getting it never requires a rerun. Raises OSError."""
-    timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(report.began_wall))
+    timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(result.began_wall))
     path = claim_path(make_private_folder(home / REPORTS_FOLDER) / f"{timestamp}.html")
-    path.write_text(build_page(Results("cluster test", overview=ClusterOverview(report))), encoding="utf-8")
+    path.write_text(build_page(Results("cluster test", document=result)), encoding="utf-8")
     return path
 
 
-def add_report(checklist: Checklist, report: ClusterReport, page: Path | None) -> Checklist:
-    """Finish the checklist with the result of the test."""
-    notes = list_notes(report)
-    if report.stop_reason:
-        notes.insert(0, ("Stopped", report.stop_reason))
-    if page is not None:
-        notes.append(("Report", str(page)))
-    return finish_checklist(checklist, summarize_report(report), [run.rollback for run in report.runs], notes)
+def finish_test(checklist: Checklist, report: ClusterReport, home: Path) -> tuple[Checklist, Path | None]:
+    """Return the result and the path of its HTML report. If that cannot be saved, the result has a warning."""
+    result = add_report(checklist, report)
+    try:
+        page = save_page(result, home)
+    except OSError as error:
+        report.warnings.append(f"failed to write the HTML report: {error}")
+        return add_report(checklist, report), None
+    return replace(result, notes=(*result.notes, ("Report", str(page)))), page

@@ -14,7 +14,6 @@ from console.model.application import Period
 from console.model.cluster import TrafficSample
 from console.model.error_codes import sum_error_codes
 from console.model.impact_periods import ImpactType, clip_periods, measure_overlap
-from console.trials.checklist import CHART_LEAD_S
 from console.util.structs import replace
 
 from .results import ScenarioMeasurement
@@ -69,7 +68,7 @@ def measure_fault(
 def add_rejoin(
     measurement: ScenarioMeasurement, impact: ClientImpact, fault: Period, *, is_finished: bool = True
 ) -> ScenarioMeasurement:
-    """Add the impact since the revert, and the samples for the chart.
+    """Add the impact since the revert.
 
     Args:
         is_finished: Whether the rejoin was observed to its end. If not, its durations have no upper bound.
@@ -79,7 +78,6 @@ def add_rejoin(
     periods = tuple(period for period in list_client_periods(impact, window) if period.began >= window.began)
     summary = replace(summarize_span(impact, fault.began, None), periods=periods)
     settled = [sample.ops for sample in list_client_samples(impact) if sample.t > impact.t - FINAL_WINDOW_S]
-    chart_samples = (sample for sample in list_client_samples(impact) if sample.t >= fault.began - CHART_LEAD_S)
     return replace(
         measurement,
         failure_s=max(measurement.failure_s, service.failure_s),
@@ -89,7 +87,6 @@ def add_rejoin(
         rejoin=summarize_impact(summary, names_clients=False) if periods else "",
         rejoin_outage=service.outage if is_finished else Bounds(service.outage.at_least_s),
         rejoin_interruption=service.interruption if is_finished else Bounds(service.interruption.at_least_s),
-        samples=tuple((round(sample.t - fault.began, 1), round(sample.ops, 1)) for sample in chart_samples),
     )
 
 

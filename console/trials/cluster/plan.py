@@ -138,7 +138,6 @@ async def _plan_locations(
             other = replace(
                 variant,
                 name=variant.name + OTHER_LOCATION_SUFFIX,
-                title=f"{variant.title} elsewhere",
                 excluded=frozenset(excluded),
             )
             return [widest, await _plan_scenario(harness, other, quorums, duration_s)]
@@ -241,7 +240,6 @@ def _decide(
 ) -> PlannedScenario:
     result = ScenarioResult(
         name=scenario.name,
-        title=scenario.title,
         verdict=verdict,
         explanation=explanation,
         next_step=next_step,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from enum import StrEnum
+from functools import partial
 
 from msgspec import Struct, field
 
@@ -15,6 +16,9 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.impact_periods import ImpactType
 from console.model.labeled_enum import LabeledEnum
+from console.model.result_summary import Advice
+from console.trials.shell_options import ShellOptions
+from console.util.structs import replace
 
 REPORTS_FOLDER = "cluster-tests"  # in the data directory
 DEFAULT_RTO_S = 30.0  # PingCAP's stated recovery time for a cluster that keeps quorum
@@ -46,12 +50,12 @@ class OverallVerdict(LabeledEnum):
     FAIL = "FAIL"
 
 
-class DataVerdict(LabeledEnum):
+class DataVerdict(StrEnum):
     """The consistency check's verdict on acknowledged writes."""
 
-    INTACT = "intact", "none"
-    VIOLATED = "violated", "LOST"
-    NOT_CHECKED = "not-checked", "unchecked"
+    INTACT = "intact"
+    VIOLATED = "violated"
+    NOT_CHECKED = "not-checked"
 
 
 class DataResult(Struct, frozen=True):
@@ -91,7 +95,7 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     rejoin: str = ""  # the impact after the revert, in a few words; empty if there was none
     rejoin_outage: Bounds = Bounds()
     rejoin_interruption: Bounds = Bounds()  # includes errors and severe slowdowns
-    samples: tuple[tuple[float, float], ...] = ()  # time and ops/s, for the chart
+    hung_connections: tuple[int, int] | None = None  # how many of how many, if any hung until the revert
 
     @property
     def outage_s(self) -> float:
@@ -141,10 +145,10 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     """One run of a scenario, or the reason why it was not run."""
 
     name: str
-    title: str
     verdict: ScenarioVerdict
     explanation: str  # one sentence
     next_step: str = ""
+    advice: Advice | None = None  # the cause and fix of a slow failover, if they are known
     target: str = ""  # a server, or a domain such as `zone b`
     servers: tuple[str, ...] = ()
     measurement: ScenarioMeasurement | None = None
@@ -152,6 +156,7 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     conditions: RunConditions = RunConditions()
     rollback: Outcome = Outcome.COMPLETE
     is_untestable: bool = False  # this platform or workload cannot exercise it, so repeating the test does not help
+    is_unreached: bool = False  # the test stopped before it
     duration_s: float = 0.0
     command: CommandResult | None = None
     forced_restarts: tuple[str, ...] = ()  # a sentence for each server that did not restart gracefully
@@ -185,12 +190,19 @@ class ClusterReport(Struct, kw_only=True):
     stop_reason: str = ""  # why scenarios were left out
     record: str = ""  # the path of the recording
     warnings: list[str] = field(default_factory=list)  # conditions that outlast the test
+    shell: ShellOptions = ShellOptions()
 
     @property
     def scenarios(self) -> list[ScenarioResult]:
         """The worst run of each scenario, in the order of the plan."""
         names = dict.fromkeys(run.name for run in self.runs)
         return [max(self.list_runs(name), key=_rank_run) for name in names]
+
+    def complete_commands(self, result: ScenarioResult) -> ScenarioResult:
+        """Add this test's cluster and recording to the commands in a result's next steps."""
+        complete = partial(self.shell.complete_commands, record=self.record)
+        checks = tuple(replace(check, next_step=complete(check.next_step)) for check in result.checks)
+        return replace(result, next_step=complete(result.next_step), checks=checks)
 
     def list_runs(self, name: str) -> list[ScenarioResult]:
         """Return all runs of one scenario."""

@@ -40,7 +40,6 @@ class Scenario(Struct, frozen=True):
     """A failure scenario: a fault type applied to a scope."""
 
     name: str
-    title: str
     kind: FaultType
     scope: Scope
     domains: tuple[Domain, ...] = ()  # The hosts or sites of one level. By default, all hosts or zones.
@@ -49,23 +48,23 @@ class Scenario(Struct, frozen=True):
 
 
 SCENARIOS = (
-    Scenario("store-kill", "Store crash", FaultType.KILL, Scope.STORE),
-    Scenario("store-pause", "Store hang", FaultType.PAUSE, Scope.STORE),
-    Scenario("store-partition", "Store network partition", FaultType.PARTITION, Scope.STORE),
-    Scenario("store-disk-hang", "Hung disk on a store", FaultType.DISK_HANG, Scope.STORE),
-    Scenario("pd-leader-kill", "PD leader crash", FaultType.KILL, Scope.PD_LEADER),
-    Scenario("pd-leader-pause", "PD leader hang", FaultType.PAUSE, Scope.PD_LEADER),
-    Scenario("pd-leader-partition", "PD leader network partition", FaultType.PARTITION, Scope.PD_LEADER),
-    Scenario("pd-leader-disk-hang", "Hung disk on the PD leader", FaultType.DISK_HANG, Scope.PD_LEADER),
-    Scenario("tidb-kill", "TiDB crash", FaultType.KILL, Scope.TIDB),
-    Scenario("tidb-pause", "TiDB hang", FaultType.PAUSE, Scope.TIDB),
-    Scenario("tidb-partition", "TiDB network partition", FaultType.PARTITION, Scope.TIDB),
-    Scenario("host-kill", "Host loss", FaultType.KILL, Scope.HOST),
-    Scenario("zone-kill", "Zone loss", FaultType.KILL, Scope.ZONE),
-    Scenario("zone-partition", "Zone network partition", FaultType.PARTITION, Scope.ZONE),
-    Scenario("rolling-restart", "Rolling restart", FaultType.ROLLING_RESTART, Scope.EVERY_SERVER),
+    Scenario("store-kill", FaultType.KILL, Scope.STORE),
+    Scenario("store-pause", FaultType.PAUSE, Scope.STORE),
+    Scenario("store-partition", FaultType.PARTITION, Scope.STORE),
+    Scenario("store-disk-hang", FaultType.DISK_HANG, Scope.STORE),
+    Scenario("pd-leader-kill", FaultType.KILL, Scope.PD_LEADER),
+    Scenario("pd-leader-pause", FaultType.PAUSE, Scope.PD_LEADER),
+    Scenario("pd-leader-partition", FaultType.PARTITION, Scope.PD_LEADER),
+    Scenario("pd-leader-disk-hang", FaultType.DISK_HANG, Scope.PD_LEADER),
+    Scenario("tidb-kill", FaultType.KILL, Scope.TIDB),
+    Scenario("tidb-pause", FaultType.PAUSE, Scope.TIDB),
+    Scenario("tidb-partition", FaultType.PARTITION, Scope.TIDB),
+    Scenario("host-kill", FaultType.KILL, Scope.HOST),
+    Scenario("zone-kill", FaultType.KILL, Scope.ZONE),
+    Scenario("zone-partition", FaultType.PARTITION, Scope.ZONE),
+    Scenario("rolling-restart", FaultType.ROLLING_RESTART, Scope.EVERY_SERVER),
 )
-MAINTENANCE = Scenario("maintenance", "Maintenance command", FaultType.ROLLING_RESTART, Scope.EVERY_SERVER)
+MAINTENANCE = Scenario("maintenance", FaultType.ROLLING_RESTART, Scope.EVERY_SERVER)
 _ROLE_BY_SCOPE = {Scope.STORE: Role.STORE, Scope.PD_LEADER: Role.PD, Scope.TIDB: Role.TIDB}
 DOMAIN_TYPE_BY_SCOPE = {Scope.HOST: DomainType.HOST, Scope.ZONE: DomainType.ZONE}
 # Load and leadership move between scenarios, so the plan names the target by its role.

@@ -16,8 +16,8 @@ from .checks import OUTAGE_CHECKS, judge_run
 from .conditions import list_condition_warnings
 from .maintenance import MaintenanceTrial
 from .plan import PlannedScenario
-from .result_rows import build_row
 from .results import ClusterReport, ScenarioResult, ScenarioVerdict
+from .rows import build_row
 from .scenarios import Scenario
 from .setup import list_warnings
 from .trial import ScenarioTrial
@@ -74,7 +74,7 @@ class _ScenarioSeries(Series[Scenario]):
                 number += 1
                 self._position = f"{number} of {total}"
                 yield planned.scenario
-            self.progress.update_rows([build_row(self._report.scenarios[-1])])
+            self.progress.update_rows([build_row(self._report.scenarios[-1], self._report)])
 
     def begin_step(self, step: Scenario) -> None:
         self.progress.enter_phase(step.name, Phase.PREPARE)
@@ -93,7 +93,7 @@ class _ScenarioSeries(Series[Scenario]):
             result = replace(judge_run(evidence), duration_s=duration_s, repeated_for=repeated_for, chart=trial.chart)
             has_started = evidence.fault is not None or result.verdict is ScenarioVerdict.FAIL
             if has_started or not evidence.is_interrupted:
-                self._report.runs[self._run_index :] = [result]
+                self._report.runs[self._run_index :] = [self._report.complete_commands(result)]
 
         # A later attempt must not replace an outage that a source has measured.
         has_outage = any(each.name in OUTAGE_CHECKS and each.status is not CheckStatus.PASS for each in result.checks)
@@ -116,7 +116,7 @@ class _ScenarioSeries(Series[Scenario]):
         for planned in self._plan:
             if not report.list_runs(planned.scenario.name):
                 report.runs.append(planned.result or _build_unreached_result(planned.scenario))
-        self.progress.update_rows(map(build_row, report.scenarios))
+        self.progress.update_rows(build_row(each, report) for each in report.scenarios)
         condition_warnings = list_condition_warnings(report.runs)
         report.warnings += condition_warnings
         if not session.is_closing:
@@ -125,6 +125,4 @@ class _ScenarioSeries(Series[Scenario]):
 
 def _build_unreached_result(scenario: Scenario) -> ScenarioResult:
     explanation = "Not run: the test stopped early."
-    return ScenarioResult(
-        name=scenario.name, title=scenario.title, verdict=ScenarioVerdict.SKIP, explanation=explanation
-    )
+    return ScenarioResult(name=scenario.name, verdict=ScenarioVerdict.SKIP, explanation=explanation, is_unreached=True)

@@ -1,22 +1,17 @@
-"""The table cells and summary lines of `cluster test`, shared by the terminal and the HTML page."""
+"""Sentences about a `cluster test`, shared by its plan, its result document and JUnit."""
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 
-from console.impact.recovery import Bounds
 from console.model.checks import CheckStatus
 from console.model.component import format_names
 from console.model.error_codes import describe_error_codes
-from console.model.fault import Outcome
 from console.model.impact_periods import ImpactType
 from console.util.formatting import format_duration, pluralize
 
-from .results import ClusterReport, CommandResult, ScenarioMeasurement, ScenarioResult, ScenarioVerdict, ServerRow
+from .results import ClusterReport, CommandResult, ScenarioResult, ScenarioVerdict, ServerRow
 
-NO_VALUE = "-"
-SLOWED = "slowed"
 _PRODUCT_BY_ROLE = {
     "pd": "PD",
     "store": "TiKV",
@@ -54,66 +49,8 @@ def summarize_counts(report: ClusterReport) -> str:
     return ", ".join(f"{count} {word}" for count, word in counts if count) or "no scenarios ran"
 
 
-def format_verdict(result: ScenarioResult) -> str:
-    """Return the verdict, or the revert status if the revert was incomplete."""
-    return result.verdict.value if result.rollback is Outcome.COMPLETE else f"REVERT {result.rollback.value}"
-
-
-def list_figures(result: ScenarioResult) -> list[str]:
-    """Return the outage, recovery time, lowest throughput, errors, rejoin impact and lost writes."""
-    measurement = result.measurement
-    if measurement is None:
-        return [NO_VALUE] * 6
-    lowest = measurement.lowest_percent
-    if lowest and measurement.unmeasured_s:  # It may have been lower in that time.
-        lowest = None
-    return [
-        label_outage(measurement),
-        _format_recovery(measurement),
-        NO_VALUE if lowest is None else f"{lowest:.0f}%",
-        f"{measurement.errors:,}{'+' if measurement.tool_down_s else ''}",
-        _format_rejoin(measurement),
-        result.data.verdict.label,
-    ]
-
-
-def label_outage(measurement: ScenarioMeasurement) -> str:
-    """Return the longest stall. Without one, name any other impact, which can fail the scenario too."""
-    if measurement.outage_s:
-        return _format_outage(measurement.outage)
-    if measurement.blocked_s:
-        return "no TSO"
-    if measurement.errors and (measurement.is_failing_at_end or measurement.recovery_s is not None):
-        return "errors"
-    if measurement.failover.at_least_s:
-        return SLOWED
-    return "hung" if measurement.recovery_s is None and measurement.longest_wait_s else "none"
-
-
-def _format_outage(outage: Bounds) -> str:
-    if math.isinf(outage.at_most_s):
-        return f">{outage.at_least_s:.0f}s" if outage.at_least_s else NO_VALUE
-    if not outage.at_most_s:
-        return "none"
-    return f"{'≤' if outage.at_least_s < outage.at_most_s else ''}{outage.at_most_s:.0f}s"
-
-
-def _format_recovery(measurement: ScenarioMeasurement) -> str:
-    if measurement.recovery_s is None:
-        return _format_outage(Bounds(max(measurement.failover.at_least_s, measurement.longest_wait_s or 0.0)))
-    return f"{measurement.recovery_s:.0f}s"
-
-
-def _format_rejoin(measurement: ScenarioMeasurement) -> str:
-    if measurement.rejoin_outage.at_most_s:
-        return _format_outage(measurement.rejoin_outage)
-    if measurement.rejoin_interruption.at_least_s:
-        return "partial"
-    return "minor" if measurement.rejoin else "none"
-
-
-def list_details(result: ScenarioResult) -> list[str]:
-    """Return notes that do not fit in a table cell, such as further failed checks and errors by code."""
+def list_details(result: ScenarioResult, *, with_impact: bool = True) -> list[str]:
+    """Return notes that do not fit in a table cell, such as further failed checks and, `with_impact`, errors."""
     failures = [check for check in result.checks if check.status is CheckStatus.FAIL]
     # Failures with the same fix are symptoms of one problem.
     details = [failure.explanation for failure in failures if failure.next_step != result.next_step]
@@ -124,12 +61,12 @@ def list_details(result: ScenarioResult) -> list[str]:
     measurement = result.measurement
     if measurement is None:
         return details
-    if codes := describe_error_codes(measurement.error_codes):
+    if with_impact and (codes := describe_error_codes(measurement.error_codes)):
         details.append(f"Failed requests ({codes}).")
     if measurement.tool_failure:
         downtime = format_duration(measurement.tool_down_s)
         details.append(f"Not measured for {downtime}: {measurement.tool_failure}, and was restarted.")
-    if measurement.rejoin:
+    if with_impact and measurement.rejoin:
         details.append(f"On rejoin: {measurement.rejoin}.")
     return details
 
@@ -152,7 +89,7 @@ def describe_assumption(report: ClusterReport) -> str:
     if not report.through_sql:
         return ""
     if report.client_timeout_s is None:
-        return "SQL clients have no read timeout, like common drivers"
+        return "SQL clients have no read timeout (--client-timeout sets one)"
     return f"SQL clients time out after {report.client_timeout_s:g}s (--client-timeout)"
 
 

@@ -9,7 +9,7 @@ from console.experiments.runs.harness import RunHarness
 from console.impact.recovery import list_client_samples
 from console.impact.thresholds import MIN_CLIENT_OPS
 from console.model.application import Period
-from console.model.checklist import ChecklistRow, ScenarioChart
+from console.model.checklist import ScenarioChart
 from console.model.component import Role
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.fault import Injection, InjectionRequest
@@ -20,7 +20,7 @@ from console.model.view import ChartMark
 from console.observe.supervised_source import run_meanwhile
 from console.tikv.names import find_role
 from console.trials.checklist import capture_chart
-from console.trials.progress import WARNING_STEP, Phase, Progress
+from console.trials.progress import WARNING_STEP, Progress
 from console.trials.runner import InconclusiveError, Trial
 from console.trials.server_requests import measure_request_rates
 from console.util.structs import replace
@@ -32,7 +32,6 @@ from .hung_requests import HangWatch
 from .measurement import add_rejoin, add_restart, measure_fault
 from .results import ClusterReport
 from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
-from .summary import label_outage
 from .watch import MIN_REJOIN_S, OVERTIME_S, STABLE_S, ClusterWatch
 
 REQUEST_SAMPLE_S = 3.0
@@ -56,6 +55,7 @@ class ScenarioTrial(Trial):
             has_tiproxy=bool(list_components(self.session.cluster, Role.TIPROXY)),
             balancer_advice=load_traits(harness.actor.lab.platform).balancer_advice,
             is_simulated=harness.is_embedded,
+            shell=report.shell,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,
         )
         self.chart: ScenarioChart | None = None
@@ -114,7 +114,7 @@ class ScenarioTrial(Trial):
 
     async def _prepare_target(self) -> ScenarioTarget:
         evidence = self.evidence
-        evidence.is_scratch = await self.harness.find_scratch() is not None
+        evidence.scratch = await self.harness.find_scratch()
         await self._require_steady_state()
         workload_rates = await self._measure_rates()  # Before the check adds its own requests.
         if self._has_idle_sql_server(workload_rates):
@@ -217,9 +217,6 @@ class ScenarioTrial(Trial):
             self._measure_fault()
         if self.has_fault_ended():
             raise InconclusiveError("the fault was reverted before the scenario finished")
-        assert evidence.measurement is not None
-        outage = label_outage(evidence.measurement)
-        self.progress.update_rows([ChecklistRow(name=self.name, phase=Phase.REVERT.label, outage=outage)])
         self.progress.report("reverting", self._watch.describe_state())
 
     def _measure_fault(self) -> None:
@@ -279,13 +276,13 @@ class ScenarioTrial(Trial):
         index = len(self.evidence.injections)
         self.progress.report("restarting", f"{servers[index]} ({index + 1} of {len(servers)})")
 
-    def _capture_chart(self, began: float, recovery_s: float | None) -> ScenarioChart | None:
+    def _capture_chart(self, fault: Period, recovery_s: float | None) -> ScenarioChart | None:
         """Mark the recovery that the verdict judges. The dashboard's mark also waits for any impact of the rejoin."""
         view = self.session.view()
         marks = [(t, mark) for t, mark in view.marks if mark != ChartMark.RECOVERED]
         if recovery_s and not self._is_restart:
-            marks.append((began + recovery_s, ChartMark.RECOVERED))
-        return capture_chart(replace(view, marks=tuple(sorted(marks))), began, self._baseline_ops)
+            marks.append((fault.began + recovery_s, ChartMark.RECOVERED))
+        return capture_chart(replace(view, marks=tuple(sorted(marks))), fault, self._baseline_ops)
 
     async def collect(self) -> None:
         evidence = self.evidence
@@ -295,7 +292,7 @@ class ScenarioTrial(Trial):
             impact = self._watch.measure_impact(self._measured.began)
             is_finished = evidence.is_complete and not evidence.unrecovered
             evidence.measurement = add_rejoin(evidence.measurement, impact, self._measured, is_finished=is_finished)
-            self.chart = self._capture_chart(self._measured.began, evidence.measurement.recovery_s)
+            self.chart = self._capture_chart(self._measured, evidence.measurement.recovery_s)
         if not self._has_check:
             return
         if evidence.is_interrupted:

@@ -13,13 +13,22 @@ from msgspec import Struct, to_builtins
 from console.model.checks import choose_exit_code
 from console.model.component import Role
 from console.model.consistency import Verdict
-from console.model.election_advice import LEASE_KEY, TICK_KEY, describe_rollout, format_range
+from console.model.election_advice import (
+    LEASE_KEY,
+    ORDER_WARNING,
+    PD_ROLLOUT,
+    RESTART_WARNING,
+    STALE_READ_WARNING,
+    TICK_KEY,
+    describe_rollout,
+    format_range,
+)
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.listed_rows import ComparisonRow
 from console.model.scratch import parse_setting
 from console.model.view import Mode
-from console.reports.run_comparison import compare_runs, compare_values
+from console.reports.run_comparison import Metric, compare_runs, compare_values
 
 from .result import PauseResult
 from .verdict import TuningSide, TuningVerdict, evaluate_candidate
@@ -42,6 +51,7 @@ class TuningReport(Struct, frozen=True):
     rows: tuple[ComparisonRow, ...]
     cost_rows: tuple[ComparisonRow, ...]
     rollback: Outcome
+    metric: Metric  # the one that decided the verdict
 
     @property
     def exit_code(self) -> ExitCode:
@@ -50,11 +60,6 @@ class TuningReport(Struct, frozen=True):
     @property
     def is_simulated(self) -> bool:
         return any(run.mode == Mode.SIMULATED for run in (*self.baseline.runs, *self.candidate.runs))
-
-    @property
-    def headline(self) -> str:
-        """The verdict, marked if it is simulated."""
-        return self.verdict.label.capitalize() + (" on the simulator" if self.is_simulated else "")
 
     @property
     def snippet(self) -> str:
@@ -68,6 +73,10 @@ class TuningReport(Struct, frozen=True):
             return []
         return describe_rollout(self.baseline.costs[0].settings, self.candidate.costs[0].settings)
 
+    @property
+    def rollout_warnings(self) -> list[str]:
+        return [ORDER_WARNING, RESTART_WARNING, STALE_READ_WARNING] if set(self.rollout) - {PD_ROLLOUT} else []
+
     def to_data(self) -> dict[str, Any]:
         """Return the report for `--json`."""
         return {
@@ -80,7 +89,7 @@ class TuningReport(Struct, frozen=True):
             "comparison": to_builtins(self.rows),
             "cost": to_builtins(self.cost_rows),
             "snippet": self.snippet or None,
-            "rollout": self.rollout,
+            "rollout": self.rollout + self.rollout_warnings,
             "rollback": self.rollback.value,
         }
 
@@ -112,6 +121,7 @@ def build_report(
         rows=tuple(rows),
         cost_rows=tuple(cost_rows),
         rollback=rollback,
+        metric=evaluation.metric,
     )
 
 
@@ -202,7 +212,7 @@ class _ConfigKey(NamedTuple):
     name: str
 
 
-def format_snippet(settings: Sequence[str]) -> str:
+def format_snippet(settings: Sequence[str], *, with_warnings: bool = True) -> str:
     """Return settings as TOML, with a comment that names each config file. For a repeated key, the last value wins."""
     values = {}
     for setting in map(parse_setting, settings):
@@ -217,7 +227,7 @@ def format_snippet(settings: Sequence[str]) -> str:
             if table:
                 lines.append(f"[{table}]")
             for key in table_keys:
-                if comment := _COMMENT_BY_KEY.get(f"{table}.{key.name}"):
+                if with_warnings and (comment := _COMMENT_BY_KEY.get(f"{table}.{key.name}")):
                     lines.append(f"# {comment}")
                 lines.append(f"{key.name} = {json.dumps(values[key])}")
         files.append("\n".join(lines))

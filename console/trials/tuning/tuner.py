@@ -18,7 +18,7 @@ from console.model.component import Role
 from console.model.consistency import Verdict
 from console.model.election_advice import recommend_for_pd, recommend_for_stores
 from console.model.exit_codes import ExitCode
-from console.model.experiment import Experiment, Status, Step
+from console.model.experiment import Experiment, Status, Step, label_status
 from console.model.fault import Outcome
 from console.model.fault_catalogue import FAULTS
 from console.model.scratch import parse_setting
@@ -35,9 +35,9 @@ from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .cost import PAUSES_S, PauseTrial, measure_idle_cpu, read_settings
+from .document import build_row
 from .report import TuningReport, build_report
 from .result import TuningCost
-from .summary import build_row
 from .verdict import MAX_UNCLEAR_RUNS, TuningSide, check_safety, evaluate_candidate
 
 LAB_OVERHEAD_S = 90.0  # Startup, cost measurements, recovery and removal.
@@ -258,7 +258,7 @@ class Tuner(Series[str]):
             raise TrialError(f"the {side} run {run.id} was inconclusive: {clean_line(run.why, 400)}", run.exit_code)
         blocked = f"; transactions blocked for {format_duration(run.tso_stall_s)}" if run.tso_stall_s else ""
         outage = run.outage or ("Client impact was not measured" if run.outage_s is None else "No client outage")
-        self._report(run.status.value, f"{outage}{blocked}", side)
+        self._report(label_status(run.status), f"{outage}{blocked}", side)
 
 
 def _list_target_roles(step: Step) -> list[Role]:

@@ -86,6 +86,7 @@ class Evaluation(Struct, frozen=True):
     reason: str
     speedup: float | None = None  # the ratio of the median outages; None unless it is an improvement
     is_unclear: bool = False  # more runs could change the verdict
+    metric: Metric = OUTAGE_METRIC  # the one that the reason quotes
 
 
 def evaluate_candidate(baseline: TuningSide, candidate: TuningSide, stop_reason: str = "") -> Evaluation:
@@ -221,6 +222,6 @@ def _describe_gain(metric: Metric, baseline: TuningSide, candidate: TuningSide) 
     after = statistics.median(metric.list_values(candidate.runs))
     reason = f"{metric.name} fell from {before:.1f}s to {after:.1f}s"
     if not after:
-        return Evaluation(TuningVerdict.IMPROVED, reason)
+        return Evaluation(TuningVerdict.IMPROVED, reason, metric=metric)
     speedup = round(before / after, 1)
-    return Evaluation(TuningVerdict.IMPROVED, f"{reason}, {speedup:g}x shorter", speedup)
+    return Evaluation(TuningVerdict.IMPROVED, f"{reason}, {speedup:g}x shorter", speedup, metric=metric)

@@ -9,7 +9,7 @@ from console.model.run_behaviour import format_number
 from console.model.run_values import RunEvent
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
 from console.ui.formatting import format_clock, format_clock_tenths
-from console.ui.result_lines import draw_summary
+from console.ui.result_lines import draw_result
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap, wrap_after
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.widgets.listing import Listing, Row
@@ -29,7 +29,6 @@ GAUGE_COLUMNS = (
     Column("unit", "", width=5, keep=80),
     Column("limit", "STEADY STATE", width=12, keep=70),
 )
-_FINAL_MARKS = {True: ("PASS", "ok"), False: ("FAIL", "bad"), None: ("?   ", "warn")}
 _INTERIM_MARKS = {True: ("✓", "ok"), False: ("✗", "bad"), None: ("·", "dim")}
 _STEP_WORDS: dict[str, str] = {RunEvent.REVERT_STARTED: "reverting", RunEvent.REVERT_FINISHED: "reverted"}
 _PHASE_MESSAGES = {
@@ -82,7 +81,11 @@ class RunProgress(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if self.entry is None:
             return []
-        lines = _build_progress(self.run, columns) if self.run is not None else _build_preview(self.entry, columns)
+        lines = (
+            _build_progress(self.run, columns, self.body_height)
+            if self.run is not None
+            else _build_preview(self.entry, columns)
+        )
         return [Row(each) for each in lines]
 
 
@@ -105,21 +108,16 @@ def _build_live_status(run: ExperimentRun, columns: int) -> list[Line]:
     criteria_width = columns - GAUGES_WIDTH - 2
     gauges = _build_gauges(run.gauges, min(columns, GAUGES_WIDTH))
     if gauges and criteria_width >= MIN_CRITERIA_WIDTH:
-        pairs = zip_longest(gauges, _build_analyses(run, run.verdicts, criteria_width), fillvalue=EMPTY_LINE)
+        pairs = zip_longest(gauges, _build_analyses(run.verdicts, criteria_width), fillvalue=EMPTY_LINE)
         rows += [line(*pad(left, GAUGES_WIDTH + 2), *right) for left, right in pairs]
     else:
-        rows += [*_build_analyses(run, run.verdicts, columns), *gauges]
-    return [*rows, EMPTY_LINE, *_build_analyses(run, run.gates, columns)]
+        rows += [*_build_analyses(run.verdicts, columns), *gauges]
+    return [*rows, EMPTY_LINE, *_build_analyses(run.gates, columns)]
 
 
-def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
+def _build_progress(run: ExperimentRun, columns: int, height: int) -> list[Line]:
     """Return the run's live status or its result, followed by its steps."""
-    if run.summary is None:
-        rows = _build_live_status(run, columns)
-    else:
-        unmet_gates = [(name, message, passed) for name, message, passed in run.gates if not passed]
-        rows = [*draw_summary(run.summary, columns), EMPTY_LINE]
-        rows += _build_analyses(run, [*run.verdicts, *unmet_gates], columns)
+    rows = _build_live_status(run, columns) if run.result is None else draw_result(run.result, columns, height)
     rows.append(EMPTY_LINE)
 
     for elapsed_s, event, detail in run.steps:
@@ -131,16 +129,15 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
     return rows
 
 
-def _build_analyses(run: ExperimentRun, evaluated: Sequence[tuple[str, str, bool | None]], columns: int) -> list[Line]:
+def _build_analyses(evaluated: Sequence[tuple[str, str, bool | None]], columns: int) -> list[Line]:
     """Return the lines for an experiment's criteria, or for its gates, which are the conditions for a valid run.
 
-    While the run is in progress, their verdicts are provisional.
+    Their verdicts are provisional.
     """
-    marks = _FINAL_MARKS if run.status else _INTERIM_MARKS
     lines: list[Line] = []
     name_width = min(columns // 3, max((len(name) for name, _, _ in evaluated), default=0))
     for name, measured, passed in evaluated:
-        mark, tone = marks[passed]
+        mark, tone = _INTERIM_MARKS[passed]
         head = line((f"{mark} ", tone), (f"{name:<{name_width}}  ", "strong"))
         lines += wrap_after(head, measured, max(MIN_MEASUREMENT_WIDTH, columns - measure_width(head)), "dim")
     return lines

@@ -17,7 +17,8 @@ from textual.screen import Screen
 from textual.widget import Widget
 
 from console.model.checklist import Checklist
-from console.model.tasks import Task
+from console.model.session_api import RefusedError
+from console.model.tasks import Task, TaskPlan
 from console.model.view import DrillEntry, View
 from console.ui.base_app import BaseApp
 from console.ui.host import BLANK_VIEW
@@ -32,8 +33,27 @@ from console.ui.widgets.bars import Bars, Footer
 from console.ui.widgets.board import Board
 from console.ui.widgets.header import Header
 from console.ui.widgets.listing import Listing
+from console.util.structs import replace
 
 _INPUT_ACTIONS = frozenset({"command", "filter", "search", "ask", "arm"})
+_TEST_ACTIONS = frozenset({"rerun", "stop_test", "fast_forward"})
+
+
+def _list_test_actions(checklist: Checklist | None) -> tuple[str, ...]:
+    """Return the actions that apply to a test in its current state."""
+    if checklist is None or checklist.is_stopping:
+        return ()
+    if checklist.is_running:
+        return ("stop_test", "fast_forward") if checklist.can_fast_forward else ("stop_test",)
+    return ("rerun",) if checklist.list_failures() else ()
+
+
+def _label_rerun(key: Key, checklist: Checklist | None) -> Key:
+    if key.id != "rerun" or checklist is None:
+        return key
+    if checklist.can_rerun_with_fix:
+        return replace(key, label="rerun with fix")
+    return replace(key, label="run the rest") if any(row.is_unreached for row in checklist.rows) else key
 
 
 class ScreenApp(BaseApp, inherit_bindings=False):
@@ -265,7 +285,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         """Yield the keys of the given scopes, with the operator's keymap applied."""
         for where in places:
             for key in list_keys(where):
-                yield apply_keymap(key, self.console.keymap)
+                yield apply_keymap(_label_rerun(key, self.checklist), self.console.keymap)
 
     def show_view(self, view: View, quiet: int = 0) -> None:
         """Display a view.
@@ -287,8 +307,9 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         if self.overlay is not None:
             self.overlay.view = new
         replay_changed = (old.playback is None) != (new.playback is None)
+        test_changed = old.checklist is not new.checklist
         demo_changed = (old.chapter is None) != (new.chapter is None)
-        if old.read_only != new.read_only or old.is_testing != new.is_testing or replay_changed or demo_changed:
+        if old.read_only != new.read_only or test_changed or replay_changed or demo_changed:
             self.refresh_chrome()
 
     def on_descendant_focus(self) -> None:
@@ -345,7 +366,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             can_arm = action == "arm" and self.overlay.can_arm
             if not can_arm:
                 return False
-        if action == "rerun" and (self.overlay or self.checklist is None or not self.checklist.list_failures()):
+        if action in _TEST_ACTIONS and (self.overlay or action not in _list_test_actions(self.checklist)):
             return False
         key = find_key(action)
         if key is not None and not self.console.is_key_enabled(key):
@@ -422,9 +443,37 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         """Rerun the failures. A stored test may be from another cluster, so its plan needs a new confirmation."""
         checklist = self.checklist
         latest = self.view.checklist
-        if checklist is not None:
-            is_latest = latest is not None and latest.id == checklist.id
+        if checklist is None or checklist.task is None:
+            return
+        if plan := checklist.plan_simulated_rerun():
+            self.load_in_background(partial(self._rerun_on_simulator, plan), "rerun")
+        else:
+            is_latest = latest is not None and latest.id == checklist.id and not checklist.is_background
             self.console.show_tasks(checklist.task, checklist.list_failures(), is_confirmed=is_latest)
+
+    async def _rerun_on_simulator(self, plan: TaskPlan) -> None:
+        if (live := self.console.live) is not None:
+            try:
+                await live.launcher.rerun(plan)
+            except RefusedError as error:
+                self.console.show_notice(str(error), "warn")
+            else:
+                self.show_started_task()
+
+    def show_started_task(self) -> None:
+        """Return to the dashboard, which follows the task."""
+        self.console.clear_notice()
+        if len(self.app.screen_stack) > 1:
+            self.console.call_later(self.console.show_dashboard)
+        self.console.tick()  # The next key must already find the task running.
+
+    def action_stop_test(self) -> None:
+        if (live := self.console.live) is not None:
+            live.launcher.stop("you stopped the test")
+
+    def action_fast_forward(self) -> None:
+        if (live := self.console.live) is not None:
+            live.launcher.fast_forward()
 
     def action_show_screen(self, name: str) -> None:
         self.console.show_screen(name)

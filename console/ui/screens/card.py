@@ -8,7 +8,8 @@ from textual.reactive import reactive
 from console.model.view import ChapterFocus, View
 from console.ui.closing_card import ClosingCard
 from console.ui.host import BLANK_VIEW
-from console.ui.keys import Where, build_bindings
+from console.ui.keys import Key, Where, build_bindings
+from console.ui.result_lines import draw_result
 from console.ui.screen_copies import save_card
 from console.ui.styled_text import Line, line
 from console.ui.themes import find_style_sheets
@@ -30,7 +31,7 @@ class CardText(Listing):
         return line((ClosingCard(self.view).title, "title-focus"))
 
     def build_rows(self, columns: int) -> list[Row]:
-        return [Row(row) for row in ClosingCard(self.view).draw_body(columns, self.body_height)]
+        return [Row(row) for row in draw_result(ClosingCard(self.view).build_result(), columns, self.body_height)]
 
 
 class CardScreen(PlayableScreen, inherit_bindings=False):
@@ -46,6 +47,10 @@ class CardScreen(PlayableScreen, inherit_bindings=False):
 
     def list_places(self) -> tuple[Where, ...]:
         return (Where.SUMMARY, Where.OVER, *self.list_playing_places(), Where.SCREEN)
+
+    def footer_keys(self) -> list[tuple[Key, bool]]:
+        """Omit `space`, because the caption says what it does."""
+        return [(key, is_enabled) for key, is_enabled in super().footer_keys() if key.id != "next"]
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)

@@ -77,7 +77,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         *build_bindings(Where.DEMO),
         *build_bindings(Where.REPLAY),
         *build_bindings(Where.DISCONNECTED),
-        *build_bindings(Where.FAILED_TEST),
+        *build_bindings(Where.TEST),
         *build_bindings(Where.DASHBOARD),
         *build_bindings(Where.SCREEN),
     ]
@@ -88,6 +88,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.zoomed = False
         self._has_checklist = False
         self._latest_test = ""  # The ID of the last test whose checklist was opened.
+        self._shown_result = ""  # The ID of the last test whose result screen was opened.
         self._abort_timer: Timer | None = None  # Runs while a second `esc` would end the demo.
 
     # Composition
@@ -123,9 +124,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.refresh_chrome()
         if new.focus is not old.focus:
             self.call_after_refresh(self._show_chapter_focus)
-        self._follow_test(old, new)
+        self._follow_test(new)
 
-    def _follow_test(self, old: View, new: View) -> None:
+    def _follow_test(self, new: View) -> None:
         """Show the checklist when a test starts, and its summary when it ends. A later fault needs the Faults pane."""
         if new.checklist is None:
             return
@@ -134,7 +135,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self._set_checklist_shown(is_shown=True)
         elif self._has_checklist and new.active and not new.is_testing:
             self._set_checklist_shown(is_shown=False)
-        if old.is_testing and not new.is_testing and self.overlay is None and self.is_current:
+        has_nothing_to_watch = new.checklist.is_background or not new.is_testing
+        if has_nothing_to_watch and self._shown_result != new.checklist.id and self.overlay is None and self.is_current:
+            self._shown_result = new.checklist.id
             self.console.show_results(new.checklist)
 
     def _set_checklist_shown(self, *, is_shown: bool) -> None:
@@ -210,7 +213,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         if pane_scope is not None:
             places.append(Where.CHECKLIST if self.pane is self._checklist_pane else pane_scope)
         if self._has_checklist:
-            places.append(Where.FAILED_TEST)
+            places.append(Where.TEST)
         if self.console.failure:
             places.append(Where.DISCONNECTED)
         return (*places, Where.DASHBOARD, Where.SCREEN, Where.LIST)

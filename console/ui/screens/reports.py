@@ -4,52 +4,47 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Sequence
-from itertools import chain, pairwise, zip_longest
+from itertools import chain, pairwise
 
 from textual import on
 from textual.app import ComposeResult
 
 from console.model.checklist import Checklist
-from console.model.experiment import shorten_status
-from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
+from console.model.experiment import find_check_status
+from console.model.fault import Outcome
+from console.model.listed_rows import Comparison, ReportEntry
 from console.model.session_api import UnavailableError
 from console.ui.formatting import format_count
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.messages import Notice
-from console.ui.panes.run_progress import STATUS_TONES
-from console.ui.result_lines import STYLE_BY_STATUS
-from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
-from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
+from console.ui.result_lines import draw_result, stack
+from console.ui.result_table import STYLE_BY_STATUS, draw_sparkline
+from console.ui.styled_text import EMPTY_LINE, Line, line, pad, wrap
+from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
-from console.ui.widgets.chart import BLOCK_GLYPHS
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.ui.wrapped_table import draw_table
 from console.util.formatting import format_utc_minute, pluralize
 
 from .kinds import LoadedScreen
-from .results import draw_overview
 
-MAX_NAME_WIDTH = 30
-PLOT_LABEL_WIDTH = 9
+PLOT_LABEL_WIDTH = 10
 _STYLE_BY_CHANGE = {True: "ok", False: "bad", None: "dim"}
 REPORT_COLUMNS = (
     Column("mark", "", width=1, keep=100),
     Column("when", "START (UTC)", width=16, keep=90),
-    Column("status", "STATUS", width=14, keep=100),
-    Column("rollback", "ROLLBACK", width=8, keep=85),
-    Column("detected", "DETECT", width=8, keep=70, right=True),
-    Column("recovered", "RECOVER", width=8, keep=65, right=True),
-    Column("mode", "MODE", width=9, keep=50),
+    Column("status", "VERDICT", width=14, keep=100),
     Column("experiment", "NAME", width=30, keep=95),
+    Column("mode", "MODE", width=9, keep=85),
+    Column("why", "RESULT", width=36, keep=50),
 )
-_STYLE_BY_ROLLBACK = {"COMPLETE": "ok", "PARTIAL": "warn", "FAILED": "bad"}
 
 
 def build_comparison(comparison: Comparison, columns: int) -> list[Line]:
     """Render a comparison of two runs: the verdict, throughput plots and a table of metrics."""
     verdict = [line((text, "t")) for text in wrap(comparison.verdict, columns) if text]
-    rows = sorted(comparison.rows, key=lambda row: row.is_detail)
-    return [*verdict, *_draw_plots(comparison, columns), EMPTY_LINE, *_build_table(rows, columns)]
+    return [*verdict, *_draw_plots(comparison, columns), EMPTY_LINE, *_build_table(comparison, columns)]
 
 
 def _draw_plots(comparison: Comparison, columns: int) -> list[Line]:
@@ -57,20 +52,11 @@ def _draw_plots(comparison: Comparison, columns: int) -> list[Line]:
     measured_values = [value for value in chain.from_iterable(comparison.series) if value is not None]
     peak = max(measured_values, default=0.0)
     room = max(10, columns - PLOT_LABEL_WIDTH)
-    rows = [line((f"throughput (full block = {format_count(peak)} ops/s)", "dim"))]
-    for name, series in (("first", comparison.series[0]), ("second", comparison.series[1])):
-        plot = "".join(_choose_block(value, peak) for value in shrink_series(series, room))
-        rows.append(line(*pad(line((name, "head")), PLOT_LABEL_WIDTH), (plot or "not stored with this run", "area")))
+    rows = [line((f"throughput (peak {format_count(peak)} ops/s)", "dim"))]
+    for name, series in zip(comparison.names, comparison.series, strict=True):
+        plot = draw_sparkline(shrink_series(series, room), peak) or line("not stored with this run")
+        rows.append(line(*pad(line((name, "head")), PLOT_LABEL_WIDTH), *plot))
     return rows
-
-
-def _choose_block(value: float | None, peak: float) -> str:
-    if value is None:
-        return "·"
-    if peak and value > 0:
-        eighths = max(1, round(8 * value / peak))
-        return BLOCK_GLYPHS[eighths]
-    return "_"
 
 
 def shrink_series(series: Sequence[float | None], room: int) -> list[float | None]:
@@ -85,50 +71,24 @@ def shrink_series(series: Sequence[float | None], room: int) -> list[float | Non
     return minimums
 
 
-def _build_table(rows: Sequence[ComparisonRow], columns: int) -> list[Line]:
-    names = fit_column(Column("name", "", width=16, keep=100), [r.name for r in rows], MAX_NAME_WIDTH)
-    room = max(12, (columns - names.width - 4) // 3 - 1)
-    table = fit_grid(
-        (
-            names,
-            Column("first", "FIRST", width=room, keep=95),
-            Column("second", "SECOND", width=room, keep=95),
-            Column("difference", "SECOND - FIRST", width=min(room, 22), keep=90),
-        ),
-        columns,
-        max_gap=2,
-    )
-    lines = [table.build_header()]
-    for row in rows:
-        lines += _build_row(row, table)
-    return lines
-
-
-def _build_row(row: ComparisonRow, table: Grid) -> list[Line]:
-    """Return the lines for one metric. It takes several if a cell has to wrap."""
-    suffix = {True: " better", False: " worse", None: ""}[row.better]
-    texts = {"name": row.name, "first": row.first, "second": row.second, "difference": row.difference + suffix}
-    styles = {"name": "head", "first": "t", "second": "t", "difference": _STYLE_BY_CHANGE[row.better]}
-    wrapped_cells = [wrap(texts[column.key], column.width) for column in table.columns]
-
-    lines = []
-    for parts in zip_longest(*wrapped_cells, fillvalue=""):
-        cells = {column.key: (part, styles[column.key]) for column, part in zip(table.columns, parts, strict=True)}
-        lines.append(table.build_row(cells))
-    return [each for each in lines if measure_width(each)]
-
-
-def _build_seconds(value: float | None) -> Cell:
-    return ("—", "dim") if value is None else (f"{value:.1f}s", "t")
+def _build_table(comparison: Comparison, columns: int) -> list[Line]:
+    first, second = comparison.names
+    table = [[line((title.upper(), "head")) for title in ("", first, second, f"{second} - {first}")]]
+    for row in sorted(comparison.rows, key=lambda row: row.is_detail):
+        difference = row.difference + {True: " better", False: " worse", None: ""}[row.better]
+        table.append(
+            [line((row.name, "head")), *map(line, row.labels), line((difference, _STYLE_BY_CHANGE[row.better]))]
+        )
+    return draw_table(table, columns, wrapped=range(4))
 
 
 def _build_test_entry(test: Checklist) -> ReportEntry:
     return ReportEntry(
         id=test.id,
-        experiment=f"{test.task.heading}: {test.project}",
+        experiment=test.title or f"{test.heading} {test.project}",
         status=test.verdict,
         rollback=test.rollback.value if test.rows else "",
-        why="",
+        why="" if test.summary is None else test.summary.reason,
         mode=test.mode,
         began_wall=test.began_wall,
         took_s=0.0,
@@ -136,18 +96,20 @@ def _build_test_entry(test: Checklist) -> ReportEntry:
 
 
 def _build_cells(entry: ReportEntry, marked: bool, test: Checklist | None) -> dict[str, Cell]:
-    tone = STATUS_TONES.get(entry.status, "warn")
-    if test is not None and test.summary is not None:
-        tone = STYLE_BY_STATUS[test.summary.status]
+    verdict = (entry.status, "warn")
+    if entry.rollback in (Outcome.PARTIAL, Outcome.FAILED):
+        verdict = (f"REVERT {entry.rollback}", "bad")
+    elif test is not None and test.summary is not None:
+        verdict = (test.verdict, STYLE_BY_STATUS[test.summary.status])
+    elif status := find_check_status(entry.status):
+        verdict = (status.label, STYLE_BY_STATUS[status])
     return {
         "mark": ("●" if marked else " ", "accent"),
         "when": (format_utc_minute(entry.began_wall), "dim"),
-        "status": (shorten_status(entry.status), tone),
-        "rollback": (entry.rollback, _STYLE_BY_ROLLBACK.get(entry.rollback, "dim")),
-        "detected": _build_seconds(entry.detection_s),
-        "recovered": _build_seconds(entry.recovery_s),
-        "mode": (entry.mode, "dim"),
+        "status": verdict,
         "experiment": (entry.experiment, "strong"),
+        "mode": (entry.mode, "dim"),
+        "why": (entry.why, "t"),
     }
 
 
@@ -172,7 +134,7 @@ class ReportList(Listing):
 
     def build_status(self) -> Line:
         count_text = f"{self.shown_count} of " if self.filter_text else ""
-        return line((f"{count_text}{pluralize(len(self.entries), 'run')}", "dim"))
+        return line((f"{count_text}{pluralize(len(self.entries), 'result')}", "dim"))
 
     def build_footer(self) -> Line:
         if len(self.marked) != 1:
@@ -181,9 +143,9 @@ class ReportList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
-            message = self.problem or "No tests or experiment runs yet. Try :cluster test, or press e."
+            message = self.problem or "No results yet. Start a task with n on the dashboard, or an experiment with e."
             return [Row(EMPTY_LINE), Row(line((message, "dim")))]
-        table = fit_grid(REPORT_COLUMNS, columns, grows="experiment")
+        table = fit_grid(REPORT_COLUMNS, columns, grows="why")
         rows = []
         for entry in self.entries:
             cells = _build_cells(entry, entry.id in self.marked, self.tests.get(entry.id))
@@ -228,11 +190,10 @@ class ReportText(Listing):
         return line(("Report", "title"), (f" {self.subject}" if self.subject else "", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
-        if self.test is not None:
-            return [Row(r) for r in draw_overview(self.test, columns)]
         if self.comparison is not None:
             return [Row(r) for r in build_comparison(self.comparison, columns)]
-        return [Row(r) for r in render_markdown("\n".join(self.lines), columns)]
+        result = [] if self.test is None else draw_result(self.test, columns, self.body_height)
+        return [Row(r) for r in stack(result, render_markdown("\n".join(self.lines), columns))]
 
 
 class ReportsScreen(LoadedScreen):
@@ -263,6 +224,10 @@ class ReportsScreen(LoadedScreen):
         reports = session.lookups.reports
         runs = await reports.list_runs()
         listing.tests = {test.id: test for test in await reports.list_tests()}
+        if not listing.filter_text:  # A task's runs are listed only when the user looks for them.
+            child_runs = {run for test in listing.tests.values() for row in test.rows for run in row.runs}
+            child_runs -= {self.initial_row, listing.cursor, *listing.marked}
+            runs = tuple(run for run in runs if run.id not in child_runs)
         tests = sorted(map(_build_test_entry, listing.tests.values()), key=lambda entry: -entry.began_wall)
         self._show_entries(tuple(heapq.merge(runs, tests, key=lambda entry: -entry.began_wall)))
         if self.initial_row and listing.select_row(self.initial_row):
@@ -280,7 +245,7 @@ class ReportsScreen(LoadedScreen):
         else:
             run_id = listing.cursor
             lines = await reports.read_report(run_id) if run_id else ()
-            report_text.show_report(run_id, lines, None)
+            report_text.show_report(run_id, lines, None, await reports.read_result(run_id) if run_id else None)
 
     def _show_problem(self, problem: str) -> None:
         self._show_entries((), problem)

@@ -1,101 +1,144 @@
-"""The results of one test: its summary, and each scenario's verdict, chart and next step."""
+"""The result screen: a task's verdict, rows and advice, and one page for each row."""
 
 from __future__ import annotations
 
 from textual.app import ComposeResult
 
-from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
+from console.model.checklist import Checklist
 from console.model.view import View
 from console.ui.keys import Where, build_bindings
-from console.ui.result_lines import build_checklist_rows, draw_facts, draw_summary
-from console.ui.styled_text import EMPTY_LINE, Line, line
+from console.ui.result_lines import (
+    draw_banner,
+    draw_chart_and_checks,
+    draw_conclusion,
+    draw_notes,
+    draw_row_page,
+    stack,
+)
+from console.ui.result_table import choose_row_style, draw_rows
+from console.ui.screen_copies import copy_text
+from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
 from console.ui.themes import find_style_sheets
-from console.ui.widgets.chart import AXIS_WIDTH, draw_chart
 from console.ui.widgets.listing import Listing, Row
-from console.ui.widgets.time_axis import fit_time_axis
+from console.ui.wrapped_table import draw_facts, fold_lines
 from console.util.formatting import format_utc_minute
 
 from .base import ConsoleScreen
 
-MIN_CHART_ROWS = 8
-MAX_CHART_ROWS = 20
-MIN_CHART_COLUMNS = 20
 SUMMARY_PAGE = ""
-
-
-def draw_overview(checklist: Checklist, columns: int) -> list[Line]:
-    """Draw the overall result above the list of scenarios."""
-    summary = [line(("The test is still running.", "dim"))]
-    if checklist.summary is not None:
-        summary = draw_summary(checklist.summary, columns)
-    table = [row.line for row in build_checklist_rows(checklist, columns)]
-    return [*summary, EMPTY_LINE, *table, EMPTY_LINE, *draw_facts(checklist.notes, columns, "dim")]
-
-
-def _draw_scenario(row: ChecklistRow, columns: int, height: int) -> list[Line]:
-    if row.summary is None:
-        lines = draw_facts([("Status", row.state), ("Outage", row.outage or "not measured")], columns)
-    else:
-        lines = draw_summary(row.summary, columns)
-    if row.details:
-        lines += draw_facts([("Details", "\n".join(row.details))], columns, "dim")
-    if row.chart is not None and row.chart.rates and columns >= MIN_CHART_COLUMNS:
-        lines += [EMPTY_LINE, line(("Client throughput (ops/s)", "head"))]
-        lines += _draw_chart(row.chart, columns, min(MAX_CHART_ROWS, max(MIN_CHART_ROWS, height - len(lines))))
-    return lines
-
-
-def _draw_chart(chart: ScenarioChart, columns: int, rows: int) -> list[Line]:
-    axis = fit_time_axis(chart.samples, chart.marks, columns - AXIS_WIDTH)
-    return draw_chart(chart, chart.periods, chart.marks, axis, rows)
+MIN_TABLE_ROWS = 4
+MIN_LARGE_HEIGHT = 30  # From this height on, the table leaves room for the selected row's chart.
+SELECTION_ROWS = 13
 
 
 class ResultPages(Listing):
-    """Shows one page of a test: the summary, or the scenario that `page` names."""
+    """Shows the summary, or the row that `page` names. A long table scrolls on its own, so the advice stays visible."""
 
     def __init__(self, checklist: Checklist, page: str) -> None:
         super().__init__()
         self.checklist = checklist
-        self.page = page
+        self.page = self.cursor = page
 
-    def turn_page(self, step: int) -> None:
-        pages = [SUMMARY_PAGE, *(row.name for row in self.checklist.rows)]
-        self.page = pages[(pages.index(self.page) + step) % len(pages)]
+    @property
+    def names(self) -> list[str]:
+        return [row.name for row in self.checklist.ranked_rows]
+
+    def show_page(self, page: str) -> None:
+        self.cursor = page or self.page
+        self.page = page
         self.first_row = 0
         self.rebuild()
+
+    def show_update(self, checklist: Checklist) -> None:
+        """Follow the running row, and select the first failure at the end."""
+        self.checklist = checklist
+        running = next((row.name for row in checklist.rows if row.phase), self.cursor)
+        self.cursor = running if checklist.is_running else ""
+        self.page = self.page if checklist.find_row(self.page) else SUMMARY_PAGE
+        self.first_row = 0
+        self.rebuild()
+
+    def move_cursor(self, rows: int) -> None:
+        """Move through the table, and scroll the page beyond its last row."""
+        names = self.names
+        if self.page or self.first_row or self.cursor not in names or (rows > 0 and self.cursor == names[-1]):
+            self.scroll_rows(rows)
+        else:
+            self.cursor = names[max(0, min(len(names) - 1, names.index(self.cursor) + rows))]
+            self.rebuild()
+
+    def redraw_for_cursor(self) -> None:
+        self.rebuild()
+
+    def _may_hide_cursor(self, _widget_height: int) -> bool:
+        return False  # The table always includes the selected row.
 
     def build_heading(self) -> Line:
         row = self.checklist.find_row(self.page)
         target = f" on {row.target}" if row is not None and row.target else ""
-        return line((self.checklist.task.heading, "title-focus"), (f" {self.page or 'summary'}", "strong"), target)
+        return line((self.checklist.heading, "title-focus"), (f" {self.page}".rstrip(), "strong"), target)
 
     def build_status(self) -> Line:
-        names = [row.name for row in self.checklist.rows]
-        return line((f"{names.index(self.page) + 1} of {len(names)}", "dim")) if self.page else EMPTY_LINE
+        return line((f"{self.names.index(self.page) + 1} of {len(self.names)}", "dim")) if self.page else EMPTY_LINE
 
     def build_footer(self) -> Line:
         checklist = self.checklist
-        return line((f"{checklist.mode} {checklist.project} · {format_utc_minute(checklist.began_wall)} UTC", "dim"))
+        cluster = "on its own cluster" if checklist.is_background else checklist.project
+        return line((f"{checklist.mode} {cluster} · {format_utc_minute(checklist.began_wall)} UTC", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
-        row = self.checklist.find_row(self.page)
-        if row is None:
-            return [Row(each) for each in draw_overview(self.checklist, columns)]
-        return [Row(each) for each in _draw_scenario(row, columns, self.body_height)]
+        result = self.checklist
+        if (row := result.find_row(self.page)) is not None:
+            return [Row(each) for each in draw_row_page(row, columns, self.body_height)]
+        if self.cursor not in self.names:
+            self.cursor = next(iter(self.names), "")
+
+        banner = [*draw_banner(result, columns), EMPTY_LINE]
+        conclusion = [EMPTY_LINE, *fold_lines(draw_conclusion(result, columns), columns)]
+        room = self.body_height - len(banner) - len(conclusion)
+        table = self._build_table(columns, room - (SELECTION_ROWS if self.body_height >= MIN_LARGE_HEIGHT else 0))
+        notes = fold_lines(draw_notes(result, columns) + draw_facts(result.setup, columns, "dim"), columns)
+        rest = stack(conclusion, self._draw_selection(columns, room - len(table) - 1), notes)
+        return [*map(Row, banner), *table, *map(Row, rest)]
+
+    def _build_table(self, columns: int, height: int) -> list[Row]:
+        """Return the header and as many rows as fit, up to the selected one."""
+        header, *groups = draw_rows(self.checklist, columns) or [[]]
+        rows = []
+        for name, lines in zip(self.names, groups, strict=False):
+            rows += [Row(lines[0], name), *map(Row, lines[1:])]
+        count = max(MIN_TABLE_ROWS, height - len(header) - 1)
+        if len(rows) > count + 1:
+            selected = next((index for index, row in enumerate(rows) if row.key == self.cursor), 0)
+            first = max(0, selected + 1 - count)
+            hidden = {"↑": rows[:first], "↓": rows[first + count :]}
+            hints = [f"  {arrow} {sum(bool(row.key) for row in each)} more" for arrow, each in hidden.items() if each]
+            rows = [*rows[first : first + count], Row(line(("".join(hints), "dim")))]
+        return [*map(Row, header), *rows]
+
+    def _draw_selection(self, columns: int, height: int) -> list[Line]:
+        row = self.checklist.find_row(self.cursor)
+        if row is None or row.summary is None:
+            return []
+        name = line((f"{row.name}  ", choose_row_style(row) if row.status else "strong"))
+        title = wrap_after(name, row.summary.reason, columns - measure_width(name))
+        chart = draw_chart_and_checks(row, columns, height - len(title))
+        return title + chart if chart or row.chart is None else []
 
 
 class ResultsScreen(ConsoleScreen):
-    """Pages through a running, finished or stored test."""
+    """Shows a running, finished or stored task."""
 
     CSS_PATH = find_style_sheets("tasks")
-    BINDINGS = [*build_bindings(Where.RESULTS), *build_bindings(Where.FAILED_TEST)]
+    BINDINGS = [*build_bindings(Where.RESULTS), *build_bindings(Where.TEST)]
     HAS_STATUS = True  # The check bar would describe another scenario than the page.
     MAIN_LIST = ResultPages
-    PLACES = (Where.RESULTS, Where.FAILED_TEST, Where.OVER, Where.SCREEN, Where.LIST)
+    PLACES = (Where.TEST, Where.RESULTS, Where.OVER, Where.SCREEN, Where.LIST)
 
     def __init__(self, checklist: Checklist, scenario: str = SUMMARY_PAGE) -> None:
         super().__init__()
         self._pages = ResultPages(checklist, scenario if checklist.find_row(scenario) else SUMMARY_PAGE)
+        self._first_page = self._pages.page
 
     def compose_body(self) -> ComposeResult:
         yield self._pages
@@ -107,9 +150,38 @@ class ResultsScreen(ConsoleScreen):
     def watch_view(self, old: View, new: View) -> None:
         latest = new.checklist
         if latest is not None and latest.id == self.checklist.id and latest is not self.checklist:
-            self._pages.checklist = latest
-            self._pages.rebuild()
+            self._pages.show_update(latest)
         super().watch_view(old, new)
 
+    def _list_commands(self) -> list[str]:
+        summary = (self.checklist.find_row(self._pages.page) or self.checklist).summary
+        return [] if summary is None else summary.list_commands()
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        if action == "copy":
+            return bool(self._list_commands())
+        if action == "choose":
+            return bool(self.checklist.rows) and not self._pages.page
+        return super().check_action(action, parameters)
+
+    def _show_page(self, page: str) -> None:
+        self._pages.show_page(page)
+        self.refresh_chrome()
+
+    def go_back(self) -> None:
+        if self._pages.page and not self._first_page:
+            self._show_page(SUMMARY_PAGE)
+        else:
+            self.close()
+
     def action_page(self, step: int) -> None:
-        self._pages.turn_page(step)
+        pages = [SUMMARY_PAGE, *self._pages.names]
+        self._show_page(pages[(pages.index(self._pages.page) + step) % len(pages)])
+
+    def action_choose(self) -> None:
+        self._show_page(self._pages.cursor)
+
+    def action_copy(self) -> None:
+        self.console.show_notice(
+            copy_text(self.app, "\n".join(self._list_commands()), self.console.copied_file), "good"
+        )

@@ -8,13 +8,13 @@ from collections.abc import Collection
 from textual.app import ComposeResult
 
 from console.model.session_api import RefusedError
-from console.model.tasks import Task, TaskChoice, TaskPlan, format_estimate
+from console.model.tasks import Task, TaskChoice, TaskPlan, format_estimate, is_simulator_only
 from console.model.view import View
 from console.ui.keys import Where, build_bindings
-from console.ui.result_lines import draw_facts
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
+from console.ui.wrapped_table import draw_facts, fold_lines
 from console.util.formatting import elide_middle
 
 from .base import ConsoleScreen
@@ -53,7 +53,8 @@ class ScenarioList(Listing):
             return EMPTY_LINE
         text = f"{len(self.selection)} of {len(self.plan.available_names)} selected"
         seconds = sum(choice.estimate_s for choice in self.plan.choices if choice.name in self.selection)
-        return line((f"{text} · {format_estimate(seconds)}" if seconds else text, "accent"))
+        hint = ", can be fast-forwarded" if is_simulator_only(self.plan.options) else ""
+        return line((f"{text} · {format_estimate(seconds)}{hint}" if seconds else text, "accent"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if self.plan is None:
@@ -97,13 +98,15 @@ class PlanText(Listing, can_focus=False):
         facts = [(label, elide_middle(text, MAX_FACT_LINES * columns)) for label, text in plan.facts]
         lines = draw_facts([("Blocked", plan.problem)], columns, "warn", LABEL_WIDTH) if plan.problem else []
         lines += draw_facts(facts, columns, "t", LABEL_WIDTH)
+        if plan.with_tidb is not None:
+            note = "this simulator has none; press + to test a TiDB cluster"
+            lines += draw_facts([("TiDB", note)], columns, "accent", LABEL_WIDTH)
         if plan.needs_own_session:
-            note = "enter closes this session and runs the shell command"
-            lines += draw_facts([("Start", note)], columns, "t", LABEL_WIDTH)
+            lines += draw_facts([("Start", "enter reopens the console with the demo")], columns, "t", LABEL_WIDTH)
         if selection := self._scenarios.selection:
             command = f"chaos-console {shlex.join(plan.list_arguments(selection))}"
             lines += draw_facts([("Shell", command)], columns, "info", LABEL_WIDTH)
-        return lines
+        return fold_lines(lines, columns)
 
 
 class TasksScreen(ConsoleScreen):
@@ -160,6 +163,9 @@ class TasksScreen(ConsoleScreen):
             plan = TaskPlan(task=task, problem=self.console.disabled_key_message)
         else:
             plan = await live.launcher.plan(task)
+        self._show_plan(plan)
+
+    def _show_plan(self, plan: TaskPlan) -> None:
         self._scenarios.plan = plan
         self._scenarios.checked = set(self._only or plan.available_names)
         self._scenarios.rebuild()
@@ -181,6 +187,8 @@ class TasksScreen(ConsoleScreen):
         plan = self._scenarios.plan
         if action == "start_task":
             return self.overlay is None and plan is not None and not plan.problem
+        if action == "add_tidb":
+            return self.overlay is None and plan is not None and plan.with_tidb is not None
         if action in ("select", "select_all"):
             return self.overlay is None and plan is not None and plan.task.runs_several and bool(plan.choices)
         return super().check_action(action, parameters)
@@ -188,6 +196,10 @@ class TasksScreen(ConsoleScreen):
     def action_next_task(self, step: int) -> None:
         tasks = list(Task)
         self.select_task(tasks[(tasks.index(self._plan_text.current) + step) % len(tasks)])
+
+    def action_add_tidb(self) -> None:
+        if (plan := self._scenarios.plan) is not None and plan.with_tidb is not None:
+            self._show_plan(plan.with_tidb)
 
     def action_select(self) -> None:
         self._scenarios.checked ^= {self._scenarios.cursor}
@@ -215,9 +227,7 @@ class TasksScreen(ConsoleScreen):
             except RefusedError as error:
                 self.console.show_notice(str(error), "warn")
             else:
-                self.console.clear_notice()
-                self.console.tick()  # The next key must already find the test running.
-                self.console.call_later(self.console.show_dashboard)
+                self.show_started_task()
 
 
 def _list_conditions(view: View) -> tuple[object, ...]:

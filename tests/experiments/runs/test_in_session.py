@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -22,6 +23,7 @@ from console.model.session_api import RefusedError
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
 from console.util.structs import replace
+from tests.support.results import build_stored_run
 
 HOME_FOLDER = Path("/nowhere")
 ONE_TARGET = "tier-client"
@@ -120,6 +122,7 @@ class Execution:
 def execution(monkeypatch: pytest.MonkeyPatch) -> Execution:
     fake = Execution()
     monkeypatch.setattr(running, "run_experiment", fake)
+    monkeypatch.setattr("console.experiments.runs.in_session.find_run", AsyncMock(return_value=build_stored_run()))
     return fake
 
 
@@ -175,7 +178,7 @@ async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> No
     assert run is not None
     assert run.running is False
     assert run.status == "HYPOTHESIS_CONFIRMED"
-    assert run.summary.verdict.startswith("PASS")
+    assert run.result.summary.verdict.startswith("PASS")
     assert run.verdicts == (("stores >= 2", "3", True),)
     assert run.gates == (("Rollback Complete", "COMPLETE", True),), "only mandatory gates are listed"
     assert run.report == str(HOME_FOLDER / "experiments" / "r1" / "report.md")
@@ -254,7 +257,7 @@ async def test_run_that_cannot_be_saved_has_failed(execution: Execution, error: 
     assert experiments.run is not None
     assert experiments.run.status == "EXPERIMENT_FAILED"
     assert experiments.run.running is False
-    assert str(error) in experiments.run.summary.verdict
+    assert str(error) in experiments.run.result.summary.verdict
     assert session.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, failed to save the run: {error}"]
 
 

@@ -23,7 +23,7 @@ from console.session.application_controller import NotReadyError
 from console.settings import ApplicationSettings
 from console.sim.application import SimulatedApplication
 from console.trials.app.result import Survival
-from console.ui.closing_card import ClosingCard
+from tests.support.results import format_session
 from tests.ui.map_reading import read_map
 
 from .simulated_runs import play_faults
@@ -98,7 +98,7 @@ def test_demo_shows_app_in_map_status_and_summary() -> None:
 
     # The summary shows its stall, and the chart shows the same impact periods as the fault's record.
     final_view = demo.frames[-1]
-    assert "app stalled" in ClosingCard(final_view).format_text()
+    assert "app stalled" in format_session(final_view)
     charted = align_periods(build_cluster_status(final_view).client_impact.periods, final_view.fault_records)
     assert charted == list(final_view.fault_records[0].impact.periods)
 

@@ -15,21 +15,24 @@ import pytest
 
 from console.application.logs import ApplicationLogs
 from console.application.verify_command import VerifyAttempt, VerifyCommand
-from console.cli.app_result import print_result
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.experiments.runs.experiment import SessionContext, run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.model.application import ProbeOutcome, ProbeResult
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
+from console.model.tasks import Task
 from console.model.view import View
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
 from console.settings import ApplicationSettings
+from console.trials.app.document import add_result, build_row
 from console.trials.app.report import ApplicationResult
-from console.ui.closing_card import ClosingCard
+from console.trials.checklist import create_checklist
+from console.trials.shell_options import ShellOptions
 from console.util.structs import replace
 from tests.experiments.stored_runs import load_experiment
+from tests.support.results import format_result, format_session
 
 from .simulated_runs import play_faults
 
@@ -108,7 +111,7 @@ def test_nothing_is_injected_if_the_data_is_invalid_at_the_start(tmp_path: Path,
 
 
 @pytest.mark.thorough
-def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, monkeypatch, capsys) -> None:
+def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, monkeypatch) -> None:
     verify = FakeVerify(monkeypatch, lambda session: count_faults(session) >= 2)
     trials = verify.play(tmp_path, "store-kill", "pd-leader-kill", "pd-leader-transfer")
 
@@ -118,18 +121,18 @@ def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, mo
     assert not trials[-1].stalls, "the pause for the verify command is no outage"
 
     # The printed result names the fault and fits into 80 columns.
-    monkeypatch.setenv("COLUMNS", "80")
     fields = {"regions": None, "regions_text": "not measured", "probe_uses_cluster": True}
-    print_result(ApplicationResult(application=VERIFIED_APP, trials=trials, view=verify.session.view(), **fields))
-    text = capsys.readouterr().out
-    rows = [line.split() for line in text.splitlines() if line.endswith(("PASS", "FAIL"))]
+    result = ApplicationResult(application=VERIFIED_APP, trials=trials, view=verify.session.view(), **fields)
+    rows = tuple(build_row(trial, chart=None, within_s=10) for trial in trials)
+    checklist = replace(create_checklist(Task.APP_TEST, "lab", "LIVE"), rows=rows)
+    text = format_result(add_result(checklist, result, ShellOptions()), columns=80)
 
-    assert [row[-2] for row in rows] == ["ok", "FAIL", "-"]  # data column
-    assert [row[-1] for row in rows] == ["PASS", "FAIL", "PASS"]  # result column
-    assert "\nVerdict        FAIL: 2 of 3 faults passed" in text
-    assert "\nData           verify first failed after pd-leader-kill" in text
+    assert [row.verdict for row in rows] == ["PASS", "FAIL", "PASS"]
+    assert (rows[1].figure, rows[1].clients) == ("", "verify failed")
+    assert "FAIL   1 of 3 scenarios failed" in text
+    assert "verify first failed after pd-leader-kill" in text
     assert "  | transfer 7 was booked twice" in text
-    assert max(len(line) for line in text.splitlines() if "log:" not in line) <= 80
+    assert max(len(line) for line in text.splitlines() if "/" not in line and "chaos-console" not in line) <= 80
 
 
 @pytest.mark.thorough
@@ -236,8 +239,8 @@ def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fa
     ]
     assert sum(event.text == "probes paused for verification" for event in view.timeline) == 4
 
-    card = ClosingCard(view).format_text()
-    assert "app data    verify failed after fault 2" in card
+    card = format_session(view)
+    assert "App data  verify failed after fault 2" in card
     assert "booked twice" not in card
 
 
@@ -246,7 +249,7 @@ def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
     """Verification starts 10s after a recovery and takes 20s, so it is still running after a 20s pause."""
     verify = FakeVerify(monkeypatch, is_damaged=lambda _: False, seconds=20)
     view = run_in_virtual_time(inject_manually(verify, pauses_s=[20, 0]))
-    assert "verify passed before any fault; not checked after faults 1 and 2" in ClosingCard(view).format_text()
+    assert "verify passed before any fault; not checked after faults 1 and 2" in format_session(view)
 
 
 @pytest.mark.thorough

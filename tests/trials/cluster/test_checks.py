@@ -17,14 +17,16 @@ from console.model.load_tool import ToolDowntime, ToolFailure
 from console.model.platform import load_traits
 from console.reports.result_page import build_page
 from console.reports.results import Results, build_junit
+from console.trials.cluster.document import add_report
 from console.trials.cluster.hung_requests import RequestWaits
+from console.trials.cluster.junit import build_cluster_suite
 from console.trials.cluster.measurement import add_restart
-from console.trials.cluster.report import ClusterOverview
 from console.trials.cluster.results import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
-from console.trials.cluster.summary import list_figures
+from console.trials.cluster.rows import build_row
 from console.util.structs import replace
 from tests.impact.clusters import FAULT_AT
 from tests.trials.cluster.builders import INTACT, judge, measure
+from tests.ui.checklists import CHART, RUNNING
 
 CRASHES = (SimpleNamespace(summary="tikv1 crashed"),)
 TIME_LIMIT = ToolFailure("sysbench finished too early", is_finished=True)
@@ -97,7 +99,7 @@ def test_lasting_errors_fail_at_full_throughput_and_name_the_proxy() -> None:
     measurement = measure([100] * 60, errors=[5] * 60)
     judgment = judge(measurement, sql_targets=("tidb0",), is_storage_available=True)
     assert judgment.verdict is ScenarioVerdict.FAIL
-    assert "clients did not move from tidb0" in judgment.explanation
+    assert "clients stayed on a failed TiDB server" in judgment.explanation
     assert "health checks" in judgment.next_step
 
 
@@ -198,13 +200,13 @@ def test_silent_tool_is_inconclusive() -> None:
 def test_tool_crash_is_shown_as_a_possible_outage(down_s, verdict) -> None:
     crash = ToolDowntime(FAULT_AT + 0.5, SEGFAULT, ended=FAULT_AT + down_s + 1, error_codes=(("2013", 7),))
     result = judge(measure([None] * down_s + [100] * 15, downtimes=[crash]))
-    outage, recovery, lowest, errors, *_ = list_figures(result)
+    row = build_row(result, ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30))
 
     assert result.verdict == verdict
-    assert outage == f"≤{down_s}s"
-    assert recovery == f"{down_s}s"
-    assert lowest == "-"  # unknown without reports
-    assert errors == "7+"  # The tool counted 7 lost connections (2013) before it crashed.
+    assert row.clients == f"stalled ≤{down_s}s"
+    assert row.figure == f"{down_s}s"
+    assert dict(row.columns)["min rate"] == "-"  # unknown without reports
+    assert dict(row.columns)["errors"] == "≥7"  # The tool counted 7 lost connections (2013) before it crashed.
 
 
 @pytest.mark.parametrize(("write_gap_s", "verdict"), [(8, "PASS"), (60, "FAIL")])
@@ -248,14 +250,16 @@ def test_hung_connections_count_at_full_throughput(waits, client_timeout_s, verd
 def test_reports_keep_outside_text_as_text() -> None:
     result = ScenarioResult(
         name="zone-kill",
-        title="Zone loss",
+        chart=CHART,
         verdict=ScenarioVerdict.FAIL,
         explanation="zone <script>a</script> is late.",
         next_step="Run `<b>`.",
         measurement=measure([0] * 40),
     )
     report = ClusterReport(project="<i>", mode="LIVE", began_wall=0.0, rto_s=30, runs=[result])
-    results = Results("cluster test", overview=ClusterOverview(report))
+    results = Results(
+        "cluster test", suite=build_cluster_suite("cluster test", report), document=add_report(RUNNING, report)
+    )
     page = build_page(results)
 
     assert "<script>" not in page

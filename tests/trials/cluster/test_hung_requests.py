@@ -65,4 +65,4 @@ def test_only_a_closed_connection_counts_as_a_failover(monkeypatch, failure, err
 
 def test_restart_without_a_pending_request_is_harmless(monkeypatch) -> None:
     restart = ToolDowntime(EXIT_AT, ToolFailure("time limit", is_finished=True))
-    assert watch_tool(monkeypatch, restart, hangs=False) == RequestWaits(is_observed=True)
+    assert watch_tool(monkeypatch, restart, hangs=False) == RequestWaits(is_observed=True, connections=1)

@@ -12,14 +12,14 @@ from console.model.application import Period
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.reports.results import Results, build_junit
+from console.trials.cluster.junit import build_cluster_suite
 from console.trials.cluster.measurement import measure_fault
-from console.trials.cluster.report import ClusterOverview
 from console.trials.cluster.results import ClusterReport, ScenarioResult, ScenarioVerdict
 from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
 
 
 def build_report(verdict: str, **fields) -> ClusterReport:
-    run = ScenarioResult(name="store-kill", title="", verdict=ScenarioVerdict(verdict), explanation="Why.", **fields)
+    run = ScenarioResult(name="store-kill", verdict=ScenarioVerdict(verdict), explanation="Why.", **fields)
     return ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30, runs=[run])
 
 
@@ -71,7 +71,7 @@ def test_json_keeps_its_keys() -> None:
 def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields, element, exit_code) -> None:
     report = build_report(verdict, **fields)
 
-    junit = build_junit(Results("cluster test", overview=ClusterOverview(report)))
+    junit = build_junit(Results("cluster test", suite=build_cluster_suite("cluster test", report)))
 
     scenario, overall = fromstring(junit).iter("testcase")
 

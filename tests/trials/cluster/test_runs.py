@@ -25,9 +25,9 @@ from console.session.simulation.world_lab import _WorldControl
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.trials.cluster.plan import plan_test
 from console.trials.cluster.results import ClusterReport, DataVerdict, OverallVerdict, ScenarioVerdict
+from console.trials.cluster.rows import build_row
 from console.trials.cluster.scenarios import SCENARIOS
 from console.trials.cluster.series import run_scenarios
-from console.trials.cluster.summary import list_figures
 
 pytestmark = pytest.mark.thorough
 SLOW_ELECTIONS = RaftSettings(election_ticks=60, min_election_ticks=60, max_election_ticks=120)  # 1s per tick
@@ -97,7 +97,7 @@ def test_slow_elections_fail_and_are_named() -> None:
     (result,) = report.scenarios
     assert report.exit_code == ExitCode.CHECK_FAILED
     assert result.measurement.recovery_s is None
-    assert "followers wait 60–120s before electing a new leader" in result.explanation
+    assert "Followers wait 60–120s before electing a new leader" in result.explanation
     assert "experiment tune" in result.next_step
 
 
@@ -165,7 +165,7 @@ def test_interrupt_during_a_normal_failover_is_inconclusive() -> None:
     report = run_test("store-kill", "store-pause", on_step=interrupt_after("injected", delay_s=5))
     interrupted, unreached = report.scenarios
     assert (interrupted.verdict, unreached.verdict) == ("INCONCLUSIVE", "SKIP")
-    *impact_figures, _lost_writes = list_figures(interrupted)
+    impact_figures = dict(build_row(interrupted, report).columns).values()
     assert "none" not in impact_figures, "an unfinished measurement must not claim that there was no impact"
 
 

@@ -9,7 +9,8 @@ import pytest
 
 from console.model.crash import Crash, CrashLog
 from console.trials.cluster.hung_requests import RequestWaits
-from console.trials.cluster.results import DataResult, DataVerdict, RunConditions
+from console.trials.cluster.results import ClusterReport, DataResult, DataVerdict, RunConditions
+from console.trials.cluster.rows import build_row
 from console.util.structs import replace
 from tests.trials.cluster.builders import judge, measure
 
@@ -43,7 +44,11 @@ class Run:
 
     def judge(self) -> str:
         measurement = measure(self.percents, errors=self.errors, early_errors=self.early_errors, fault_s=FAULT_S)
-        return judge(replace(measurement, **self.probes), "tidb-pause", sql_targets=("tidb0",), **self.facts).verdict
+        result = judge(replace(measurement, **self.probes), "tidb-pause", sql_targets=("tidb0",), **self.facts)
+        row = build_row(result, ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30))
+        shows_timely_recovery = row.figure_s is not None and row.figure_s <= 30
+        assert shows_timely_recovery == (result.verdict == "PASS"), "the figure must agree with the verdict"
+        return result.verdict
 
 
 def choose_seconds(random: Random) -> range:

@@ -154,8 +154,8 @@ def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_ref
 
     assert code == ExitCode.CHECK_FAILED
     assert len(labs) == 1, "an unsafe candidate ends the comparison"
-    assert "Unsafe on the simulator: a server crashed" in capsys.readouterr().out
-    assert "Unsafe" in page.read_text()
+    assert "FAIL   unsafe: a server crashed" in capsys.readouterr().out
+    assert "FAIL: unsafe" in page.read_text()
 
 
 @pytest.mark.thorough

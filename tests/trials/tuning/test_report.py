@@ -14,11 +14,13 @@ from console.model.election_advice import ElectionSettings
 from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Status
+from console.model.tasks import Task
 from console.reports.result_page import build_page
 from console.reports.results import Results
 from console.storage import runs
 from console.storage.database import open_database
-from console.trials.tuning.page import TuningOverview
+from console.trials.checklist import create_checklist
+from console.trials.tuning.document import add_comparison
 from console.trials.tuning.report import build_report, format_snippet
 from console.trials.tuning.result import PauseResult, TuningCost
 from console.trials.tuning.verdict import TuningSide
@@ -67,12 +69,12 @@ async def test_improvement_reports_speedup_cost_snippet_and_rollout(build_side: 
     assert report.speedup == 3.0  # the ratio of the medians, 10.5s and 3.5s
     assert report.exit_code == ExitCode.OK
     assert tomllib.loads(report.snippet)["raftstore"]["raft-base-tick-interval"] == "200ms"
-    assert "lease to all stores first" in report.rollout[0]
+    assert "lease at 1800ms" in report.rollout[0]
     assert "# requires a restart; do not change it online\nraft-store-max-leader-lease" in report.snippet
     elections = report.cost_rows[1]  # summed over the three runs
     assert (elections.first, elections.second) == ("0 of 12 leaders", "3 of 12 leaders")
 
-    page = build_page(Results("tune", overview=TuningOverview(report)))
+    page = build_page(Results("tune", document=add_comparison(create_checklist(Task.TUNE, "lab", "LIVE"), report)))
     assert page.count("<polyline") == 2  # one throughput curve per side
     assert "raft-store-max-leader-lease" in page
 

@@ -1,0 +1,29 @@
+"""The options of a test's shell command, from which the commands in its result are built."""
+
+from __future__ import annotations
+
+import shlex
+
+from msgspec import Struct
+
+
+class ShellOptions(Struct, frozen=True, kw_only=True):
+    """Command-line words, with secrets redacted."""
+
+    cluster: tuple[str, ...] = ()  # These select the cluster.
+    platform: tuple[str, ...] = ()  # The part of `cluster` that `doctor` accepts.
+    test: tuple[str, ...] = ()  # The remaining options, except for `--only`.
+    only: tuple[str, ...] = ()  # The selected scenarios. Empty for all.
+
+    def format_command(self, command: str) -> str:
+        """Return a command such as `cluster test` with these options."""
+        selection = ["--only", ",".join(self.only)] if self.only else []
+        return f"chaos-console {command} {shlex.join([*self.cluster, *selection, *self.test])}".rstrip()
+
+    def complete_commands(self, text: str, record: str) -> str:
+        """Add the cluster or the recording to the commands that a text names without arguments."""
+        arguments = {"status": self.cluster, "spof": self.cluster, "doctor": self.platform, "replay": (record,)}
+        for command, words in arguments.items():
+            complete = shlex.join(["chaos-console", command, *filter(None, words)])
+            text = text.replace(f"`chaos-console {command}`", f"`{complete}`")
+        return text

@@ -1,0 +1,59 @@
+"""The text form of a result: stored results of 0.8.0, colors, and outside text."""
+
+import io
+from pathlib import Path
+
+import pytest
+
+from console.cli.main import cli
+from console.model.result_summary import INLINE_COMMAND
+from console.storage.checklists import read_checklist
+from console.trials.shell_options import ShellOptions
+from console.ui.result_lines import draw_result, draw_row_page
+from console.ui.result_text import write_result
+from console.ui.styled_text import get_plain_text, measure_width
+from console.util.safe_output import CleanStream
+from console.util.structs import replace
+
+from .checklists import FAILED, FAILED_ROW
+
+
+@pytest.mark.parametrize(("name", "verdict"), [("cluster-test", "FAIL"), ("app-test", "FAIL"), ("tune", "PASS")])
+def test_released_result_opens_in_full(name, verdict):
+    result = read_checklist(Path(__file__).parents[1] / "storage" / "results-0.8.0" / f"{name}.json")
+    lines = draw_result(result, 76, 20)
+    for row in result.rows:
+        lines += draw_row_page(row, 76, 20)
+    text = " ".join(" ".join(map(get_plain_text, lines)).split())
+
+    assert text.startswith(verdict)
+    assert max(map(measure_width, lines)) <= 76
+    summary = result.summary
+    rows = [part for row in result.rows for part in (f"{row.name} {row.figure}", *row.details)]
+    for stored in (summary.reason, summary.client_impact, summary.data, *summary.next_steps, *rows):
+        assert stored in text
+
+
+@pytest.mark.parametrize("columns", [1, 8, 20, 40])
+def test_tiny_screen_still_shows_the_verdict(columns):
+    for lines in (draw_result(FAILED, columns, 30), draw_row_page(FAILED_ROW, columns, 30)):
+        assert "FAIL" in get_plain_text(lines[0])
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_only_a_terminal_gets_colors_and_outside_text_stays_text(is_terminal, monkeypatch):
+    monkeypatch.setenv("TERM", "xterm")
+    stream = io.StringIO()
+    stream.isatty = lambda: is_terminal
+    write_result(replace(FAILED, rows=(replace(FAILED_ROW, clients="[red]x\x1b[2J"),)), CleanStream(stream))
+    assert ("\x1b[" in stream.getvalue()) == is_terminal
+    assert "[red]x" in stream.getvalue()
+    assert "\x1b[2J" not in stream.getvalue()
+
+
+@pytest.mark.parametrize("name", ["status", "spof", "doctor", "replay"])
+def test_completed_commands_accept_their_arguments(name):
+    shell = ShellOptions(cluster=("--sql", "db:4000", "--tiup", "lab"), platform=("--tiup", "lab"))
+    (command,) = INLINE_COMMAND.findall(shell.complete_commands(f"Run `chaos-console {name}`.", __file__))
+    context = cli.get_command(None, name).make_context(name, command.split()[2:])
+    assert {"lab", __file__} & set(map(str, context.params.values()))
