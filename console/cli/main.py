@@ -29,12 +29,23 @@ from .standard_streams import SIGNAL_CODE_BASE, ExitDecision, OutputLostError, o
 
 CORE_SECTION = "Core"
 MORE_HELP = "Use `help --all` to list all commands, `help COMMAND` for options."
+TASK_EXAMPLES = (
+    ("Give a demo", "chaos-console demo --sim --tidb 2"),
+    ("Test your cluster", "chaos-console cluster test --sim --tidb 2"),
+    ("Test your app", "chaos-console app test --url sim:sql-no-timeout"),
+    ("Tune failover", "chaos-console experiment tune domain-n-1 --sim"),
+)
 IN_EXTRA = ""  # The command's location is in the extras table.
 # Maps help section -> command name -> ("module:attribute" under `console`, first sentence of its help).
 COMMANDS_BY_SECTION = {
+    "Task commands": {
+        "demo": (IN_EXTRA, "Run a guided failure demo, step by step."),
+        "cluster": ("cli.cluster:cluster", "Test whether your cluster survives losing a server, a host or a zone."),
+        "app": ("cli.app:app", "Test whether your application survives faults."),
+        "experiment": ("cli.experiment:experiment", "Run and check experiments."),
+    },
     CORE_SECTION: {
         "run": ("cli.run:run", "Open the console."),
-        "demo": (IN_EXTRA, "Run a guided failure demo, step by step."),
         "up": ("platforms.docker.commands:up", "Start the lab and wait until it is ready."),
         "down": ("platforms.docker.commands:down", "Revert active faults, then stop and remove the lab."),
         "doctor": ("cli.doctor:doctor", "Check prerequisites."),
@@ -42,9 +53,6 @@ COMMANDS_BY_SECTION = {
         "faults": ("cli.faults:faults", "List fault types and their availability."),
         "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
         "revert": ("cli.injections:revert", "Revert one INJECTION, or all faults from any console."),
-        "experiment": ("cli.experiment:experiment", "Run and check experiments."),
-        "cluster": ("cli.cluster:cluster", "Test whether your cluster survives losing a server, a host or a zone."),
-        "app": ("cli.app:app", "Test whether your application survives faults."),
     },
     "Inspect a cluster": {
         "regions": ("cli.regions:regions", "List regions with their leaders and peers."),
@@ -114,10 +122,12 @@ class LazyGroup(click.Group):
         return [name for name in COMMANDS if name not in UNLISTED_COMMANDS]
 
     def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the core commands on one screen. With `--all`, list all commands, options and exit codes."""
+        """List the tasks and core commands on one screen. With `--all`, list all commands, options and exit codes."""
         shows_all = ctx.params.get("shows_all", False)
         self.format_usage(ctx, formatter)
         self.format_help_text(ctx, formatter)
+        with formatter.section("Tasks (these examples use the simulator)"):
+            formatter.write_dl(TASK_EXAMPLES)
         for section, rows in COMMANDS_BY_SECTION.items():
             if shows_all or section == CORE_SECTION:
                 with formatter.section(section):
@@ -172,9 +182,9 @@ class LazyGroup(click.Group):
 @click.option("--all", "shows_all", is_flag=True, is_eager=True, help="With --help: list every command.")
 @click.pass_context
 def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
-    """Chaos testing for TiKV: inject a fault, watch the diagnosis, revert it.
+    """Chaos testing for TiKV and TiDB.
 
-    Without a command, opens the console on a running scratch or Docker lab, or else on a simulated cluster.
+    Without a command, opens the console on a running lab or the simulator.
     """
     from console import log
 

@@ -13,7 +13,7 @@ from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.health.membership import list_components
-from console.model.impact_periods import ImpactPeriod
+from console.model.impact_periods import ImpactPeriod, ImpactType
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.observation import Observation
@@ -37,11 +37,19 @@ EVALUATION_PERIOD_S = 1.0  # maximum time between evaluations while a diagnosis 
 CROWD_SIZE = 50  # above this many open incidents, unchanged ones are rediagnosed less often
 
 
-def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bool, bool, int, float]:
+def rank_impact(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool]:
+    """Return whether an incident is causing an outage now, and whether it is causing any client impact."""
+    ongoing = {period.type for period in diagnosed_incident.impact.periods if period.is_ongoing}
+    return ImpactType.STALLED in ongoing or ImpactType.BLOCKED in ongoing, bool(ongoing)
+
+
+def rank_incident(
+    diagnosed_incident: DiagnosedIncident,
+) -> tuple[bool, bool, bool, tuple[bool, bool], bool, int, float]:
     """Return a sort key that ranks more important incidents higher.
 
-    Incidents are compared by whether they are open, are confirmed, have an active cause and affect clients, in that
-    order, and then by severity and confidence.
+    Incidents are compared by whether they are open, are confirmed, and have an active cause, in that order, and then by
+    measured client impact, client symptoms, severity and confidence.
     """
     incident = diagnosed_incident.incident
     diagnosis = diagnosed_incident.diagnosis
@@ -52,6 +60,7 @@ def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bo
         incident.ended is None,
         incident.is_confirmed,
         incident.cause_ended is None,
+        rank_impact(diagnosed_incident),
         has_client_impact,
         SEVERITIES.index(diagnosis.severity),
         diagnosis.confidence,

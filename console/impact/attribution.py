@@ -175,6 +175,8 @@ def _summarize_fault(
     affected = Period(fault.began + ONSET_TOLERANCE_S, fault.ended)
     is_elsewhere = not own and any(measure_overlap(period.span, affected) for period in _list_impact(impact))
     is_stalled = impact.find_ongoing(ImpactType.STALLED) is not None
+    other_spans = [other.span for other in faults if other is not fault and other.is_exact]
+    other_spans += [period.span for period, owner in owned if owner is not fault]
 
     source = None
     is_complete = False
@@ -192,7 +194,7 @@ def _summarize_fault(
         source=source,
         periods=tuple(own),
         is_complete=is_complete,
-        is_shared=_overlaps_other_injection(own, fault, faults),
+        is_shared=any(measure_overlap(period.span, span) > HOLD_S for period in own for span in other_spans),
         is_elsewhere=is_elsewhere,
         is_stalled_elsewhere=is_elsewhere and is_stalled and is_active,
         recovered=_confirm_recovery(own, fault, impact),
@@ -200,15 +202,6 @@ def _summarize_fault(
         latest_ops=latest_ops,
         baseline_ops=baseline_ops,
     )
-
-
-def _overlaps_other_injection(own: Sequence[ImpactPeriod], fault: FaultSpan, faults: Sequence[FaultSpan]) -> bool:
-    for period in own:
-        for other in faults:
-            is_other_injection = other is not fault and other.is_exact
-            if is_other_injection and measure_overlap(period.span, other.span) > HOLD_S:
-                return True
-    return False
 
 
 def _list_impact(impact: ClientImpact) -> list[ImpactPeriod]:

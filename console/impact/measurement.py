@@ -84,11 +84,14 @@ class ClientImpact(Struct, frozen=True):
                 starts[measurement.source] = measurement.span.began
 
         expired = []
+        kept = set()  # such as a TSO outage, which outlives the samples of a stopped workload
         for period in earlier:
             if period.began < starts.get(period.source, math.inf):
                 expired.append(replace(period, is_ongoing=False))
+            else:
+                kept.add(period)
         expired_until = max((period.ended for period in expired), default=-math.inf)
-        current = [period for period in self.periods if period.began >= expired_until or period.is_ongoing]
+        current = [each for each in self.periods if each.began >= expired_until or each.is_ongoing or each in kept]
         return (*expired[-MAX_EXPIRED_PERIODS:], *current)
 
 

@@ -79,7 +79,8 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
 
     text = f"{subject} {', '.join(effects)}".strip() if effects else _summarize_no_impact(summary, subject)
     if blocked is not None:
-        text = f"transactions blocked for {_format_length(blocked, is_final=is_final)}, {text}"
+        outage = f"transactions blocked for {_format_length(blocked, is_final=is_final)}"
+        text = outage if summary.is_shared and not effects else f"{outage}, {text}"
     if summary.is_shared:
         text += " (shared)"
     return text
@@ -167,7 +168,7 @@ def list_impact_sentences(summary: ImpactSummary, *, is_open: bool) -> list[str]
         sentences.append("RawKV requests do not need TSO.")
 
     effects = _describe_effects(summary, is_open=is_open)
-    if not effects:
+    if not effects and not summary.is_shared:  # the other fault may have affected the clients
         sentences.append(_describe_no_impact(summary, is_open=is_open))
     elif (summary.stalled_s or 0.0) > summary.blocked_s - MIN_MISSED_S:
         sentences = [*effects, *sentences]  # the TSO outage comes first only if it clearly outlasted the stall

@@ -16,6 +16,7 @@ from .health.cluster_level import Level
 from .incident import Incident
 from .labeled_enum import LabeledEnum
 from .result_summary import ResultSummary
+from .traffic_history import TrafficHistory
 
 SIMULATED_SOURCE = "simulated"  # timeline source for simulator events
 ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # the first two are worth the most points
@@ -243,6 +244,7 @@ class View(Struct, frozen=True):
     fault_records: tuple[FaultRecord, ...] = ()  # one for each fault of this session, injected or not, oldest first
     diagnosis: DiagnosisRun | None = None  # the current or latest diagnosis run
     earlier: tuple[DiagnosisRun, ...] = ()  # previous diagnosis runs, newest first
+    has_model: bool = False  # an LLM can be asked for a diagnosis
 
     # Timeline and progress
     timeline: tuple[TimelineEvent, ...] = ()
@@ -250,6 +252,7 @@ class View(Struct, frozen=True):
     playback: Playback | None = None
     chapter: Chapter | None = None
     marks: tuple[tuple[float, str], ...] = ()  # (time, `ChartMark` value) for each milestone of the fault records
+    earlier_traffic: TrafficHistory = TrafficHistory()  # what was measured before the current workload
     load_on: bool | None = None  # whether the workload is running; None if unknown
     starting: str = ""  # the startup task in progress before the first observation
     record_path: str = ""

@@ -12,7 +12,7 @@ from console.diagnose.llm.bundle import BaselineHistory, LogTail, build_bundle
 from console.diagnose.llm.message import Chunk, ToolCall
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
-from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_incident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_impact, rank_incident
 from console.model.diagnosis import Ambiguity
 from console.model.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
@@ -69,6 +69,8 @@ class DiagnosisPolicy:
         if settings.looks and not max_tool_calls:
             self._note = "diagnose.looks does not apply to a local model"
         self._seen_ids: set[str] = set()  # the incidents that have been considered, whether or not they were answered
+        self._requested_id = ""  # the incident that the user last asked about
+        self.has_model = self._model.settings.is_available
         self._baseline_history = BaselineHistory()
         self.max_answer_s = self._model.settings.whole_s  # the timeout for a whole model answer
 
@@ -126,14 +128,16 @@ class DiagnosisPolicy:
         return None if run is None else self._find_incident(run.incident)
 
     def _should_replace_shown(self, candidate: DiagnosedIncident) -> bool:
-        """Return whether the candidate's cause is still active, while that of the displayed incident, if any, has
-        ended.
+        """Return whether the candidate's cause is active, and the displayed one has ended or affects clients less.
 
-        A diagnosis that the user requested stays on screen until this is true.
+        A diagnosis that the user requested stays on screen until its cause ends.
         """
-        shown_incident = self._find_shown_incident()
-        is_shown_over = shown_incident is None or shown_incident.incident.cause_ended is not None
-        return is_shown_over and candidate is not shown_incident and candidate.incident.cause_ended is None
+        shown = self._find_shown_incident()
+        if candidate.incident.cause_ended is not None:
+            return False
+        if shown is None or shown.incident.cause_ended is not None:
+            return True
+        return shown.incident.id != self._requested_id and rank_impact(candidate) > rank_impact(shown)
 
     def _is_model_answering(self) -> bool:
         """Return whether a model answer is streaming. Only a new, more urgent incident interrupts it."""
@@ -155,6 +159,7 @@ class DiagnosisPolicy:
             open_incidents = [each for each in self._pipeline.diagnosed if each.incident.ended is None]
             diagnosed = open_incidents[-1] if open_incidents else self._pipeline.diagnosed[-1]
 
+        self._requested_id = diagnosed.incident.id
         self._seen_ids.add(diagnosed.incident.id)
         if self._model.settings.is_available:
             self._ask_model(diagnosed)

@@ -51,6 +51,8 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         looks=parts.deciding_tests.results,
         diagnosis=parts.diagnoser.run,
         earlier=parts.diagnoser.earlier,
+        has_model=parts.policy.has_model,
+        earlier_traffic=parts.tracker.earlier_traffic,
         timeline=parts.timeline.events,
         revert=parts.operations.progress,
         chapter=chapter,

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
 
 _GROUP_BYTES = 8
 _FULL_GROUP_MARKER = 0xFF  # each byte of padding lowers the marker by one
+# The table ID, `r` with an integer row handle or `i` with an index ID, and then any column values.
+_TABLE_KEY_PATTERN = re.compile(rb"t(\x80.{7})(?:_([ri])([\x7f-\xff].{7})?)?(.*)", re.DOTALL)
+_STRING_FLAG = b"\x01"
 
 
 class KeyRange(NamedTuple):
@@ -32,6 +36,34 @@ def encode_key(key: bytes) -> bytes:
         padding = _GROUP_BYTES - len(group)
         encoded_key += group + bytes(padding) + bytes([_FULL_GROUP_MARKER - padding])
     return encoded_key
+
+
+def decode_key(encoded_key: bytes) -> bytes:
+    """Decode as much of a key as is encoded, and keep the rest."""
+    key = b""
+    while len(encoded_key) > _GROUP_BYTES and encoded_key[_GROUP_BYTES] == _FULL_GROUP_MARKER:
+        key += encoded_key[:_GROUP_BYTES]
+        encoded_key = encoded_key[_GROUP_BYTES + 1 :]
+    if last_group := find_encoded_prefix(encoded_key):
+        padding = _FULL_GROUP_MARKER - last_group[-1]
+        return key + last_group[: _GROUP_BYTES - padding] + encoded_key[len(last_group) :]
+    return key + encoded_key
+
+
+def abbreviate_table_key(stored_key: bytes) -> bytes:
+    """Return a TiDB key in a form like that of `SHOW TABLE REGIONS`: `t_75_r_1000`. Other keys are unchanged."""
+    key = decode_key(stored_key)
+    match = _TABLE_KEY_PATTERN.fullmatch(key)
+    if match is None or key == stored_key:
+        return stored_key
+    table, kind, number, rest = match.groups(b"")
+    if rest.startswith(_STRING_FLAG):
+        rest = decode_key(rest.removeprefix(_STRING_FLAG))
+    return b"_".join(filter(None, (b"t", _format_id(table), kind, _format_id(number), rest)))
+
+
+def _format_id(encoded_id: bytes) -> bytes:
+    return b"%d" % (int.from_bytes(encoded_id) - (1 << 63)) if encoded_id else b""
 
 
 def find_encoded_prefix(stored_key: bytes) -> bytes | None:

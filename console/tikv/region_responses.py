@@ -12,6 +12,7 @@ from console.model.placement import RegionVoters
 from console.util.finite_number import parse_int, read_finite
 from console.util.safe_output import clean_line
 
+from .key_encoding import abbreviate_table_key
 from .pd_responses import ResponseError, reduce_operators
 
 HOT_FACTOR = 2.0  # multiple of the average flow; under even load, PD lists every busy region as hot
@@ -140,7 +141,7 @@ def format_key(digits: str) -> str:
         raw = bytes.fromhex(digits)
     except ValueError:
         return clean_line(digits)
-    text = "".join(_format_byte(byte) for byte in raw)
+    text = "".join(_format_byte(byte) for byte in abbreviate_table_key(raw))
     if len(digits) >= caps.MAX_KEY_DIGITS:  # the key was truncated
         text += "…"
     return clean_line(text)

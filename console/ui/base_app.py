@@ -49,7 +49,7 @@ class BaseApp(TerminalApp, inherit_bindings=False):
         self.revert_by_process = revert_by_process
         self.copied_file = copied_file
         self._on_theme = on_theme
-        self.notice = ("", "info")  # The footer message that replaces the key hints, and its tone.
+        self.notice = ("", "info")  # The message above the key hints, and its tone.
         self._notice_timer: Timer | None = None
 
     @abstractmethod
@@ -91,15 +91,20 @@ class BaseApp(TerminalApp, inherit_bindings=False):
         return not (key.changes_cluster and (self.read_only or self.view.is_testing))
 
     def show_notice(self, text: str, tone: str = "info", *, keep: bool = False) -> None:
-        """Show a message in the footer. Its duration depends on `tone`. With `keep`, it stays until it is replaced."""
+        """Show a message above the footer, for a time set by `tone`. With `keep`, it stays until it is replaced."""
         if self._notice_timer is not None:
             self._notice_timer.stop()
         self.notice = (clean_line(text, 400), tone)
         self.refresh_chrome()
         self._notice_timer = None if keep else self.set_timer(NOTICE_DURATION_S.get(tone, 6.0), self.clear_notice)
 
+    def dismiss_notice(self) -> None:
+        """Clear the notice when the user goes elsewhere, unless it reports a failure or was shown with `keep`."""
+        text, tone = self.notice
+        if text and tone != "bad" and self._notice_timer is not None:
+            self.clear_notice()
+
     def clear_notice(self) -> None:
-        """Clear the notice and restore the key hints in the footer."""
         self.notice = ("", "info")
         if self.is_running:  # The timer may fire during shutdown.
             self.refresh_chrome()

@@ -22,7 +22,7 @@ Line = tuple[Span, ...]
 TEXT_STYLE = "ln--"
 STYLE_NAMES = (
     "t", "strong", "dim", "faint", "accent", "head", "ok", "warn", "bad", "act", "info",
-    "title", "title-focus", "frame", "frame-focus", "cursor", "cursor-blur", "field", "key", "key-off",
+    "title", "title-focus", "frame", "frame-focus", "cursor", "cursor-blur", "field", "key",
     "badge", "badge-quiet", "chip-ok", "chip-warn", "chip-bad", "chip-act", "chip-info", "chip-quiet",
     "kill", "kill-idle", "selected", "area", "area-zero", "curve",
     "notice-good", "notice-warn", "notice-bad", "notice-info", "alarm",

@@ -78,7 +78,9 @@ def test_the_help_fits_one_screen_and_says_where_the_rest_is(
     assert max(map(len, lines)) <= 80
     assert "help --all" in "\n".join(lines)
     first_words = {line.split()[0] for line in lines if line.strip()}
-    assert first_words >= {"run", "demo", "up", "down", "doctor", "status", "faults", "inject", "revert", "experiment"}
+    assert first_words >= {"run", "up", "down", "doctor", "status", "faults", "inject", "revert"}
+    tasks, _, _ = "\n".join(lines).partition("Core:")
+    assert all(f"chaos-console {task} " in tasks for task in ("demo", "cluster test", "app test", "experiment tune"))
 
 
 @pytest.mark.parametrize(

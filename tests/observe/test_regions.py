@@ -16,6 +16,7 @@ from console.model.health.region_health import RegionState, evaluate_regions
 from console.model.observation import Observation
 from console.observe.clock import Clock
 from console.observe.regions import RegionSource
+from console.tikv.key_encoding import encode_key
 from console.tikv.pd_client import PdResponse
 from console.tikv.region_responses import format_key, list_hot_regions, map_operators, reduce_region_rows
 from tests.fuzz.targets import read_region_answers
@@ -138,3 +139,17 @@ def test_regions_are_polled_during_elections_and_on_demand() -> None:
             assert session.view().cluster.region_list.at > last_poll_at
 
     run_in_virtual_time(watch_kill())
+
+
+@pytest.mark.parametrize(
+    ("suffix", "text"),
+    [
+        (b"", "t_75"),
+        (b"_r\x80\0\0\0\0\0\x03\xe8", "t_75_r_1000"),
+        (b"_r\x7f" + b"\xff" * 7, "t_75_r_-1"),
+        (b"_r\x01" + encode_key(b"alice@example"), "t_75_r_alice@example"),
+        (b"_i\x80\0\0\0\0\0\0\x02\x1b", "t_75_i_2_\\x1b"),
+    ],
+)
+def test_tidb_keys_are_decoded(suffix: bytes, text: str) -> None:
+    assert format_key(encode_key(b"t\x80\0\0\0\0\0\0\x4b" + suffix).hex()) == text

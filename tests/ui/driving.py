@@ -18,7 +18,7 @@ from console.model.view import View
 from console.ui.app import ConsoleApp
 from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen
-from console.ui.widgets.bars import Footer
+from console.ui.widgets.bars import NoticeBar
 from console.ui.widgets.board import Board
 
 from .fake_session import FakeSession
@@ -103,8 +103,8 @@ class Driver:
 
     @property
     def notice(self) -> str:
-        """The notice that the footer shows instead of the key hints."""
-        return self.app.current.query_one(Footer).notice
+        """The notice above the key hints."""
+        return self.app.current.query_one(NoticeBar).notice
 
     def read_text(self, selector: Selector = Board) -> str:
         """Return the text of the visible boards that match `selector`."""

@@ -24,13 +24,20 @@ SETTLE_S = 12
 
 @cache
 def play(
-    *steps: str | int, seed: int = 1, stores: int = 3, zones: int = 0, blind: bool = False, strain: float = 0.0
+    *steps: str | int,
+    seed: int = 1,
+    stores: int = 3,
+    zones: int = 0,
+    tidb: int = 0,
+    blind: bool = False,
+    strain: float = 0.0,
 ) -> Sequence[View]:
     """Run the steps and return one view per simulated second.
 
-    Each step is a number of seconds to wait, `KIND TARGET` to inject a fault, `revert`, `check` or `check stale`.
+    Each step is a number of seconds to wait, `KIND TARGET` to inject a fault, `revert`, `load on`, `load off`,
+    `check` or `check stale`.
     """
-    cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, regions=4 * stores, strain=strain)
+    cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, tidb=tidb, regions=4 * stores, strain=strain)
     return run_in_virtual_time(_play_steps(steps, cluster, blind=blind))
 
 
@@ -57,6 +64,8 @@ async def _play_steps(steps: Sequence[str | int], cluster: ClusterSpec, *, blind
                     views.append(session.view())
             elif step == "revert":
                 session.start_task(f"step {number}", session.operations.revert_all("a test", disarm=False))
+            elif step.startswith("load "):
+                await session.operations.set_load(on=step == "load on")
             elif step.startswith("check"):
                 await session.consistency.start(CheckRequest(stale_reads=step.endswith("stale")))
             else:

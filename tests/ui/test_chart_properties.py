@@ -66,7 +66,7 @@ class RandomChart:
 
     def list_covered_cells(self) -> list[tuple[Span, Span]]:
         """Return (covered cell, label cell) for every cell that a label or marker changes."""
-        with mock.patch.object(chart, "label_periods"), mock.patch.object(chart, "label_burst"):
+        with mock.patch.object(chart, "label_periods"), mock.patch.object(chart, "label_near"):
             unlabeled = self.draw(has_marks=False)
         changes = []
         for bare_row, row in zip(unlabeled, self.draw(), strict=True):

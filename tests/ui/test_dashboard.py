@@ -261,9 +261,7 @@ async def test_read_only_disables_fault_keys_with_notice() -> None:
     async with open_app(view=fakes.build_read_only()) as ui:
         assert "READ-ONLY" in ui.read_text("Header")
 
-        footer_spans = ui.app.current.query_one("Footer").rows_shown[0]  # type: ignore[attr-defined]
-        inject_key_style = next(style for text, style in footer_spans if text == "f")
-        assert inject_key_style == "key-off"
+        assert "inject" not in ui.read_text("Footer")
 
         for key in ("f", "y", "A"):  # inject, toggle the workload, re-arm
             ui.app.clear_notice()

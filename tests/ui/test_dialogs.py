@@ -372,13 +372,19 @@ async def test_command_typed_in_one_burst_is_executed() -> None:
         assert ui.overlay is None
 
 
-async def test_notice_stays_while_screens_change() -> None:
+async def test_notice_leaves_the_keys_visible_and_only_a_failure_follows_to_another_screen() -> None:
     async with open_app() as ui:
-        await ui.press("d", "t")  # Diagnose, which shows the fake session's reply, then open the timeline.
-        assert ui.notice == "diagnosing inc-3"
+        await ui.press("d")  # Diagnose, which shows the fake session's reply.
+        *_, notice, footer = ui.screen_text.splitlines()
+        assert "diagnosing inc-3" in notice
+        assert "q quit" in footer
 
+        await ui.press("t")
+        assert ui.notice == ""
+
+        ui.app.show_notice("revert FAILED", "bad")
         await ui.press("escape")
-        assert ui.notice == "diagnosing inc-3"
+        assert "revert FAILED" in ui.screen_text
 
         ui.app.clear_notice()
         assert ui.notice == ""

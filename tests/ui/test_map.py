@@ -176,7 +176,7 @@ async def test_a_zone_that_is_down_has_its_links_marked() -> None:
     view = await play_to_end("kill zone:zone-d", 5, stores=7, zones=4)
     map_text = strip_border(await read_map(view))
     assert "━ zone d ━" in map_text
-    assert map_text.count("×") == 4
+    assert map_text.count("×") == 3
 
 
 @pytest.mark.thorough

@@ -365,11 +365,11 @@ async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool,
 @pytest.mark.thorough
 @pytest.mark.parametrize(("columns", "shows_impact"), [(70, True), (40, False)])
 def test_wide_pane_shows_the_impact_of_the_other_incident(columns: int, shows_impact: bool) -> None:
-    """The pause is the main incident. Below 60 columns, the other one gets only its headline."""
+    """The latency leads, because it still slows clients. Below 60 columns, the other one gets only its headline."""
     view = play("pause tikv2", 22, "latency tikv4", 15, stores=6)[-1]
     rows = build_other_incidents(view, find_shown_run(view), columns)
     text = " ".join("".join(text for text, _ in row) for row in rows)
-    assert "tikv4" in text
+    assert "tikv2" in text
     assert ("Clients" in text) == shows_impact
 
 

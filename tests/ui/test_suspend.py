@@ -36,7 +36,7 @@ def test_suspend_without_a_shell_is_reported_and_the_console_continues() -> None
     with Terminal() as terminal:
         terminal.read_until("tikv1")
         terminal.send(CTRL_Z)
-        terminal.read_until("not started from a shell")
+        terminal.read_until("cannot suspend")
         terminal.send(b"q")
 
         assert terminal.wait() == 0

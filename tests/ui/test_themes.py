@@ -132,7 +132,6 @@ async def test_switching_themes_redraws_frames_and_colours() -> None:
 # Decorations and disabled keys, for which WCAG 2.2 (1.4.3) asks a contrast of 3 to 1 or none.
 DECORATIVE_STYLES = (
     "faint",
-    "key-off",
     "frame",
     "frame-focus",
     "area",

@@ -116,6 +116,7 @@ class AdviceScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("advice")
     BINDINGS = build_bindings(Where.PAIR)
+    HAS_FILTER = False
     MAIN_LIST = ProposalList
     PLACES = (Where.ADVICE, Where.PAIR, Where.OVER, Where.SCREEN)
 

@@ -243,6 +243,7 @@ class DrillScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("drill")
     BINDINGS = build_bindings(Where.PAIR)
+    HAS_FILTER = False
     MAIN_LIST = DrillForm
     PLACES = (Where.DRILL, Where.PAIR, Where.OVER, Where.SCREEN)
 

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.impact.attribution import is_settled, summarize_faults
+from console.impact.history import extend_history
 from console.impact.measurement import list_fault_times, measure_impact
 from console.model.cluster import Cluster, RegionList
 from console.model.consistency import CHECKED_COMPONENT
@@ -26,6 +27,7 @@ from console.model.impact_periods import ImpactPeriod
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
+from console.model.traffic_history import TrafficHistory
 from console.session.diagnosis_policy import SETTLE_S
 from console.util.structs import replace
 
@@ -56,6 +58,8 @@ class FaultTracker:
 
     def __init__(self) -> None:
         self.records: tuple[FaultRecord, ...] = ()  # oldest first
+        self.earlier_traffic = TrafficHistory()
+        self._cluster = Cluster()  # as of the last update
         self._times: dict[str, InjectionTimes] = {}  # by injection
         self._periods: tuple[ImpactPeriod, ...] = ()  # including those whose samples have expired
         self._inputs: _UpdateInputs | None = None  # of the last update
@@ -109,6 +113,7 @@ class FaultTracker:
         cluster: Cluster,
     ) -> None:
         """Rebuild the records that can still change. This is cheap while the inputs are the same."""
+        self._keep_replaced_traffic(diagnosed, cluster)
         # The newest sample stands for each series. `int(cluster.t)` makes the inputs differ at least once per second.
         samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application, int(cluster.t))
         diagnosable_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
@@ -119,6 +124,15 @@ class FaultTracker:
         records = self._rebuild_records(injections, diagnosed, run, cluster)
         if records != self.records:  # otherwise keep the old tuple, which the timeline compares by identity
             self.records = records
+
+    def _keep_replaced_traffic(self, diagnosed: Sequence[DiagnosedIncident], cluster: Cluster) -> None:
+        """Store the last measurement of a workload whose samples the cluster has just discarded."""
+        before = self._cluster.workload.intervals
+        after = cluster.workload.intervals
+        if before and (not after or after[0].t > before[-1].t):
+            fault_times = list_fault_times((each.incident for each in diagnosed), list_injected_spans(self.records))
+            self.earlier_traffic = extend_history(self.earlier_traffic, measure_impact(self._cluster, fault_times))
+        self._cluster = cluster
 
     def _rebuild_records(
         self,

@@ -26,6 +26,7 @@ from console.model.health.component_health import is_load_running
 from console.model.observation import LAB, YCSB, Observation
 from console.model.session_api import AdvisorApi
 from console.model.session_events import FaultRemoved, RevertBegun
+from console.model.traffic_history import TrafficHistory
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, View
 from console.observe.record import FlightRecord
 from console.session.records.rendering import apply_records, list_marks
@@ -90,6 +91,7 @@ class _Frame(Struct, frozen=True):
     events: tuple[TimelineEvent, ...] = ()
     fault_records: tuple[FaultRecord, ...] = ()
     injections: tuple[Injection, ...] = ()
+    earlier_traffic: TrafficHistory = TrafficHistory()
 
 
 class ReplaySession(ShownSession):
@@ -234,6 +236,7 @@ class ReplaySession(ShownSession):
                 diagnosed=diagnosed_incidents,
                 events=self._timeline.events,
                 fault_records=self._tracker.records,
+                earlier_traffic=self._tracker.earlier_traffic,
                 injections=self._injections,
             )
         )
@@ -327,6 +330,7 @@ class ReplaySession(ShownSession):
                 marks=list_marks(self._tracker.records),
                 evaluated=self.ready,
             ),
+            earlier_traffic=frame.earlier_traffic,
             load_on=is_load_running(frame.cluster),
             starting="" if has_frames else "the recording",
             record_path=str(self._record.path),

@@ -14,10 +14,14 @@ from console.consistency.child import Work
 from console.consistency.config import CheckConfig, RunningClient
 from console.consistency.process import CheckProcess
 from console.model.builtin_load import BuiltinLoadState
-from console.model.consistency import CheckState
+from console.model.consistency import CLIENTS, CheckState
 from console.session.resources import SessionResources
+from console.util.structs import replace
 
 StateT = TypeVar("StateT", CheckState, BuiltinLoadState)
+# Every statement is simulated in the console's process, so a faster check would starve the workload on a busy host.
+MAX_CHECK_RATE = 2.0 * CLIENTS  # ops/s
+MIN_LOAD_THREADS = 8  # With fewer, scheduling delays on the host lower the rate.
 LOG = logging.getLogger(__name__)
 
 
@@ -75,9 +79,12 @@ def run_clients_in_process(resources: SessionResources) -> None:
     loop = asyncio.get_running_loop()
 
     def start_check(config: CheckConfig) -> RunningClient[CheckState]:
+        max_rate = max(MAX_CHECK_RATE, config.parts)  # A rarely written range would look like an outage.
+        config = replace(config, check_rate=min(config.check_rate, max_rate))
         return InProcessClient[CheckState](loop, partial(CheckProcess, config, lab, db))
 
     def start_load(config: LoadConfig) -> RunningClient[BuiltinLoadState]:
+        config = replace(config, threads=max(config.threads, MIN_LOAD_THREADS))
         return InProcessClient[BuiltinLoadState](
             loop, partial(BuiltinLoadProcess, config, lab, db, start_second=start_load)
         )

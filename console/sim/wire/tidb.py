@@ -42,6 +42,7 @@ class TidbStatusPort:
     def _render_metrics(self) -> str:
         counters = self._server.counters
         failed = counters.errors.total()
+        sets = counters.set_statements
         page = MetricsPage()
         page.add_sample(
             "process_start_time_seconds", int(self._kernel.get_wall_time(self._server.container.started_at))
@@ -49,7 +50,8 @@ class TidbStatusPort:
         for code, count in counters.errors.items():
             page.add_sample("tidb_server_execute_error_total", count, {"type": f"{code.error_class}:{code.number}"})
         page.add_sample("tidb_server_handle_query_duration_seconds_sum", round(counters.seconds, 3))
-        page.add_sample("tidb_server_handle_query_duration_seconds_count", counters.statements)
+        page.add_sample("tidb_server_handle_query_duration_seconds_count", counters.statements - sets)
+        page.add_sample("tidb_server_handle_query_duration_seconds_count", sets, {"sql_type": "Set"})
         page.add_sample("tidb_server_query_total", failed, {"result": "Error", "type": "Query"})
         page.add_sample("tidb_server_query_total", counters.statements - failed, {"result": "OK", "type": "Query"})
         page.add_sample("tidb_server_tokens", counters.in_flight)

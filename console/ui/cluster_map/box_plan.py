@@ -6,6 +6,8 @@ import math
 
 from msgspec import Struct
 
+from console.model.health.component_status import Links, LinkState
+
 from .cell_grid import CELL_SIZES, fit_grid
 from .nodes import MAX_SORTED_BY_NAME, MapContent, Node
 
@@ -140,6 +142,10 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
     detail_rows = min(1, spare_per_tier - extra_region_rows)
     stem_rows = min(MAX_STEM_ROWS, (spare_per_tier - extra_region_rows - detail_rows) // 2)
 
+    # The ring's row is always reserved, so that the boxes do not move when it appears.
+    peer_links = {node.get_link_state(Links.PEERS) for node in content.nodes}
+    has_link_fault = bool(content.injected_cuts or peer_links - {LinkState.WELL, LinkState.UNUSED})
+
     # Center the layout in the remaining space.
     used_rows = ring_rows + frame_rows + tiers * (extra_region_rows + detail_rows + 2 * stem_rows)
     used_columns = rail_columns + in_row * width + (in_row - 1) * gap
@@ -152,7 +158,7 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
         region_rows=region_rows,
         detail_rows=detail_rows,
         stem_rows=stem_rows,
-        has_ring=ring_rows > 0 or not is_single_tier,
+        has_ring=(ring_rows > 0 and has_link_fault) or not is_single_tier,
         frame_rows=frame_rows,
         sql_rows=sql_rows,
         load_rows=load_rows,

@@ -9,7 +9,7 @@
 │    │           │           │    │   stems
 │    └───────────┼───────────┘    │   bus: joins the boxes to the clients
 │         clients: active         │
-╰────────── store links ──────────╯   ring: the peer link from the last box to the first
+╰────────── store links ──────────╯   ring: the peer link from the last box to the first, during a network fault
 
 Boxes that do not fit in one tier continue in a second tier below the clients. A line around the left side, the rail,
 joins them to PD.

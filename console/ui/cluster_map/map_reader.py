@@ -96,7 +96,9 @@ class MapReader:
         application = self._describe_application()
         servers = [self._build_label(name, None) for name in list_plain_servers(cluster)]
         if endpoint := describe_endpoint(self._view):
-            servers.append(Label("", endpoint.label, None, is_notable=True))  # It has no name, so it is not selectable.
+            servers.append(
+                Label("", endpoint.label, None, endpoint.is_failing)
+            )  # Without a name, it is not selectable.
         return MapContent(
             pd_title=line(("PD ", "strong"), (pd_warning, "bad")),
             members=tuple(self._build_label(health.name, health) for health in members),
@@ -458,7 +460,9 @@ def _describe_service(view: View, status: ClusterStatus) -> Span:
     state = find_load_state(view)
     has_sql_traffic = state is LoadState.SQL and status.client_impact.is_traffic_live
     if state is LoadState.FLOWS or has_sql_traffic:
-        return ("active", "dim")
+        check = view.cluster.consistency
+        has_both = check is not None and check.is_running and not view.cluster.workload.by_check
+        return ("workload + check" if has_both else "active", "dim")  # The servers' rates include both.
     if state is LoadState.ZERO:
         return ("0 ops/s", "warn")
     if state in (LoadState.OFF, LoadState.DONE):

@@ -132,15 +132,16 @@ class MapContent(Struct, frozen=True):
         sql_names = {node.stores[0] for node in self.sql_nodes}
         sql_labels = [label for label in self.servers if label.name in sql_names]
         needs_name = any(label.is_notable or label.component_status is not None for label in sql_labels)
-        if needs_name or not sql_labels or not self.sql_summaries or _measure_labels(self.servers) <= room:
-            return join_labels(self.servers, room, gap)
-
-        other_labels = [label for label in self.servers if label.name not in sql_names]
-        for summary in self.sql_summaries:
-            labels = [Label(sql_labels[0].name, summary, None, is_notable=False), *other_labels]
+        variants = [list(self.servers)]
+        if sql_labels and not needs_name:
+            other_labels = [label for label in self.servers if label.name not in sql_names]
+            for summary in self.sql_summaries:
+                variants.append([Label(sql_labels[0].name, summary, None, is_notable=False), *other_labels])
+        for labels in variants:
             if _measure_labels(labels) <= room:
-                break
-        return join_labels(labels, room, gap)
+                return join_labels(labels, room, gap)
+        # The SQL endpoint has no name. Unless it is failing, it is dropped without being counted.
+        return join_labels([label for label in variants[-1] if label.name or label.is_notable], room, gap)
 
     def fit_clients(self, width: int) -> Line:
         """Return the longest client status line that fits, or truncate the shortest if none fits."""

@@ -12,7 +12,8 @@ MAX_METRICS_AGE_S = 60.0  # Large clusters are scraped a few stores at a time.
 MAX_CURRENT_AGE_S = 15.0
 
 
-def _read_rate(metrics: StoreMetrics | None, name: str, now: float) -> float | None:
+def read_rate(metrics: StoreMetrics | None, name: str, now: float) -> float | None:
+    """Return a counter's rate per second, or None if there is no recent measurement."""
     if metrics is None or now - metrics.at > MAX_METRICS_AGE_S:
         return None
     return metrics.rates.get(name)
@@ -22,7 +23,7 @@ def read_request_rate(cluster: Cluster, store: str) -> float | None:
     """Return a store's gRPC requests per second, or None if there is no recent measurement."""
     if store not in cluster.stores:
         return None
-    return _read_rate(cluster.stores[store].metrics, "grpc_n", cluster.t)
+    return read_rate(cluster.stores[store].metrics, "grpc_n", cluster.t)
 
 
 def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
@@ -40,7 +41,7 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
             return ""
         requests += rate
         metrics = cluster.stores[name].metrics
-        seconds += _read_rate(metrics, "grpc_s", cluster.t) or 0.0
+        seconds += read_rate(metrics, "grpc_s", cluster.t) or 0.0
         if metrics is not None:
             age_s = max(age_s, cluster.t - metrics.at + metrics.seconds / 2)  # A rate is a mean between two scrapes.
     text = f"{shorten_number(round_to_two_digits(requests))} req/s"
@@ -48,9 +49,12 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
         return f"{text} ({age_s:.0f}s old)"
     if not requests or not seconds:
         return text
-    latency_ms = round_to_two_digits(1000 * seconds / requests)
-    latency = format_milliseconds(latency_ms) if latency_ms >= MIN_SHOWN_MS else f"<{MIN_SHOWN_MS}ms"
-    return f"{text} · {latency}"
+    return f"{text} · {format_latency(1000 * seconds / requests)}"
+
+
+def format_latency(latency_ms: float) -> str:
+    latency_ms = round_to_two_digits(latency_ms)
+    return format_milliseconds(latency_ms) if latency_ms >= MIN_SHOWN_MS else f"<{MIN_SHOWN_MS}ms"
 
 
 def describe_sql_load(cluster: Cluster, names: Iterable[str]) -> str:
@@ -58,7 +62,7 @@ def describe_sql_load(cluster: Cluster, names: Iterable[str]) -> str:
     total = 0.0
     for name in names:
         server = cluster.sql_servers.get(name)
-        rate = None if server is None else _read_rate(server.metrics, "sql_n", cluster.t)
+        rate = None if server is None else read_rate(server.metrics, "sql_n", cluster.t)
         if rate is None:
             return ""
         total += rate

@@ -37,6 +37,7 @@ from .shown_diagnosis import (
     find_open_cause,
     find_open_diagnosis,
     find_shown_run,
+    list_shown_hypotheses,
     list_unseen_faults,
 )
 
@@ -51,7 +52,6 @@ _SEVERITY_STYLES = {"critical": "chip-bad", "warning": "chip-warn", "info": "chi
 BAR_WIDTH = 16
 MIN_OTHER_DETAIL_COLUMNS = 60  # a narrower pane shows only the headline of another incident
 MAX_OTHER_INCIDENTS = 3
-MIN_SHOWN_CONFIDENCE = 0.05  # Alternative hypotheses below this confidence are hidden.
 
 
 def _is_awaiting_first_token(run: DiagnosisRun) -> bool:
@@ -273,7 +273,7 @@ class DiagnosisView(Pane):
         app = cast(BaseApp, self.app)
         has_begun = view.fault_records or view.checklist or view.experiment or view.is_presented or view.chapter
         is_healthy = build_cluster_status(view).state.impact is Impact.NONE
-        if has_begun or app.read_only or view.disarmed or not is_healthy:
+        if has_begun or app.read_only or view.disarmed or not is_healthy or not app.connected:
             return []
         lines = [EMPTY_LINE]
         for action, text in _FIRST_STEPS.items():
@@ -395,7 +395,7 @@ def describe_action(diagnosis: Diagnosis, injection: Injection | None, view: Vie
         return (("Revert this fault from where it was injected.", "t"),)
     if len(list_shown_injections(view)) == 1:
         return (("Press x to revert the fault.", "t"),)
-    return ((f"Type :revert {injection.place} to revert it, or press ctrl+r to revert all faults.", "t"),)
+    return ((f"Type :revert {injection.place}.", "t"),)
 
 
 def build_commands(diagnosis: Diagnosis, columns: int) -> list[Line]:
@@ -422,9 +422,8 @@ def _wrap_list(label: str, items: Sequence[str], columns: int, style: str) -> li
 
 def build_hypotheses(diagnosis: Diagnosis, columns: int) -> list[Line]:
     """Return the rows for the top hypothesis and its plausible alternatives."""
-    alternatives = [each for each in diagnosis.hypotheses[1:] if each.confidence >= MIN_SHOWN_CONFIDENCE]
     rows = [EMPTY_LINE]
-    for rank, hypothesis in enumerate([*diagnosis.hypotheses[:1], *alternatives], 1):
+    for rank, hypothesis in enumerate(list_shown_hypotheses(diagnosis), 1):
         if diagnosis.is_over:
             hypothesis = replace(hypothesis, test="")
         rows += _build_hypothesis(rank, hypothesis, columns)

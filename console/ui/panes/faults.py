@@ -204,7 +204,7 @@ class Faults(Pane):
 
     def build_status(self) -> Line:
         view = self.view
-        if view.read_only or view.disarmed or not view.cluster.instances:
+        if view.read_only or view.playback or view.is_testing or view.disarmed or not view.cluster.instances:
             return EMPTY_LINE
         is_checked = bool(view.faults) and all(entry.availability.known for entry in view.faults)
         usable = sum(entry.availability.ok for entry in view.faults)

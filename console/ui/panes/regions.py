@@ -278,7 +278,7 @@ def _fit_id_column(shown: list[RegionHealth]) -> Column:
 
 def _fit_minor_columns(shown: list[RegionHealth]) -> tuple[Column, Column]:
     keys = [format_key(health.region.start) for health in shown]
-    start_column = fit_column(Column("start", "START KEY", width=9, keep=50), keys, 28)
+    start_column = fit_column(Column("start", "START KEY", width=9, keep=50), keys, 32)
     return start_column, Column("size", "SIZE", width=9, keep=40, right=True)
 
 

@@ -23,6 +23,8 @@ from console.model.diagnosis import (
 from console.model.view import View
 from console.util.structs import replace
 
+MIN_SHOWN_CONFIDENCE = 0.05  # Alternative hypotheses below this confidence are hidden.
+
 
 def find_rules_answer(view: View) -> DiagnosisRun | None:
     """Return the current rule-based diagnosis of the incident that a model is diagnosing, or None."""
@@ -164,3 +166,16 @@ def find_deciding_test(run: DiagnosisRun, other: DiagnosisRun) -> str:
             hypotheses += each.diagnosis.hypotheses
     tests = [hypothesis.test for hypothesis in hypotheses if hypothesis.test]
     return tests[0] if tests else ""
+
+
+def list_shown_hypotheses(diagnosis: Diagnosis) -> list[Hypothesis]:
+    """Return the top hypothesis and its plausible alternatives. Those that are only a part of it add their evidence."""
+    shown = list(diagnosis.hypotheses[:1])
+    for other in diagnosis.hypotheses[1:]:
+        top = shown[0]
+        if other.fault == top.fault and other.component in top.component.split(","):
+            supporting = tuple(dict.fromkeys(top.supporting + other.supporting))
+            shown[0] = replace(top, supporting=supporting, against=tuple(dict.fromkeys(top.against + other.against)))
+        elif other.confidence >= MIN_SHOWN_CONFIDENCE:
+            shown.append(other)
+    return shown

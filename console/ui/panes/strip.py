@@ -39,8 +39,10 @@ def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[T
     """Return the events that match a filter.
 
     `from:docker` matches a source and `on:tikv1` matches a component. Any other words are matched against the source,
-    tone and text.
+    tone and text. The simulator's addresses are listed only if a filter matches them.
     """
+    if not filter_text:
+        return [event for event in events if (event.source, event.tone) != (SIMULATED_SOURCE, "info")]
     remaining_events = []
     for word in filter_text.split(" "):
         key, colon, value = word.partition(":")
@@ -72,8 +74,6 @@ class Strip(Listing, can_focus=False):
 
     def _list_lines(self, count: int) -> list[Line]:
         events = filter_events(self.view.timeline, self.filter_text)
-        if not self.filter_text:  # Hide the simulator's info events, such as its addresses, unless filtering.
-            events = [event for event in events if (event.source, event.tone) != (SIMULATED_SOURCE, "info")]
         empty_text = "no event matches the filter" if self.filter_text else "events appear here as they happen"
         if not events:
             return [line((empty_text, "dim"))]

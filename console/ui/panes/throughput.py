@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 
 from console.impact.cluster_status import build_cluster_status
+from console.impact.history import extend_history
 from console.impact.lag import is_serving
 from console.impact.measurement import ClientImpact
 from console.impact.thresholds import CATCH_UP_S
@@ -36,6 +37,7 @@ from console.ui.status_words import (
 from console.ui.styled_text import EMPTY_LINE, Line, clean_text, join_parts, line
 from console.ui.widgets.chart import (
     AXIS_WIDTH,
+    PROBES_LABEL,
     draw_chart,
     draw_latencies,
     draw_throughput_line,
@@ -58,7 +60,6 @@ MIN_CHART_COLUMNS = 20
 TITLE_WIDTH = 18  # Space for the pane title in the border.
 _ERROR_WORDS = {FAILED_AT_ONCE: "refused or reset", TIMED_OUT: "timed out", OTHER_ERROR: "from PD"}
 _LABEL_BY_TRAFFIC_SOURCE = {"check": "consistency check", "application": "app probes"}
-PROBES_LABEL = "read probes"
 SPARKLINE_WIDTH = 20
 MAX_SCRAPES = 600  # Stores are scraped every 5s.
 
@@ -91,8 +92,8 @@ class Throughput(Pane):
     """Shows client throughput, latency and errors.
 
     The data comes from `ClientImpact`, which has up to two measurements: `traffic` from the workload or the servers,
-    and `probes` from the read probes. The chart and the metrics in the border use whichever one `ClientImpact.shown`
-    refers to.
+    and `probes` from the read probes. The metrics in the border use whichever one `ClientImpact.shown` refers to.
+    The chart keeps the scale of the traffic for as long as any is in view, including that of earlier workloads.
     """
 
     number = 2
@@ -130,19 +131,23 @@ class Throughput(Pane):
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
         impact = self._impact
-        measurement = impact.shown
-        if measurement is None or columns < MIN_CHART_COLUMNS:
+        history = extend_history(view.earlier_traffic, impact)
+        current = impact.shown or history
+        if not current.samples or columns < MIN_CHART_COLUMNS:
             return [Row(), Row(line(("No throughput data yet.", "dim"))), Row(self._build_load_hint())]
 
         check = view.cluster.consistency
         rows = self.body_height if check is None else self.body_height - 1
         latency_rows = rows // 3 if rows >= MIN_TWO_CHART_ROWS else 0
-        history_s = view.now - measurement.samples[0].t
+        history_s = view.now - min(series.samples[0].t for series in (history, current) if series.samples)
         window_s = max(MIN_WINDOW_S, history_s) if latency_rows else MIN_WINDOW_S  # Full screen shows all history.
-        axis = scroll_time_axis(measurement.samples, view.marks, view.now, columns - AXIS_WIDTH, window_s)
+        axis = scroll_time_axis(current.samples, view.marks, view.now, columns - AXIS_WIDTH, window_s)
 
-        periods = align_periods(impact.periods, view.fault_records)
-        lines = draw_chart(measurement, periods, view.marks, axis, rows - latency_rows)
+        has_traffic = bool(history.samples) and history.samples[-1].t > axis.began
+        measurement = history if has_traffic else current
+        probes = impact.probes.samples if has_traffic and impact.probes is not None else ()
+        periods = align_periods(history.periods, view.fault_records)
+        lines = draw_chart(measurement, periods, view.marks, axis, rows - latency_rows, probes=probes)
         if check is not None:
             lines.append(draw_check_line(check, axis))
         if latency_rows:
@@ -329,7 +334,8 @@ class Throughput(Pane):
         first, *rest = self._list_metrics()
         sparkline = EMPTY_LINE
         if impact.shown is not None:
-            sparkline = line(*draw_throughput_line(impact.shown, impact.periods, self.view.now, SPARKLINE_WIDTH), " ")
+            periods = extend_history(self.view.earlier_traffic, impact).periods
+            sparkline = line(*draw_throughput_line(impact.shown, periods, self.view.now, SPARKLINE_WIDTH), " ")
         parts = [line(*sparkline, *first)]
         if (check := self.view.cluster.consistency) is not None:
             verdict, *_ = describe_check(check, self.summary_width)

@@ -24,19 +24,20 @@ from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactType, Source
 from console.model.incident import Vantage
 from console.model.view import View
-from console.ui.formatting import format_seconds
+from console.ui.formatting import SteadyFigures, format_seconds
 from console.ui.status_words import choose_impact_tone
-from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, cut, join_parts, line, measure_width, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, cut, join_parts, line, measure_width, pad
 from console.ui.widgets.large_digits import DIGIT_ROWS, draw_large_digits
 from console.ui.widgets.listing import Row
 from console.util.formatting import format_duration
 
 from .base import Pane
+from .server_usage import Usage, draw_usage, measure_servers, summarize_usage
 from .shown_diagnosis import find_shown_run
 
 FIGURE_WIDTH = 20  # Fits `123.4 s` in large digits.
 MIN_TIMINGS_WIDTH = 28
-IDLE_TEXT = "Inject a fault (f) to measure the time to detect it and its client impact."
+IDLE_TEXT = "no server metrics"
 TITLE_WIDTH = 29  # Space for the pane title in the border.
 NAME_WIDTH = 13
 VALUE_WIDTH = 8
@@ -140,6 +141,8 @@ def list_timings(record: FaultRecord, view: View) -> list[Timing]:
     for source in Vantage:
         if source is Vantage.PD:
             continue  # PD has its own rows at the end.
+        if source is Vantage.DOCKER and not view.cluster.instances and detected_at_by_source.get(source) is None:
+            continue  # With `--pd`, there is no platform to wait for.
         name = "clients" if source is Vantage.WORKLOAD else name_vantage(source.value, view.cluster)
         timings.append(_build_timing(record, name, detected_at_by_source.get(source)))
     timings.append(_build_timing(record, DIAGNOSED, record.diagnosed))
@@ -223,17 +226,29 @@ def _choose_bar_scale(longest_s: float) -> float:
 
 
 class DetectionTimer(Pane):
-    """Shows the detection time and client impact of each active fault or incident."""
+    """Shows the detection time and client impact of each active fault or incident, or else the server usage."""
 
     number = 4
-    title = "Detection and impact"
-    short_title = "Detection"
+
+    def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
+        super().__init__(id=id)
+        self._smooth = SteadyFigures()
+
+    def rebuild(self) -> None:
+        is_timing = bool(list_shown_records(self.view))
+        self.title = "Detection and impact" if is_timing else "Servers"
+        self.short_title = "Detection" if is_timing else ""
+        super().rebuild()
+
+    def _measure_servers(self) -> dict[str, Usage]:
+        return {} if build_cluster_status(self.view).is_unknown else measure_servers(self.view.cluster, self._smooth)
 
     def build_rows(self, columns: int) -> list[Row]:
         records = list_shown_records(self.view)
         if not records:
-            return [Row(line((text, "dim"))) for text in wrap(IDLE_TEXT, columns)]
-        if len(records) > 1:
+            servers = self._measure_servers()
+            lines = draw_usage(servers, columns) if servers else [line((IDLE_TEXT, "dim"))]
+        elif len(records) > 1:
             lines = []
             for record in records:
                 lines += self._draw_in_words(record, columns, len(records))
@@ -384,7 +399,7 @@ class DetectionTimer(Pane):
     def build_summary(self) -> list[Line]:
         records = list_shown_records(self.view)
         if not records:
-            return [line(("starts on injection", "dim"))]
+            return summarize_usage(self._measure_servers()) or [line((IDLE_TEXT, "dim"))]
         if len(records) == 1:
             return self._list_parts(records[0])
         return [line((f"{each.title} ", "act"), self._summarize_detection(each)) for each in records]

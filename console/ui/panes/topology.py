@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from textual import events
+from textual.actions import SkipAction
 
 from console.impact.cluster_status import build_cluster_status
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
@@ -80,11 +82,14 @@ class Topology(TopologyTable):
     def list_keys(self) -> list[str]:
         if not self.is_map_shown:
             return super().list_keys()
+        return [name for tier in self._list_tiers() for name in tier]
+
+    def _list_tiers(self) -> list[Sequence[str]]:
         cluster = self.view.cluster
-        names = [*list_components(cluster, Role.PD, voters=False), *self._list_selectors(DomainType.ZONE)]
-        for role in (Role.STORE, *PLAIN_ROLES, Role.LOAD):
-            names += list_components(cluster, role, voters=False)
-        return names + self._list_selectors(DomainType.HOST)  # Hosts come last, because there can be hundreds.
+        tiers: list[Sequence[str]] = [list_components(cluster, Role.PD, voters=False)]
+        tiers.append(self._list_selectors(DomainType.ZONE))
+        tiers += [list_components(cluster, role, voters=False) for role in (Role.STORE, *PLAIN_ROLES, Role.LOAD)]
+        return [*tiers, self._list_selectors(DomainType.HOST)]  # Hosts come last, because there can be hundreds.
 
     def _list_selectors(self, domain_type: DomainType) -> list[str]:
         return [selector for selector, domain in self._domains.items() if domain.type is domain_type]
@@ -133,6 +138,15 @@ class Topology(TopologyTable):
         else:
             index = names.index(self.cursor) + rows
             self.select_row(names[max(0, min(len(names) - 1, index))])
+
+    def action_select_beside(self, step: int) -> None:
+        """Move within a tier of the map. At its ends and in a replay, the dashboard handles the key."""
+        if self.is_map_shown and self.view.playback is None:
+            for tier in self._list_tiers():
+                if self.cursor in tier and 0 <= tier.index(self.cursor) + step < len(tier):
+                    self.move_cursor(step)
+                    return
+        raise SkipAction
 
     def action_choose(self) -> None:
         if domain := self._domains.get(self.cursor):

@@ -23,13 +23,14 @@ from console.model.view import DrillEntry, View
 from console.ui.base_app import BaseApp
 from console.ui.host import BLANK_VIEW
 from console.ui.intent_runner import IntentRunner
+from console.ui.key_hints import DASHBOARD_HINTS, DISCONNECTED_HINTS, list_idle_keys
 from console.ui.keys import Key, Where, apply_keymap, build_bindings, find_key, list_keys
 from console.ui.messages import FilterChanged
 from console.ui.overlays.base import Overlay
 from console.ui.styled_text import EMPTY_LINE
 from console.ui.terminal.app import lay_out_now
 from console.ui.terminal.error_boundary import ErrorBoundary
-from console.ui.widgets.bars import Bars, Footer
+from console.ui.widgets.bars import Bars, Footer, NoticeBar
 from console.ui.widgets.board import Board
 from console.ui.widgets.header import Header
 from console.ui.widgets.listing import Listing
@@ -54,6 +55,10 @@ def _label_rerun(key: Key, checklist: Checklist | None) -> Key:
     if checklist.can_rerun_with_fix:
         return replace(key, label="rerun with fix")
     return replace(key, label="run the rest") if any(row.is_unreached for row in checklist.rows) else key
+
+
+def _list_modes(view: View) -> tuple[bool, ...]:
+    return view.read_only, view.playback is None, view.chapter is None
 
 
 class ScreenApp(BaseApp, inherit_bindings=False):
@@ -138,6 +143,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     BINDINGS = build_bindings(Where.SCREEN)
     AUTO_FOCUS = ""
     HAS_STATUS: ClassVar[bool] = False  # The body shows the check and disarmed state, so hide those bars.
+    HAS_FILTER: ClassVar[bool] = True  # `/` filters something here.
     MAIN_LIST: ClassVar[type[Listing] | None] = None
     PLACES: ClassVar[tuple[Where, ...]] = (Where.OVER, Where.SCREEN)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -147,6 +153,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         super().__init__()
         self.overlay: Overlay | None = None
         self.initial_row = ""  # The row to select once the data has loaded.
+        self._idle_keys = list_idle_keys(BLANK_VIEW)
         self._focus_before: Widget | None = None
 
     @property
@@ -199,6 +206,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         """Close this screen if it is on top. Textual's `dismiss` alone would close whichever screen is on top."""
         stack = self.app.screen_stack
         if len(stack) > 1 and stack[-1] is self:  # The bottom screen is never closed.
+            self.console.dismiss_notice()
             self.dismiss()
 
     # Composition
@@ -208,8 +216,10 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         yield Bars(has_status=self.HAS_STATUS).data_bind(ConsoleScreen.view)
         yield from self.compose_body()
         yield Footer()
+        yield NoticeBar()
 
     def on_mount(self) -> None:
+        self.console.dismiss_notice()
         self.app.theme_changed_signal.subscribe(self, lambda _: self.apply_theme())
         self.set_up()
         self.call_after_refresh(self.refresh_chrome)
@@ -265,21 +275,26 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         header.rebuild()
         footer = self.query_one(Footer)
         footer.show_keys(self.footer_keys(), EMPTY_LINE if self.overlay is None else self.overlay.build_footer())
-        footer.show_notice(*self.console.notice)
+        self.query_one(NoticeBar).show_notice(*self.console.notice, has_dialog=self.overlay is not None)
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
         """Return unique (key, enabled) pairs for the footer. While a dialog is open, only global keys are listed."""
         shown_keys: dict[str, tuple[Key, bool]] = {}
         places = self.list_places() if self.overlay is None else (Where.APP,)
         for key in self._iterate_keys(places):
-            is_hidden = key.changes_cluster and (self.view.playback is not None or self.view.is_testing)
-            action_name, _, _ = key.action.partition("(")
-            is_available = self.check_action(action_name, ()) is not False
-            if is_hidden or not is_available:
-                continue
-            if key.footer_rank and key.keys and key.first_key not in shown_keys:
+            if key.footer_rank and key.keys and key.first_key not in shown_keys and self._is_useful(key, places):
                 shown_keys[key.first_key] = (key, self.console.is_key_enabled(key))
         return list(shown_keys.values())
+
+    def _is_useful(self, key: Key, places: tuple[Where, ...]) -> bool:
+        if self.console.failure:
+            return key.id in DISCONNECTED_HINTS
+        if key.where is Where.SCREEN and key.id in DASHBOARD_HINTS and Where.DASHBOARD not in places:
+            return False
+        if (key.where, key.id) in self._idle_keys or (key.id == "filter" and not self.HAS_FILTER):
+            return False
+        action_name, _, _ = key.action.partition("(")
+        return self.check_action(action_name, ()) is not False
 
     def _iterate_keys(self, places: tuple[Where, ...]) -> Iterator[Key]:
         """Yield the keys of the given scopes, with the operator's keymap applied."""
@@ -306,10 +321,9 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         """Pass the view to the open dialog, and update the footer if the available keys have changed."""
         if self.overlay is not None:
             self.overlay.view = new
-        replay_changed = (old.playback is None) != (new.playback is None)
-        test_changed = old.checklist is not new.checklist
-        demo_changed = (old.chapter is None) != (new.chapter is None)
-        if old.read_only != new.read_only or test_changed or replay_changed or demo_changed:
+        idle_keys = list_idle_keys(new)
+        if idle_keys != self._idle_keys or old.checklist is not new.checklist or _list_modes(old) != _list_modes(new):
+            self._idle_keys = idle_keys
             self.refresh_chrome()
 
     def on_descendant_focus(self) -> None:
@@ -331,6 +345,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.overlay = overlay
         if before is None:
             self._focus_before = self.focused
+            self.console.dismiss_notice()
         overlay.set_reactive(type(overlay).view, self.view)
         await self.mount(overlay)
         if overlay.is_open:

@@ -201,6 +201,7 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
     """The consistency check screen (`C`), available once a check has started."""
 
     CSS_PATH = find_style_sheets("consistency")
+    HAS_FILTER = False
     MAIN_LIST = Lanes
     BINDINGS = [
         *build_bindings(Where.DEMO),

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from textual import on
 from textual.app import ComposeResult
 from textual.layout import Layout
@@ -35,24 +33,6 @@ from .kinds import PlayableScreen
 ONCE_MORE = "esc again ends the demo"
 ONCE_MORE_S = 3.0
 _SCOPE_BY_PANE_INDEX = {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}  # Indexes into `Dashboard.panes`.
-
-
-class _UsableKeys(NamedTuple):
-    """Whether each conditional footer key has anything to act on. The field names are key IDs."""
-
-    undo: bool
-    tasks: bool
-    evidence: bool
-    card: bool
-
-
-def _find_usable_keys(view: View) -> _UsableKeys:
-    return _UsableKeys(
-        undo=bool(view.active) and view.playback is None and not view.is_testing,
-        tasks=not view.active and view.chapter is None,
-        evidence=view.diagnosis is not None,
-        card=bool(view.fault_records or view.cluster.consistency),
-    )
 
 
 class Panes(ErrorBoundary):
@@ -120,8 +100,6 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        if _find_usable_keys(old) != _find_usable_keys(new):
-            self.refresh_chrome()
         if new.focus is not old.focus:
             self.call_after_refresh(self._show_chapter_focus)
         self._follow_test(new)
@@ -149,7 +127,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.open_pane = self.panes.index(self._checklist_pane if is_shown else self.topology)
         self.focus_behind_overlay(self.pane)
         self.refresh_layout()
-        self.refresh_chrome()
+        self.call_after_refresh(self.refresh_chrome)  # Until it has a size, the pane counts as collapsed.
 
     def _show_chapter_focus(self) -> None:
         """Open the summary or focus the pane that the current demo chapter refers to.
@@ -219,15 +197,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return (*places, Where.DASHBOARD, Where.SCREEN, Where.LIST)
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
-        """Return only the keys that currently apply.
-
-        In a drill, the next-chapter key requests a hint and is labeled accordingly.
-        """
-        is_usable = _find_usable_keys(self.view)._asdict()
-        if self.view.playback is not None:
-            is_usable["check"] = self.view.cluster.consistency is not None
-            is_usable["experiments"] = False
-        keys = [(key, enabled) for key, enabled in super().footer_keys() if is_usable.get(key.id, True)]
+        """Label the next-chapter key as a hint during a drill."""
+        keys = super().footer_keys()
         if self.view.drill is None or self.overlay is not None:
             return keys
 

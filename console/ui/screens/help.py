@@ -251,6 +251,7 @@ class HelpScreen(ConsoleScreen):
     """The help screen (`?`)."""
 
     BINDINGS = build_bindings(Where.HELP)
+    HAS_FILTER = False
     MAIN_LIST = HelpList
     PLACES = (Where.HELP, Where.OVER, Where.SCREEN)
 

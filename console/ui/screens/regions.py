@@ -6,9 +6,9 @@ from textual import on
 from textual.app import ComposeResult
 
 from console.model.view import View
-from console.ui.keys import Key, Where, build_bindings
+from console.ui.keys import Where, build_bindings
 from console.ui.messages import RevertRequested
-from console.ui.panes.faults import build_revert_hint, list_shown_injections
+from console.ui.panes.faults import list_shown_injections
 from console.ui.panes.regions import RegionTable, RegionText
 from console.ui.panes.throughput import ThroughputChart
 from console.ui.themes import find_style_sheets
@@ -55,8 +55,6 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
         super().watch_view(old, new)
         self._set_watching(self.is_current)  # The session may have connected after the screen opened.
         self.call_after_refresh(self._show_selected)
-        if old.active != new.active:
-            self.refresh_chrome()
 
     def on_screen_resume(self) -> None:
         self._set_watching(is_watching=True)
@@ -92,11 +90,6 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
     def _toggle_text(self) -> None:
         self._show_selected()
         self._show_text(not self._text.display)
-
-    def footer_keys(self) -> list[tuple[Key, bool]]:
-        """Return the footer keys, hiding the revert key if there is nothing to revert."""
-        has_fault = bool(build_revert_hint(self.view))
-        return [(key, works) for key, works in super().footer_keys() if has_fault or key.id != "undo"]
 
     def action_undo(self) -> None:
         """Revert the only active fault. If there are several, return to the dashboard so the operator can choose."""

@@ -38,19 +38,17 @@ PLAYBACK_STATUS_WIDTH = 11
 
 
 def compose_footer(keys: Sequence[tuple[Key, bool]], columns: int) -> Line:
-    """Return the highest-priority keys that fit, in key table order. Disabled keys are struck through."""
-    kept_keys = sorted((key for key, _ in keys), key=lambda key: -key.footer_rank)
+    """Return the highest-priority keys that fit, in key table order. Disabled keys are omitted."""
+    kept_keys = sorted((key for key, enabled in keys if enabled), key=lambda key: -key.footer_rank)
     width = sum(map(_measure_hint, kept_keys))
     while kept_keys and width > columns:
         width -= _measure_hint(kept_keys.pop())
     kept_ids = {id(key) for key in kept_keys}
 
     row: Line = ()
-    for key, enabled in keys:
+    for key, _ in keys:
         if id(key) in kept_ids:
-            key_style, label_style = ("key", "dim") if enabled else ("key-off", "faint")
-            gap = "  " if row else " "
-            row = line(*row, gap, (key.first_key, key_style), (f" {key.label}", label_style))
+            row = line(*row, "  " if row else " ", (key.first_key, "key"), (f" {key.label}", "dim"))
     return row
 
 
@@ -59,46 +57,41 @@ def _measure_hint(key: Key) -> int:
 
 
 class Footer(Board):
-    """The bottom line of every screen, which shows key hints or a notice."""
+    """The bottom line of every screen, which shows key hints."""
 
-    def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
-        super().__init__(id=id)
-        self._keys: tuple[tuple[Key, bool], ...] = ()
-        self._dialog: Line = EMPTY_LINE
-        self._notice: tuple[str, str] = ("", "info")
-
-    @property
-    def notice(self) -> str:
-        """The notice shown instead of the keys, or an empty string."""
-        return self._notice[0]
+    _keys: Sequence[tuple[Key, bool]] = ()
+    _dialog: Line = EMPTY_LINE
 
     def show_keys(self, keys: Sequence[tuple[Key, bool]], dialog: Line = EMPTY_LINE) -> None:
-        """Show key hints.
-
-        Args:
-            keys: Pairs of (key, enabled).
-            dialog: The key hints of the open dialog.
-        """
-        self._keys = tuple(keys)
+        """Show the hints of the open dialog, followed by these pairs of (key, enabled)."""
+        self._keys = keys
         self._dialog = dialog
         self.rebuild()
 
-    def show_notice(self, text: str, tone: str = "info") -> None:
-        """Show a notice instead of the keys. An empty string restores the keys."""
-        if (text, tone) != self._notice:
-            self._notice = (text, tone)
-            self.rebuild()
+    def rebuild(self) -> None:
+        dialog_line = line(" ", *self._dialog, " ") if self._dialog else EMPTY_LINE
+        self.paint([(*dialog_line, *compose_footer(self._keys, self.size.width - measure_width(dialog_line)))])
+
+
+class NoticeBar(Board):
+    """A message that covers the line above the footer, so that the keys stay visible and no pane moves."""
+
+    notice = ""
+    _tone = "info"
+
+    def show_notice(self, text: str, tone: str, *, has_dialog: bool) -> None:
+        """Show a notice, or hide the bar if it is empty. It moves to the top for a dialog, which may need its line."""
+        self.notice = text
+        self._tone = tone
+        self.display = bool(text)
+        self.set_class(has_dialog, "top")
+        self.rebuild()
 
     def rebuild(self) -> None:
-        if not self.is_mounted or self.size.width < 4:
-            return
-        text, tone = self._notice
-        if not text:
-            dialog_line = line(" ", *self._dialog, " ") if self._dialog else EMPTY_LINE
-            self.paint([(*dialog_line, *compose_footer(self._keys, self.size.width - measure_width(dialog_line)))])
-            return
-        glyph = line((f" {NOTICE_GLYPHS.get(tone, '▸')} ", f"notice-{tone}"))
-        self.paint([line(*glyph, *fit_words(text, self.size.width - measure_width(glyph), f"notice-{tone}"))])
+        style = f"notice-{self._tone}"
+        glyph = f" {NOTICE_GLYPHS.get(self._tone, '▸')} "
+        if self.size.width > len(glyph):
+            self.paint([line((glyph, style), *fit_words(self.notice, self.size.width - len(glyph), style))])
 
 
 _DISARMED_HEAD = " DISARMED  "

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
+from itertools import groupby
 
 from console.model.cluster import TrafficSample
 from console.model.impact_periods import ImpactPeriod, Source
 from console.ui.formatting import format_axis_number, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
 
-from .chart_labels import label_burst, label_periods
+from .chart_labels import label_near, label_periods
 from .chart_marks import BLANK_CELL, draw_marks
 from .chart_periods import AREA_STYLES, draw_band, map_drops
 from .chart_scale import Scale, Series, choose_scale, find_period_baseline
@@ -22,6 +23,8 @@ CLIPPED_CELL: Span = ("↑", "curve")  # Drawn for a value above the top row.
 MIN_MARK_ROW_ROWS = 3  # Shorter charts have no markers.
 BURST_LABEL_ROWS = 3  # A burst's label stays this close to the top.
 AXIS_WIDTH = 6  # Width of the y-axis labels and line.
+PROBES_LABEL = "read probes"
+MIN_PROBED_COLUMNS = 5  # A shorter gap in the traffic stays empty.
 SPARKLINE_STEP_S = 2
 POINT_LIFETIME_S = 12.0  # A point is extended until the next one, for at most this long.
 # Curve glyphs, keyed by the cell sides that they connect: left, right, up and down.
@@ -137,9 +140,19 @@ def average_by_column(
 
 
 def draw_chart(
-    measurement: Series, periods: Sequence[ImpactPeriod], marks: Marks, axis: TimeAxis, rows: int
+    measurement: Series,
+    periods: Sequence[ImpactPeriod],
+    marks: Marks,
+    axis: TimeAxis,
+    rows: int,
+    *,
+    probes: Sequence[TrafficSample] = (),
 ) -> list[Line]:
-    """Draw a throughput chart in `rows` lines: event markers, the curve with impact periods, and the time axis."""
+    """Draw a throughput chart in `rows` lines: event markers, the curve with impact periods, and the time axis.
+
+    Args:
+        probes: Read probe samples, which are drawn dashed where there is no traffic, with 100% at the baseline.
+    """
     has_mark_row = rows >= MIN_MARK_ROW_ROWS
     top_level = rows - (2 if has_mark_row else 1)
     if top_level < 1:
@@ -147,7 +160,13 @@ def draw_chart(
 
     values = average_by_column(measurement.samples, axis)
     scale = choose_scale(measurement, values, axis, top_level)
-    plot = _draw_shaded_curve(measurement, values, map_drops(periods, axis), scale)
+    drops = map_drops(periods, axis)
+    percents = average_by_column(probes, axis)
+    probed_gaps = _find_probed_gaps(values, percents, drops)
+    for gap in probed_gaps:
+        for column in gap:
+            values[column] = (percents[column] or 0.0) / 100 * scale.reference_ops
+    plot = _draw_shaded_curve(measurement, values, drops, scale)
     clipped_ops = _mark_clipped(plot, values, scale)
     cell_rows = [draw_marks(marks, axis), *plot.rows] if has_mark_row else plot.rows
     axis_row = draw_band(draw_ticks(axis, values), periods, axis)
@@ -156,13 +175,39 @@ def draw_chart(
     if clipped_ops:
         peak_column = max(clipped_ops, key=clipped_ops.__getitem__)
         peak = format_axis_number(round_to_two_digits(clipped_ops[peak_column]))
-        label_burst(plot.rows[:BURST_LABEL_ROWS], f"peak {peak}", peak_column)
+        label_near(plot.rows[:BURST_LABEL_ROWS], f"peak {peak}", peak_column)
+    for gap in probed_gaps:
+        _mark_probed(plot, gap, scale)
 
     unit = "%" if measurement.source is Source.PROBES else ""
     label_by_level = {}
     for level in scale.list_labeled_levels():
         label_by_level[level] = format_axis_number(level * scale.ops_per_level) + unit
     return _add_axes(cell_rows, label_by_level, axis_row)
+
+
+def _find_probed_gaps(
+    values: Sequence[float | None], percents: Sequence[float | None], drops: Mapping[int, ImpactPeriod]
+) -> list[list[int]]:
+    """Return the runs of columns in which only the read probes measured anything."""
+
+    def is_probed(column: int) -> bool:
+        has_client_drop = column in drops and drops[column].source is not Source.PROBES
+        return values[column] is None and percents[column] is not None and not has_client_drop
+
+    gaps = [list(columns) for is_gap, columns in groupby(range(len(values)), is_probed) if is_gap]
+    return [gap for gap in gaps if len(gap) >= MIN_PROBED_COLUMNS]
+
+
+def _mark_probed(plot: _Plot, gap: Sequence[int], scale: Scale) -> None:
+    """Dim and label a part of the curve, so that it is not taken for traffic."""
+    if len(gap) >= len(PROBES_LABEL):
+        label_near(plot.get_rows_down_from(scale.reference_level - 1), PROBES_LABEL, gap[len(gap) // 2])
+    for row in plot.rows:
+        for column in gap:
+            glyph, style = row[column]
+            if style == "curve":
+                row[column] = (glyph.replace("─", "╌"), "dim")
 
 
 def draw_latencies(intervals: Sequence[TrafficSample], points: Points, axis: TimeAxis, rows: int) -> list[Line]:

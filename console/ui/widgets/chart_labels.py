@@ -18,6 +18,8 @@ from .chart_periods import AREA_STYLES, BAND_STYLES, PeriodStyle, find_columns
 from .time_axis import TimeAxis
 
 Canvas = Sequence[list[Span]]  # Rows of cells, top row first.
+MIN_WIDE_COLUMNS = 80
+MAX_NARROW_LABELS = 2
 _AREA_FILLS = tuple(style.fill for style in AREA_STYLES.values())
 _OUTAGE_TYPES = (ImpactType.STALLED, ImpactType.BLOCKED)
 
@@ -48,20 +50,20 @@ class _Placement(NamedTuple):
 
 def label_periods(canvas: Canvas, axis_row: list[Span], periods: Sequence[ImpactPeriod], axis: TimeAxis) -> None:
     """Label the shaded areas and the bands. If space is tight, outages and later periods take priority."""
-    for period in sorted(periods, key=_rank_period):
+    visible = [period for period in periods if period.type is not ImpactType.UNKNOWN and find_columns(period, axis)]
+    limit = MAX_NARROW_LABELS if axis.columns < MIN_WIDE_COLUMNS else None
+    for period in sorted(visible, key=_rank_period)[:limit]:
         columns = find_columns(period, axis)
-        if not columns:
-            continue
         label = label_period(period)
         if period.type in AREA_STYLES:
             _write_first(_place_area_label(canvas, label, columns, AREA_STYLES[period.type]))
-        elif period.type in BAND_STYLES:
+        else:
             _write_first(_place_band_label(canvas, axis_row, label, columns, BAND_STYLES[period.type]))
 
 
-def label_burst(canvas: Canvas, label: str, peak_column: int) -> None:
-    """Write a label as close as possible to the peak of a clipped burst."""
-    _write_first(_place_near(canvas, f" {label} ", peak_column))
+def label_near(canvas: Canvas, label: str, column: int) -> None:
+    """Write a label as close as possible to a column, in the first row that has room."""
+    _write_first(_place_near(canvas, f" {label} ", column))
 
 
 def _rank_period(period: ImpactPeriod) -> tuple[bool, bool, float]:

@@ -83,7 +83,8 @@ def find_period_baseline(measurement: Series, period: ImpactPeriod) -> float | N
 
     An app's periods are based on its availability in percent, whereas its chart shows probes per second.
     """
-    if period.source is not measurement.source or period.source is Source.APPLICATION:
+    has_same_unit = (period.source is Source.PROBES) == (measurement.source is Source.PROBES)
+    if not has_same_unit or period.source is Source.APPLICATION:
         return None
     return period.baseline_ops
 

@@ -59,7 +59,6 @@ _UNITS = {LoadState.SERVED: "req/s", LoadState.IDLE: "req/s", LoadState.SQL: "QP
 
 
 # If space is tight, the variant with the lowest priority is replaced by a shorter one, or its field is dropped.
-_INJECTED_COUNT_PRIORITY = 10
 _LONG_BLIND_PRIORITY = 15
 _TITLE_PRIORITY = 20
 _LOAD_PRIORITY = 60
@@ -131,11 +130,6 @@ def build_header_fields(
     fields.append((Variant(_CONSOLE_STATE_PRIORITY, console_state, WORD_ROOM, slot=Slot.RIGHT),))
     fields.append((Variant(_LOAD_PRIORITY, _build_load(view), LOAD_ROOM, slot=Slot.RIGHT),))
     if connected:
-        count = f"{len(view.begun)}/{view.limit}"
-        if len(view.begun) > view.limit:  # A confirmed fault is exempt from the limit.
-            count = str(len(view.begun)).rjust(len(count))
-        injected = line((count, "strong"), (" injected", "dim"))
-        fields.append((Variant(_INJECTED_COUNT_PRIORITY, injected, slot=Slot.RIGHT),))
         fields.append((Variant(_CLOCK_PRIORITY, line((clock or format_clock(view.now), "dim")), slot=Slot.RIGHT),))
     return fields
 

@@ -142,6 +142,8 @@ class PdConfig:
             "is_witness": False,
             "count": replicas,
         }
+        if location_labels:
+            default["location_labels"] = location_labels.split(",")
         self.rules: dict[tuple[str, str], Json] = {("pd", "default"): default}
         self._temporary_values: dict[str, tuple[Any, float]] = {}  # key -> (value, expiration time)
 

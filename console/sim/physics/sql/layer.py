@@ -103,7 +103,10 @@ class SqlLayer:
         finally:
             counters.in_flight -= 1
             counters.statements += 1
-            counters.seconds += self._kernel.now - began
+            if text.startswith("SET "):
+                counters.set_statements += 1
+            else:
+                counters.seconds += self._kernel.now - began
         if statement.table_name:
             counters.summary[text, statement.table_name] += 1
         return rows or []

@@ -31,6 +31,7 @@ class SqlCounters:
     """What one TiDB process has counted since it started."""
 
     statements: int = 0
+    set_statements: int = 0  # also counted in `statements`
     seconds: float = 0.0
     in_flight: int = 0
     lock_wait_s: float = 0.0
