@@ -38,6 +38,7 @@ class CardScreen(PlayableScreen, inherit_bindings=False):
     """The session summary screen."""
 
     CSS_PATH = find_style_sheets("card")
+    HAS_FILTER = False
     HAS_STATUS = True
     MAIN_LIST = CardText
     BINDINGS = [*build_bindings(Where.DEMO), *build_bindings(Where.SUMMARY), *build_bindings(Where.SCREEN)]

@@ -131,6 +131,7 @@ class ResultsScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("tasks")
     BINDINGS = [*build_bindings(Where.RESULTS), *build_bindings(Where.TEST)]
+    HAS_FILTER = False
     HAS_STATUS = True  # The check bar would describe another scenario than the page.
     MAIN_LIST = ResultPages
     PLACES = (Where.TEST, Where.RESULTS, Where.OVER, Where.SCREEN, Where.LIST)

@@ -119,6 +119,7 @@ class TasksScreen(ConsoleScreen):
 
     CSS_PATH = find_style_sheets("tasks")
     BINDINGS = build_bindings(Where.TASKS)
+    HAS_FILTER = False
     HAS_STATUS = True
     PLACES = (Where.TASKS, Where.OVER, Where.SCREEN, Where.LIST)
 
