@@ -19,7 +19,7 @@ from console.tikv.address import split_address
 from console.tikv.pd_client import PdClient
 
 from .login_history import RETRY_ADVICE, LoginHistory, LoginRecord
-from .sql_inspection import QUERY_TIMEOUT_S, SessionInspector
+from .sql_inspection import QUERY_TIMEOUT_S, inspect_sessions
 
 CONNECT_TIMEOUT_S = 2.5
 # A slow server may still reject the credentials, and that response must not be missed.
@@ -56,7 +56,6 @@ class SqlAccess:
         self._pd = pd
         self._connect_simulated = connect_simulated
         self._history = history
-        self._inspector = SessionInspector()
         self._login: dict[str, Any] = {}
         self._login_lock = asyncio.Lock()
         self._inspection_lock = asyncio.Lock()
@@ -64,6 +63,7 @@ class SqlAccess:
         self._has_logged_in = False
         self._is_cluster_verified = False
         self._is_blocked = False
+        self._is_direct_login_safe = True
         self.login_problem = ""  # why the console cannot log in, if the cause is not an outage
 
     async def read_greeting(self, address: str) -> ConnectResult:
@@ -104,6 +104,30 @@ class SqlAccess:
                 self._slow_login = login
         return login.result() if login.done() else (ConnectResult.LOGIN_HANGS, "")
 
+    async def probe_direct_login(self, address: str) -> ConnectResult | None:
+        """Log in at a TiDB server, for comparison with the endpoint. Return None if that could lock the account.
+
+        The account may be limited to the proxy's host, so an attempt is repeated only if the last one succeeded.
+        """
+        if self.login_problem or not self._is_direct_login_safe:
+            return None
+        if not self._has_logged_in:  # Untested credentials go through the history, one login at a time.
+            if self._slow_login is not None:
+                return None
+            result, _ = await self._try_login(address)
+            return None if self.login_problem else result
+        self._is_direct_login_safe = False
+        host, port = split_address(address)
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                await (await self._open_connection(host, port)).ensure_closed()
+        except TimeoutError:
+            return ConnectResult.LOGIN_HANGS
+        except Exception as error:  # noqa: BLE001 - as above
+            return ConnectResult.REJECTED if sql_errors.classify_error(error) in _OVERLOAD_CODES else None
+        self._is_direct_login_safe = True
+        return ConnectResult.ACCEPTED
+
     def reload_credentials(self) -> None:
         """Let the next login read the credentials and their history again, in case the user has changed either."""
         if self._is_blocked:
@@ -118,7 +142,7 @@ class SqlAccess:
             try:
                 async with self._log_in(address) as session:
                     await self._verify_cluster(session)
-                    return await self._inspector.inspect(session, topics)
+                    return await inspect_sessions(session, topics)
             except sql_errors.SqlSetupError as error:
                 return SqlInspection(problem=str(error))
             except Exception as error:  # noqa: BLE001 - the driver can raise any exception on malformed input
@@ -191,10 +215,7 @@ class SqlAccess:
     async def _connect(self, session: SqlSession, record: LoginRecord) -> None:
         host, port = split_address(session.host)
         try:
-            if self._connect_simulated is not None:
-                session.connection = await self._connect_simulated(host)
-            else:
-                session.connection = await open_connection(host, port, self._login)
+            session.connection = await self._open_connection(host, port)
         except Exception as error:
             code = sql_errors.classify_error(error)
             if code != TIMEOUT_CODE:
@@ -204,6 +225,11 @@ class SqlAccess:
         self._has_logged_in = True
         record.was_accepted = True
         record.unanswered = 0
+
+    async def _open_connection(self, host: str, port: int | None) -> Any:
+        if self._connect_simulated is not None:
+            return await self._connect_simulated(host)
+        return await open_connection(host, port, self._login)
 
     def _note_failure(self, address: str, code: str, record: LoginRecord) -> None:
         login = f"the SQL login of {self._login['user']} at {address}"

@@ -11,19 +11,24 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Any
 
-import msgspec
-
 from console.consistency.sql_errors import DENIED_CODES, classify_error
 from console.consistency.sql_pool import SqlSession
 from console.model.error_codes import describe_code
-from console.model.sql_evidence import DdlJob, InspectionTopic, OpenTransaction, RunningStatements, SqlInspection
+from console.model.sql_evidence import (
+    DdlJob,
+    InspectionTopic,
+    OpenTransaction,
+    RunningStatements,
+    SqlInspection,
+    StatementHistory,
+)
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 QUERY_TIMEOUT_S = 3.0
 MAX_ROWS = 5
 MAX_TEXT_LENGTH = 160
-MAX_CACHED_DIGESTS = 500
+RATE_INTERVAL_S = 1.0
 _SELECT = f"SELECT /*+ MAX_EXECUTION_TIME({int(1000 * QUERY_TIMEOUT_S)}) */ /* chaos-console */"
 # Some system tables ignore the time limit and a closed connection, so an earlier query of any console may still run.
 _EARLIER_QUERIES = f"""{_SELECT} COUNT(*) FROM information_schema.cluster_processlist
@@ -36,8 +41,14 @@ MIN(CONCAT(key_info->>'$.db_name', '.', key_info->>'$.table_name')) AS table_nam
 FROM information_schema.data_lock_waits GROUP BY 1) AS waits ON waits.id = trx.id
 WHERE trx.session_id != CONNECTION_ID() ORDER BY waits.id IS NULL, trx.state = 'LockWaiting', trx.id LIMIT {MAX_ROWS}"""
 _STATEMENTS = f"""{_SELECT} digest, user, COUNT(*), MAX(time) FROM information_schema.cluster_processlist
-WHERE command != 'Sleep' AND time >= 1 AND id != CONNECTION_ID() GROUP BY 1, 2 ORDER BY 3 DESC LIMIT {MAX_ROWS}"""
-_DIGEST_TEXTS = f"{_SELECT} TIDB_DECODE_SQL_DIGESTS(%s, {MAX_TEXT_LENGTH}) LIMIT 1"
+WHERE command != 'Sleep' AND id != CONNECTION_ID() GROUP BY 1, 2 ORDER BY 3 DESC, 4 DESC LIMIT {MAX_ROWS}"""
+# These times are compared only with each other, because `NOW()` can be in another zone.
+_HISTORY = f"""{_SELECT} digest, MIN(text), TIMESTAMPDIFF(SECOND, MIN(opened), MAX(last_run)),
+TIMESTAMPDIFF(SECOND, MIN(first_run), MAX(last_run)), TIMESTAMPDIFF(SECOND, MAX(first_run), MAX(last_run)),
+SUM(executions), SUM(latency) / 1e9 FROM (SELECT digest, MIN(LEFT(digest_text, {MAX_TEXT_LENGTH})) AS text,
+MIN(summary_begin_time) AS opened, MIN(first_seen) AS first_run, MAX(last_seen) AS last_run,
+SUM(exec_count) AS executions, SUM(sum_latency) AS latency FROM information_schema.cluster_statements_summary
+WHERE digest IN ({", ".join(["%s"] * MAX_ROWS)}) GROUP BY digest, plan_digest) AS plans GROUP BY 1 LIMIT {MAX_ROWS}"""
 _DDL_JOBS = f"""{_SELECT} job_type, CONCAT_WS('.', NULLIF(db_name, ''), NULLIF(table_name, '')), state,
 TIMESTAMPDIFF(SECOND, create_time, NOW()) FROM information_schema.ddl_jobs LIMIT {MAX_ROWS}"""
 _DIGEST = re.compile(r"[0-9a-f]{64}")
@@ -45,51 +56,53 @@ MISSING_GRANT = "the SQL user needs GRANT PROCESS ON *.*"
 STILL_RUNNING = "an earlier inspection query is still running in TiDB"
 
 
-class SessionInspector:
-    """Runs the queries, and caches the text of digests, because each lookup can scan every statement summary."""
+async def inspect_sessions(session: SqlSession, topics: Collection[InspectionTopic]) -> SqlInspection:
+    """Query the topics in turn. After a failure, close the session and return what was read."""
+    found = SqlInspection()
+    try:
+        if any(count for (count,) in await _query(session, _EARLIER_QUERIES)):
+            return SqlInspection(problem=STILL_RUNNING)
+        # This comes first, because the other queries need the stores.
+        if InspectionTopic.STATEMENTS in topics:
+            found = replace(found, statements=await _list_statements(session))
+        if InspectionTopic.LOCKS in topics:
+            found = replace(found, transactions=tuple(map(_read_transaction, await _query(session, _TRANSACTIONS))))
+        if InspectionTopic.DDL in topics:
+            found = replace(found, ddl_jobs=tuple(map(_read_ddl_job, await _query(session, _DDL_JOBS))))
+    except Exception as error:  # noqa: BLE001 - the driver can raise any exception on malformed input
+        session.close()
+        code = classify_error(error)  # The message could quote a value.
+        problem = MISSING_GRANT if code in DENIED_CODES else f"query failed ({describe_code(code)})"
+        return replace(found, problem=problem)
+    return found
 
-    def __init__(self) -> None:
-        self._text_by_digest: dict[str, str] = {}
 
-    async def inspect(self, session: SqlSession, topics: Collection[InspectionTopic]) -> SqlInspection:
-        """Query the topics in turn. After a failure, close the session and return what was read."""
-        found = SqlInspection()
-        try:
-            if any(count for (count,) in await _query(session, _EARLIER_QUERIES)):
-                return SqlInspection(problem=STILL_RUNNING)
-            # This comes first, because the other queries need the stores.
-            if InspectionTopic.STATEMENTS in topics:
-                found = replace(found, statements=await self._list_statements(session))
-            if InspectionTopic.LOCKS in topics:
-                found = replace(found, transactions=tuple(map(_read_transaction, await _query(session, _TRANSACTIONS))))
-            if InspectionTopic.DDL in topics:
-                found = replace(found, ddl_jobs=tuple(map(_read_ddl_job, await _query(session, _DDL_JOBS))))
-        except Exception as error:  # noqa: BLE001 - the driver can raise any exception on malformed input
-            session.close()
-            code = classify_error(error)  # The message could quote a value.
-            problem = MISSING_GRANT if code in DENIED_CODES else f"query failed ({describe_code(code)})"
-            return replace(found, problem=problem)
-        return found
+async def _list_statements(session: SqlSession) -> tuple[RunningStatements, ...]:
+    """Sample the running statements, and read their summaries twice to measure how often they now finish."""
+    running = await _query(session, _STATEMENTS)
+    digests = [digest for digest, *_ in running if _DIGEST.fullmatch(str(digest))]
+    clock = asyncio.get_running_loop().time
+    before = await _read_histories(session, digests)
+    began = clock()
+    await asyncio.sleep(RATE_INTERVAL_S if before else 0)
+    after = await _read_histories(session, list(before))
 
-    async def _list_statements(self, session: SqlSession) -> tuple[RunningStatements, ...]:
-        rows = await _query(session, _STATEMENTS)
-        await self._look_up_digests(session, {str(digest) for digest, *_ in rows})
-        return tuple(
-            RunningStatements(self._text_by_digest.get(digest, ""), _text(user), _count(count), _count(age_s))
-            for digest, user, count, age_s in rows
-        )
+    statements = []
+    for digest, user, count, age_s in running:
+        text, history = after.get(digest, ("", None))  # A statement has no summary until it has finished once.
+        if history is not None and (finished := history.executions - before[digest][1].executions) >= 0:
+            history = replace(history, current_per_s=round(finished / (clock() - began), 2))
+        statements.append(RunningStatements(text, _text(user), _count(count), _count(age_s), history))
+    return tuple(statements)
 
-    async def _look_up_digests(self, session: SqlSession, digests: set[str]) -> None:
-        if len(self._text_by_digest) > MAX_CACHED_DIGESTS:
-            self._text_by_digest.clear()
-        missing = sorted(filter(_DIGEST.fullmatch, digests - self._text_by_digest.keys()))
-        if not missing:
-            return
-        for (encoded,) in await _query(session, _DIGEST_TEXTS, msgspec.json.encode(missing).decode()):
-            texts = msgspec.json.decode(encoded or "[]", type=list[str | None])
-            for digest, text in zip(missing, texts, strict=False):
-                if text:  # A statement has no text until it has finished once.
-                    self._text_by_digest[digest] = _text(text)
+
+async def _read_histories(session: SqlSession, digests: list[str]) -> dict[str, tuple[str, StatementHistory]]:
+    rows = await _query(session, _HISTORY, *(digests * MAX_ROWS)[:MAX_ROWS]) if digests else ()
+    histories = {}
+    for digest, text, window_s, seen_s, plan_s, executions, seconds in rows:
+        history = StatementHistory(_count(window_s), _count(seen_s), _count(plan_s), _count(executions), float(seconds))
+        histories[digest] = (_text(text), history)
+    return histories
 
 
 async def _query(session: SqlSession, statement: str, *values: str) -> Sequence[Sequence[Any]]:

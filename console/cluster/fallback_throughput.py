@@ -57,6 +57,8 @@ def add_sql_intervals(cluster: Cluster, t: float) -> Cluster:
             load = switch_source(load, ThroughputSource.TIDB)
         mean_us = 1e6 * counts.spent_s / counts.timed if counts.timed else None
         interval = _build_interval(total.ended, seconds, counts.statements / seconds, counts.errors / seconds, mean_us)
+        if not interval.count and (rates := cluster.sql.measure_rates(t)) is not None:
+            interval = replace(interval, hung=int(rates.unfinished))
         load = replace(load, intervals=(*load.intervals, interval)[-MAX_INTERVALS:])
     return replace(cluster, workload=load, sql_traffic=traffic)
 

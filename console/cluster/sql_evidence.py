@@ -24,6 +24,7 @@ SAMPLE_RETENTION_S = 12.0
 MAX_SAMPLES = 2000
 MAX_ROUNDS = 6
 MIN_SAMPLE_S = 0.01
+_WAIT_METRICS = (SqlMetric.LOCK_SECONDS, SqlMetric.BACKOFF_SECONDS, SqlMetric.THROTTLED_SECONDS)
 
 
 def add_sample(evidence: SqlEvidence, server: str, before: StoreMetrics | None, after: StoreMetrics) -> SqlEvidence:
@@ -39,9 +40,21 @@ def add_sample(evidence: SqlEvidence, server: str, before: StoreMetrics | None, 
         increases={name: max(0.0, value - before.values.get(name, 0.0)) for name, value in after.values.items()},
         in_flight=after.values.get(SqlMetric.IN_FLIGHT, 0.0),
         connections=after.values.get(SqlMetric.CONNECTIONS, 0.0),
+        cores=after.values.get(SqlMetric.CORES, 0.0),
     )
+    if SqlMetric.IN_FLIGHT not in after.values:
+        sample = replace(sample, in_flight=_estimate_in_flight(sample))
     recent = [each for each in evidence.samples[-MAX_SAMPLES:] if _is_retained(each, after.at)]
     return replace(evidence, samples=(*recent, sample))
+
+
+def _estimate_in_flight(sample: SqlSample) -> float:
+    """Apply Little's law to the measured waits, because `tidb_simplified_metrics` removes the gauge."""
+    increases = sample.increases
+    waits_s = sum(value for name, value in increases.items() if name.startswith(_WAIT_METRICS))
+    repeated_lock_waits = increases.get(SqlMetric.LOCK_WAITS, 0.0) - increases.get(SqlMetric.STATEMENTS, 0.0)
+    seconds = max(increases.get(SqlMetric.SECONDS, 0.0), waits_s, repeated_lock_waits)
+    return min(seconds / sample.seconds, sample.connections)
 
 
 def _is_retained(sample: SqlSample, now: float) -> bool:

@@ -30,6 +30,7 @@ from console.model.observation import (
 )
 from console.tikv.address import get_host, is_ip_address
 from console.tikv.names import find_role
+from console.util.structs import replace
 
 from .detectors import DETECTORS, PROMPT_DETECTORS
 from .fusion import Fusion
@@ -285,6 +286,8 @@ class Detection:
             except Exception as error:  # the failure of one detector must not stop the others
                 LOG.exception("%s failed and was disabled", type(detector).__name__)
                 self._remove_detector(detector, error)
+        if self._ledger.sql_baseline is not self.cluster.sql.baseline:  # The diagnosis compares with it too.
+            self.cluster = replace(self.cluster, sql=replace(self.cluster.sql, baseline=self._ledger.sql_baseline))
         changes = self._ledger.take_changes()
         if changes:
             self._fusion.domains = list_domains(self.cluster)

@@ -27,7 +27,7 @@ from console.tikv.names import guess_role
 from console.util.structs import replace
 
 from .cause import SHORT_S, Cause, Episode, Identity
-from .fusion_rules import Relation, evaluate_episode
+from .fusion_rules import AFTERMATH_S, Relation, evaluate_episode
 from .ledger import FindingKey
 from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength
 
@@ -319,11 +319,13 @@ def _can_be_root(episode: Episode, t: float) -> bool:
 
     Normally, any strong finding can. The exception is a side effect that continues after its cause has ended. Slowness
     can do that harmlessly, for example until leaders are rebalanced, so it opens no incident. A stall does open one if
-    it continues for more than `MOMENT_S`.
+    it continues for more than `MOMENT_S`, and a SQL symptom if it is too long for an aftereffect.
     """
     finding = episode.finding
     if not episode.is_remainder or episode.strength is not EvidenceStrength.SHARED_EFFECT:
         return finding.is_strong
+    if finding.symptom.has(Trait.SQL):
+        return min(episode.end, t) - finding.onset > AFTERMATH_S
     return finding.symptom.has(Trait.STALL) and min(episode.end, t) - finding.onset > MOMENT_S
 
 

@@ -27,6 +27,7 @@ from .symptoms import (
 AFTERMATH_S = 25.0
 NEW_AFTERMATH_S = 12.0
 MAX_MILD_DELAY_MS = 500.0
+MAX_DELAYS_PER_STATEMENT = 100  # its own requests, and those of the statements that it queues behind
 DOMAIN_SPREAD_S = 5.0  # maximum onset difference between servers in one zone or host
 MAX_CRASH_LOOP_GAP_S = 60.0  # maximum time from a start to the next exit in a crash loop
 # Gaps allowed while a cause continues. Clients log errors in bursts, and some requests survive packet loss.
@@ -161,7 +162,10 @@ def reject_too_mild(episode: Episode, cause: Cause, _t: float) -> Relation | Non
     if not episode.finding.symptom.has(Trait.SQL) or not cause.components or cause.is_reported:
         return None
     findings = [each.finding for each in cause.episodes if each.finding.is_strong and each.finding.component]
-    is_mild = all(each.symptom.has(Trait.DELAY) and (each.value or 0.0) < MAX_MILD_DELAY_MS for each in findings)
+    limit_ms = MAX_MILD_DELAY_MS
+    if episode.finding.symptom is Symptom.SQL_STUCK:
+        limit_ms = min(limit_ms, (episode.finding.value or 0.0) / MAX_DELAYS_PER_STATEMENT)
+    is_mild = all(each.symptom.has(Trait.DELAY) and (each.value or 0.0) < limit_ms for each in findings)
     return Relation.NO_MATCH if is_mild else None
 
 

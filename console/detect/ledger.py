@@ -8,7 +8,8 @@ from typing import ClassVar, Protocol
 
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.incident import Finding, Vantage
-from console.model.vocabulary import FaultType, Symptom
+from console.model.sql_evidence import SqlRates
+from console.model.vocabulary import FaultType, Symptom, Trait
 from console.util.structs import replace
 
 from .baseline import Baseline
@@ -62,6 +63,7 @@ class Ledger:
     def __init__(self) -> None:
         self.active: dict[FindingKey, Finding] = {}
         self.noise = Noise(Cluster(), ())
+        self.sql_baseline: SqlRates | None = None
         self._t = 0.0
         self._noun = "container"
         self._departed_components: frozenset[str] = frozenset()
@@ -74,6 +76,8 @@ class Ledger:
         self._t = cluster.t
         self.noise = Noise(cluster, self.active.values(), self.noise)
         self._noun = cluster.traits.noun
+        if self.active and cluster.sql.samples:
+            self._withdraw_delays_from_sql_load()
         if cluster.departed != self._departed_components:
             self._departed_components = cluster.departed
             # A removed store's exit may have been detected just before PD's list showed the removal.
@@ -82,6 +86,15 @@ class Ledger:
                     continue
                 is_due_to_removal = cluster.t - finding.onset <= DEPARTURE_S
                 self._end_finding(finding, WITHDRAWN if is_due_to_removal else cluster.t)
+
+    def _withdraw_delays_from_sql_load(self) -> None:
+        """A probe notices a busy server a moment before its metrics show the load."""
+        for finding in list(self.active.values()):
+            is_new = self._t - finding.seen <= MOMENT_S
+            if finding.symptom.has(Trait.DELAY) and (is_new or finding.component in self.noise.busy_stores):
+                signal = SYMPTOMS[finding.symptom].signal
+                if self.noise.find_noise_reason(signal, finding.component) is NoiseReason.SQL_LOAD:
+                    self._end_finding(finding, WITHDRAWN)
 
     def report(
         self,

@@ -8,6 +8,7 @@ from functools import cached_property
 
 from console.cluster.pd import OLD_HEARTBEATS_S, has_current_leader_response
 from console.model.cluster import Cluster, Probe
+from console.model.database_time import find_busy_stores, find_saturated_servers, has_load_surged
 from console.model.health.cluster_level import is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
 from console.model.incident import Finding
@@ -20,6 +21,7 @@ RECENT_MISS_S = 4.0
 MIN_PROBED = 3
 MAX_MISSING_SHARE = 0.6  # if a larger fraction of processes time out, none of them is the cause
 RETRYING_S = 10.0  # after a stall, clients retry until they find the new leaders
+SQL_LOAD_S = 12.0  # detectors of delays look back this far
 CATCH_UP_S = 30.0  # after an outage, a store receives the data that it missed
 
 
@@ -35,6 +37,7 @@ class NoiseReason(Enum):
     PD_UNREACHABLE = "the PD leader is not responding"
     PD_NEW = "a new PD leader starts with stale heartbeats"
     RETRIES = "clients are retrying and stores are catching up"
+    SQL_LOAD = "the server is busy with SQL statements"
     BUSY_HOST = "the host is overloaded, which slows every process"
 
 
@@ -61,9 +64,19 @@ class Noise:
         self._stalled_at: float = old_noise._stalled_at if old_noise else -RETRYING_S
         self._outage_at: float = old_noise._outage_at if old_noise else -CATCH_UP_S
 
+        self._surged_at: float = old_noise._surged_at if old_noise else -SQL_LOAD_S
+        self._saturated_at: dict[str, float] = old_noise._saturated_at if old_noise else {}
+        if cluster.sql.samples and (old_noise is None or old_noise._cluster.sql.samples is not cluster.sql.samples):
+            self._saturated_at |= dict.fromkeys(find_saturated_servers(cluster), cluster.t)
+            if has_load_surged(cluster):
+                self._surged_at = cluster.t
+
+        self.busy_stores: Collection[str] = ()
         for finding in active:
             if not finding.is_strong:
                 continue
+            if finding.symptom is Symptom.SQL_STUCK:
+                self.busy_stores = find_busy_stores(cluster, since=finding.onset)
             if finding.symptom.has(Trait.STALL):
                 self._stalled_at = cluster.t
                 self._outage_at = cluster.t
@@ -99,8 +112,21 @@ class Noise:
             yield NoiseReason.RETRIES
         if signal is Signal.TRAFFIC and cluster.t - self._outage_at < CATCH_UP_S:
             yield NoiseReason.RETRIES
+        if self._is_delayed_by_sql(signal, name):
+            yield NoiseReason.SQL_LOAD
         if self._is_busy and self._is_distorted_by_host(signal, name):
             yield NoiseReason.BUSY_HOST
+
+    def _is_delayed_by_sql(self, signal: Signal, name: str) -> bool:
+        """A busy server responds late without any network or disk fault. TCP statistics still reveal the former."""
+        now = self._cluster.t
+        since_saturated_s = now - self._saturated_at.get(name, -SQL_LOAD_S)
+        if signal is Signal.TIMEOUT:
+            return since_saturated_s < MOMENT_S and name not in self._suspects
+        if name in self.busy_stores and signal in (Signal.DELAY, Signal.WAITS):
+            return True
+        is_delay = signal in (*_NETWORK_SIGNALS, Signal.WAITS, Signal.SCORES)
+        return is_delay and min(since_saturated_s, now - self._surged_at) < SQL_LOAD_S
 
     def _is_pd_leader_new(self) -> bool:
         cluster = self._cluster

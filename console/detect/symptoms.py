@@ -320,7 +320,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.SQL_LOGINS_FAIL: _shared_effect(
         Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="SQL logins [are failing|failed]"),
     Symptom.SQL_STUCK: _shared_effect(
-        Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="SQL statements [stay|stayed] in flight"),
+        Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="SQL statements [are|were] slow"),
     Symptom.SQL_ENDPOINT_DOWN: _shared_effect(
         Signal.READS, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="new connections to {detail} [fail|failed]"),
     Symptom.UNSERVED: _shared_effect(

@@ -36,7 +36,7 @@ from console.model.impact_periods import ImpactType, Source
 from console.model.incident import Incident
 from console.model.traffic_source import has_tidb
 from console.model.view import View
-from console.model.vocabulary import FaultType
+from console.model.vocabulary import FaultType, Symptom
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
@@ -249,11 +249,14 @@ def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
 
 
 def _evaluate_sql_clients(causes: Sequence[OpenCause], measured: State | None) -> State | None:
-    """Report rejected requests as failures. By throughput alone, they look like a stall or a slowdown."""
+    """Report what throughput cannot show: rejected requests are no stall, and statements can wait while QPS rises."""
     for cause in causes:
         if cause.diagnosis.sql is not None and cause.diagnosis.sql.is_rejection and not cause.is_over:
             level = Impact.SLOWED if measured is None else measured.impact
             return State(level, StateValue.FAILING.fill_impact(0.0), "clients failing", effect="failing")
+    findings = (finding for cause in causes for finding in cause.incident.findings)
+    if measured is None and any(each.active and each.symptom is Symptom.SQL_STUCK for each in findings):
+        return State(Impact.SLOWED, StateValue.SLOWED.fill_impact(0.0), "clients slowed", effect="slowed")
     return measured
 
 

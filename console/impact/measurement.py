@@ -273,7 +273,12 @@ def _measure_intervals(
     if source.is_server_side:
         interpreted = list[ImpactPeriod]()
         for period in periods:
-            interpreted += _interpret_server_period(period, interpreted, faults, probe_stalls)
+            parts = _interpret_server_period(period, interpreted, faults, probe_stalls)
+            # A client whose statements are still in flight has not finished.
+            is_waiting = parts and any(
+                each.hung and period.ended - HOLD_S <= each.t <= period.ended for each in samples
+            )
+            interpreted += [period] if is_waiting else parts
         periods = interpreted
 
     latest = runs[-1][-1]

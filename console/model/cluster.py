@@ -297,7 +297,7 @@ class TrafficSample(Struct, frozen=True):
     # Load tools print error codes separately from their reports, so the sum can differ from `errors`.
     error_codes: ErrorCodes = ()
     percentile: tuple[int, float] | None = None  # rank and milliseconds; sysbench reports this in place of a mean
-    hung: int = 0  # requests that had waited for at least `MIN_HUNG_S` at time `t`; built-in SQL workload only
+    hung: int = 0  # requests that had waited for about `MIN_HUNG_S` at time `t`; built-in SQL workload and TiDB only
 
 
 class ClientErrorBurst(Struct, frozen=True):

@@ -43,8 +43,13 @@ class SqlExplanation(Struct, frozen=True):
     ruled_out: tuple[str, ...] = ()  # clauses
     commands: tuple[str, ...] = ()  # for the user to copy; never run
     blocker: str = ""  # the ID of the session that others wait for
+    statement: str = ""  # the one that most sessions were running
+    is_by_time: bool = False  # it rests on the breakdown of database time, which improves as waits end
+    is_draining: bool = False  # far fewer statements are in flight than a moment ago
     is_rejection: bool = False  # requests fail immediately, instead of waiting
     successes: float = 0.0  # statements per second at the time
+    database_time: float = 0.0  # the incident's peak so far, as is the next field
+    error_share: float = 0.0
 
 
 class ErrorGroup(Struct, frozen=True):
@@ -56,6 +61,7 @@ class ErrorGroup(Struct, frozen=True):
     cause: SqlCause = SqlCause.SQL_ERRORS
     is_routine: bool = False  # healthy apps get these at any rate
     is_never_normal: bool = False  # these reflect the state of the cluster, not the statement
+    statement_types: tuple[str, ...] = ("Commit", "Insert", "Update")  # few enough for healthy reads to hide them
 
 
 OTHER_ERRORS = ErrorGroup(
@@ -99,6 +105,7 @@ ERROR_GROUPS = (
         Layer.TRANSACTIONS,
         "Reduce contention on the same rows, and retry failed transactions.",
         is_routine=True,
+        statement_types=("Commit",),
     ),
     ErrorGroup("1046 1064 1305", Layer.CLIENT, "The statements are invalid. Check the app's latest deployment."),
     ErrorGroup(
@@ -106,6 +113,7 @@ ERROR_GROUPS = (
         Layer.TIDB,
         "The values violate the table's definition. Check recent changes to the app and the schema.",
         is_routine=True,
+        statement_types=("Insert",),
     ),
     ErrorGroup("9001", Layer.PD, "Check the PD leader, and the network between TiDB and PD.", is_never_normal=True),
     ErrorGroup(

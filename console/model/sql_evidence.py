@@ -14,16 +14,19 @@ SQL_MONITOR = "sql monitor"  # source name; the space keeps it distinct from com
 PROBE_KIND = "probe"
 INSPECTION_KIND = "inspection"
 LOGIN_KIND = "login"
+PROXY_ERROR_CODE = "1105"  # TiProxy gives its own errors the code for unknown errors.
 WINDOW_S = 4.0  # Rates are averaged over this long.
 MAX_EVIDENCE_AGE_S = 8.0
 MAX_SQL_PERIOD_S = 10.0  # the scrape interval for the largest metrics pages
 SCRAPE_JITTER = 0.4  # how late a scrape may finish, as a fraction of the interval
 MIN_SUSTAINED_SAMPLES = 3
 MIN_SUSTAINED_S = 2.5  # from the first of these samples to the last
+LATENCY_LIMITS = ("0.008", "0.032", "0.128", "0.512", "2.048")  # the histogram buckets that are read, in seconds
 MAX_ITEMS = 16
 MAX_PROBLEM_LENGTH = 400
 Text = Annotated[str, Meta(max_length=400)]
 Count = Annotated[int, Meta(ge=0, le=10**12)]
+Amount = Annotated[float, Meta(ge=0, le=1e12)]
 
 
 def scale_max_age(max_age_s: float, interval_s: float, *, scrapes: int = 1) -> float:
@@ -47,10 +50,19 @@ class SqlMetric(StrEnum):
     FAILED_LOGINS = "sql_failed_logins"
     TIMESTAMPS = "sql_timestamps"  # received from PD; even an idle server requests several per second
     PD_SECONDS = "sql_pd_s"
-    STORE_SECONDS = "sql_store_s"  # spent on store requests and their retries
+    STORE_SECONDS = "sql_store_s"  # all store requests and their retries; only in recordings of 0.8.0
     TOKEN_WAIT_US = "sql_token_wait_us"  # noqa: S105 - time queued at `token-limit`
     ERRORS_BY_CODE = "sql_error/"
     THROTTLED_SECONDS = "sql_throttled_s/"  # by resource group
+    COUNT_BY_TYPE = "sql_type_n/"  # by statement type, such as `Select`
+    SECONDS_BY_TYPE = "sql_type_s/"
+    FINISHED_WITHIN = "sql_within_n/"  # by statement type and latency limit, such as `Select/0.032`
+    LOCK_SECONDS = "sql_lock_s"
+    BACKOFF_SECONDS = "sql_backoff_s/"  # by reason
+    READ_SECONDS = "sql_read_s/"  # by store ID
+    WRITE_SECONDS = "sql_write_s/"
+    CPU_SECONDS = "sql_cpu_s"
+    CORES = "sql_cores"
 
 
 class SqlSample(Struct, frozen=True):
@@ -62,6 +74,7 @@ class SqlSample(Struct, frozen=True):
     increases: Mapping[str, float]
     in_flight: float
     connections: float
+    cores: float = 0.0
 
     def is_current(self, now: float) -> bool:
         return now - self.t < scale_max_age(MAX_EVIDENCE_AGE_S, self.seconds)
@@ -76,8 +89,9 @@ class SqlRates(Struct, frozen=True):
     min_in_flight: float
     connections: float
     without_timestamps: tuple[str, ...]  # the servers that received no timestamp from PD
+    max_in_flight: float = 0.0
 
-    def get(self, metric: SqlMetric) -> float:
+    def get(self, metric: str) -> float:
         return self.rates.get(metric, 0.0)
 
     def list_by_label(self, prefix: SqlMetric) -> list[tuple[str, float]]:
@@ -88,6 +102,18 @@ class SqlRates(Struct, frozen=True):
     @property
     def successes(self) -> float:
         return max(0.0, self.get(SqlMetric.STATEMENTS) - self.get(SqlMetric.ERRORS))
+
+    @property
+    def database_time(self) -> float:
+        """The seconds spent in statements per second, including unfinished ones.
+
+        TiDB counts a statement's whole latency when it ends, so the sampled statements in flight bound that sum.
+        """
+        return min(max(self.get(SqlMetric.SECONDS), self.min_in_flight), self.max_in_flight)
+
+    @property
+    def error_share(self) -> float:
+        return self.get(SqlMetric.ERRORS) / max(1.0, self.get(SqlMetric.STATEMENTS))
 
     @property
     def unfinished(self) -> float:
@@ -120,6 +146,8 @@ class SqlProbeRound(Struct, frozen=True, omit_defaults=True):
     code: Text = ""  # the MySQL error code of a rejected login
     servers: Annotated[dict[Text, ConnectResult], Meta(max_length=MAX_ITEMS)] = {}  # only those ever reached
     t: float = 0.0
+    is_greeting_only: bool = False  # TiProxy sends its own greeting, so this does not prove that TiDB was reached
+    direct_login: ConnectResult | None = None  # at a TiDB server, after a login has failed at the endpoint
 
     @property
     def has_failed(self) -> bool:
@@ -145,6 +173,17 @@ class OpenTransaction(Struct, frozen=True):
     table: Text = ""  # on which they wait
 
 
+class StatementHistory(Struct, frozen=True):
+    """One digest in the current window of TiDB's statement summary, which lasts 30 minutes by default."""
+
+    window_s: Count  # how long the window has been open
+    seen_s: Count  # how long ago it first ran in the window
+    plan_s: Count  # how long ago its newest plan first ran
+    executions: Count
+    seconds: Amount  # their total latency
+    current_per_s: Amount | None = None  # between two reads of the summary
+
+
 class RunningStatements(Struct, frozen=True):
     """The running statements with one digest."""
 
@@ -152,6 +191,7 @@ class RunningStatements(Struct, frozen=True):
     user: Text
     count: Count
     age_s: Count  # of the oldest
+    history: StatementHistory | None = None
 
 
 class DdlJob(Struct, frozen=True):
@@ -180,6 +220,7 @@ class SqlEvidence(Struct, frozen=True):
     rounds: tuple[SqlProbeRound, ...] = ()
     inspection: SqlInspection | None = None
     login_problem: str = ""  # why the console monitors without a login, and what to do about it
+    baseline: SqlRates | None = None  # the normal activity, which detection learns
 
     def find_round(self, now: float) -> SqlProbeRound | None:
         """Return the latest probe round, or None if it is stale."""
@@ -196,12 +237,12 @@ class SqlEvidence(Struct, frozen=True):
             for times in times_by_server.values()
         )
 
-    def measure_rates(self, now: float) -> SqlRates | None:
+    def measure_rates(self, now: float, window_s: float = WINDOW_S) -> SqlRates | None:
         """Sum the servers that have at least two recent samples, or return None if there are none."""
         samples_by_server = defaultdict[str, list[SqlSample]](list)
         for sample in reversed(self.samples):
             newer = samples_by_server[sample.server]
-            if len(newer) < 2 or newer[0].t - sample.t < WINDOW_S - 0.5:
+            if len(newer) < 2 or newer[0].t - sample.t < window_s - 0.5:
                 newer.append(sample)
         series = [each for each in samples_by_server.values() if len(each) > 1 and each[0].is_current(now)]
         if not series:
@@ -218,6 +259,7 @@ class SqlEvidence(Struct, frozen=True):
             rates=rates,
             in_flight=sum(fmean(sample.in_flight for sample in samples) for samples in series),
             min_in_flight=sum(min(sample.in_flight for sample in samples) for samples in series),
+            max_in_flight=sum(max(sample.in_flight for sample in samples) for samples in series),
             connections=sum(samples[0].connections for samples in series),
             without_timestamps=tuple(sorted(samples[0].server for samples in series if _lacks_timestamps(samples))),
         )

@@ -141,7 +141,7 @@ class Symptom(StrEnum):
     READS_SLOW = "reads-slow", Trait.DELAY
     SQL_ERRORS = "sql-errors", Trait.CLIENT_IMPACT | Trait.SQL
     SQL_LOGINS_FAIL = "sql-logins-fail", Trait.CLIENT_IMPACT | Trait.SQL
-    SQL_STUCK = "sql-stuck", Trait.CLIENT_IMPACT | Trait.SQL  # statements stay in flight
+    SQL_STUCK = "sql-stuck", Trait.CLIENT_IMPACT | Trait.SQL  # database time has risen
     SQL_ENDPOINT_DOWN = "sql-endpoint-down", Trait.CLIENT_IMPACT | Trait.SQL
     NO_LINES = "no-lines"  # no client output, which means missing data rather than zero throughput
     VIOLATION = "violation"  # the consistency check found conflicting operations

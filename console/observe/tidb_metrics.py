@@ -2,30 +2,34 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections import Counter
 from collections.abc import Iterator
 
 from console.model.error_codes import OTHER_CODE
-from console.model.sql_evidence import SqlMetric
+from console.model.sql_evidence import LATENCY_LIMITS, SqlMetric
 from console.util.finite_number import is_in_counter_range, parse_int
 
-MAX_VALUES = 200  # Error codes and resource groups each add one.
+MAX_VALUES = 500  # Each error code and resource group adds one, and each store two.
 MAX_LABEL_LENGTH = 64
 _QUERIES = "tidb_server_query_total"
 _DURATION_COUNT = "tidb_server_handle_query_duration_seconds_count"
+_DURATION_SUM = "tidb_server_handle_query_duration_seconds_sum"
+_DURATION_BUCKET = "tidb_server_handle_query_duration_seconds_bucket"
 _ERRORS = "tidb_server_execute_error_total"
 _THROTTLING = "resource_manager_client_request_success_sum"
 _BACKOFF = "tidb_tikvclient_backoff_seconds_sum"
 _REQUEST_SECONDS = "tidb_tikvclient_request_seconds_sum"
 _REQUESTS_BY_SOURCE = "tidb_tikvclient_request_counter"
-_SETTINGS = "settings"  # SET statements
+_STARTED = "started "  # by statement type
+_STATEMENT_TYPES = ("Select", "Insert", "Replace", "Update", "Delete", "Commit")
 # By series and `type` label. An empty type matches any.
 _METRIC_BY_SERIES: dict[tuple[str, str], str] = {
     ("process_start_time_seconds", ""): "process_start_time_seconds",
     (_QUERIES, ""): SqlMetric.STATEMENTS,
     (_DURATION_COUNT, ""): SqlMetric.TIMED,
-    ("tidb_server_handle_query_duration_seconds_sum", ""): SqlMetric.SECONDS,
+    (_DURATION_SUM, ""): SqlMetric.SECONDS,
     ("tidb_server_tokens", ""): SqlMetric.IN_FLIGHT,
     ("tidb_server_connections", ""): SqlMetric.CONNECTIONS,
     ("tidb_server_handshake_error_total", ""): SqlMetric.FAILED_LOGINS,
@@ -34,13 +38,18 @@ _METRIC_BY_SERIES: dict[tuple[str, str], str] = {
     ("pd_client_cmd_handle_cmds_duration_seconds_count", "wait"): SqlMetric.TIMESTAMPS,
     ("pd_client_cmd_handle_cmds_duration_seconds_sum", "wait"): SqlMetric.PD_SECONDS,
     (_BACKOFF, "pdRPC"): SqlMetric.PD_SECONDS,
-    **{
-        (_BACKOFF, reason): SqlMetric.STORE_SECONDS
-        for reason in ("regionMiss", "regionScheduling", "serverBusy", "tikvDiskFull", "tikvRPC")
-    },
-    # PessimisticLock is left out, because its latency includes the wait for other transactions.
-    **{(_REQUEST_SECONDS, request): SqlMetric.STORE_SECONDS for request in ("Get", "BatchGet", "Prewrite", "Commit")},
+    (_BACKOFF, "txnLock"): SqlMetric.LOCK_SECONDS,
+    (_BACKOFF, "tikvLockFast"): SqlMetric.LOCK_SECONDS,
+    (_REQUEST_SECONDS, "PessimisticLock"): SqlMetric.LOCK_SECONDS,
+    ("process_cpu_seconds_total", ""): SqlMetric.CPU_SECONDS,
+    ("tidb_server_maxprocs", ""): SqlMetric.CORES,
+    **{("tidb_executor_statement_total", name): _STARTED + name for name in ("Set", *_STATEMENT_TYPES)},
 }
+_PREFIX_BY_REQUEST = {
+    **dict.fromkeys(("Get", "BatchGet", "Scan", "Cop"), SqlMetric.READ_SECONDS),
+    **dict.fromkeys(("Prewrite", "Commit"), SqlMetric.WRITE_SECONDS),
+}
+_PREFIX_BY_SERIES = {_DURATION_COUNT: SqlMetric.COUNT_BY_TYPE, _DURATION_SUM: SqlMetric.SECONDS_BY_TYPE}
 _UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtClose", "StmtReset")
 _LABEL = re.compile(r'(?:^|,)(\w+)="([^"]*)"')
 _ERROR_CODE = re.compile(r":([0-9]{4,5})\Z")
@@ -51,7 +60,8 @@ def _compile_lines(*series: str) -> re.Pattern[str]:
     return re.compile(rf"\n({'|'.join(series)})(?:\{{([^\n]*)\}})? ([0-9.e+-]{{1,40}})\r?$", re.MULTILINE)
 
 
-_USED_LINES = _compile_lines(*sorted({series for series, _ in _METRIC_BY_SERIES}), _ERRORS, _THROTTLING)
+_USED_BUCKETS = rf'{_DURATION_BUCKET}(?=[^\n]*le="(?:{"|".join(map(re.escape, LATENCY_LIMITS))})")'
+_USED_LINES = _compile_lines(*sorted({series for series, _ in _METRIC_BY_SERIES}), _ERRORS, _THROTTLING, _USED_BUCKETS)
 _STORE_REQUEST_LINES = _compile_lines("tidb_tikvclient_request_seconds_count", _REQUESTS_BY_SOURCE)
 
 
@@ -77,8 +87,19 @@ class SqlTotals:
     def build_values(self) -> dict[str, float]:
         """Return the totals without SET statements, which drivers send after each login even if every query fails."""
         totals = dict(self._totals)
-        totals[SqlMetric.STATEMENTS] = max(0.0, totals[SqlMetric.STATEMENTS] - totals.pop(_SETTINGS, 0.0))
+        totals[SqlMetric.STATEMENTS] = max(0.0, totals[SqlMetric.STATEMENTS] - totals.pop(f"{_STARTED}Set", 0.0))
+        for name in _STATEMENT_TYPES:
+            _remove_commands(totals, name)
         return totals
+
+
+def _remove_commands(totals: dict[str, float], statement_type: str) -> None:
+    """Correct the latency histogram, which counts a ping or a close as one more statement of the previous type."""
+    count = SqlMetric.COUNT_BY_TYPE + statement_type
+    commands = totals.get(count, 0.0) - totals.pop(_STARTED + statement_type, math.inf)
+    for name in (count, *(f"{SqlMetric.FINISHED_WITHIN}{statement_type}/{limit}" for limit in LATENCY_LIMITS)):
+        if commands > 0 and name in totals:
+            totals[name] = max(0.0, totals[name] - commands)
 
 
 def reduce_sql_metrics(text: str) -> dict[str, float]:
@@ -91,9 +112,13 @@ def reduce_sql_metrics(text: str) -> dict[str, float]:
 def _list_metrics(series: str, labels: dict[str, str]) -> Iterator[str]:
     """Yield the metrics that one series adds to."""
     type_label = labels.get("type", "")
-    if labels.get("sql_type") == "Set":
-        if series == _DURATION_COUNT:
-            yield _SETTINGS
+    statement_type = labels.get("sql_type", "")
+    if statement_type == "Set":
+        return
+    if statement_type in _STATEMENT_TYPES and series in _PREFIX_BY_SERIES:
+        yield _PREFIX_BY_SERIES[series] + statement_type
+    if statement_type in _STATEMENT_TYPES and labels.get("le") in LATENCY_LIMITS:
+        yield f"{SqlMetric.FINISHED_WITHIN}{statement_type}/{labels['le']}"
     elif series == _ERRORS:
         code = _ERROR_CODE.search(type_label)
         yield SqlMetric.ERRORS_BY_CODE + (code[1] if code else OTHER_CODE)
@@ -103,6 +128,10 @@ def _list_metrics(series: str, labels: dict[str, str]) -> Iterator[str]:
         yield metric
         if labels.get("result") == "Error":
             yield SqlMetric.ERRORS
+    elif series == _BACKOFF:
+        yield SqlMetric.BACKOFF_SECONDS + (type_label[:MAX_LABEL_LENGTH] or "other")
+    elif series == _REQUEST_SECONDS and type_label in _PREFIX_BY_REQUEST:
+        yield _PREFIX_BY_REQUEST[type_label] + labels.get("store", "")[:MAX_LABEL_LENGTH]
 
 
 def count_store_requests(text: str) -> Counter[int]:
@@ -123,7 +152,9 @@ def _read_client_series(lines: re.Pattern[str], text: str) -> Iterator[tuple[str
     for series, label_text, value_text in lines.findall(f"\n{text}"):
         labels = dict(_LABEL.findall(label_text))
         is_internal = labels.get("sql_type") == "internal" or labels.get("scope") == "true"
-        if is_internal or labels.get("type") in _UNCOUNTED_COMMANDS:
+        # Go's driver prepares each query, and never executes one that fails there.
+        is_failed_prepare = (labels.get("type"), labels.get("result")) == ("StmtPrepare", "Error")
+        if is_internal or (labels.get("type") in _UNCOUNTED_COMMANDS and not is_failed_prepare):
             continue
         try:
             value = float(value_text)

@@ -24,6 +24,7 @@ from console.model.sql_evidence import (
     MAX_ITEMS,
     MAX_PROBLEM_LENGTH,
     PROBE_KIND,
+    PROXY_ERROR_CODE,
     SQL_MONITOR,
     ConnectResult,
     SqlInspection,
@@ -67,6 +68,7 @@ class SqlMonitor:
         self._is_paused = False
         self._logins = LoginSchedule()
         self._login_result = (ConnectResult.ACCEPTED, "")
+        self._direct_login: ConnectResult | None = None
         self._problem = ""  # why the console cannot log in
 
     @contextlib.contextmanager
@@ -125,7 +127,15 @@ class SqlMonitor:
             (result, code), servers = await asyncio.gather(
                 self._probe_endpoint(), self._probe_servers(includes_known=has_failed or bool(self._list_incidents()))
             )
-            latest = SqlProbeRound(self.endpoint, result, round(self._clock.now() - began, 2), code, servers)
+            latest = SqlProbeRound(
+                self.endpoint,
+                result,
+                round(self._clock.now() - began, 2),
+                code,
+                servers,
+                is_greeting_only=bool(self._problem),
+                direct_login=self._direct_login,
+            )
             has_failed = latest.has_failed
             cluster = self._resources.pipeline.cluster
             # Otherwise, the configured endpoint probably belongs to another cluster.
@@ -144,7 +154,17 @@ class SqlMonitor:
             self._login_result = await self._probe_login(self.endpoint)
             has_failed = self._login_result[0] is not ConnectResult.ACCEPTED
             self._logins.note_login(self._clock.now(), rates, has_failed=has_failed, has_problem=bool(self._problem))
+            self._direct_login = await self._compare_login(*self._login_result)
         return self._login_result
+
+    async def _compare_login(self, result: ConnectResult, code: str) -> ConnectResult | None:
+        """Log in at a TiDB server, once per outage, if the proxy itself may have failed the login."""
+        if result is not ConnectResult.LOGIN_HANGS and code != PROXY_ERROR_CODE:
+            return None
+        reachable = [name for name in self._list_servers() if self._has_answered.get(name)]
+        if self._direct_login is None and reachable and (address := await self._find_address(reachable[0])):
+            return await self._access.probe_direct_login(address)
+        return self._direct_login
 
     async def _probe_login(self, address: str) -> tuple[ConnectResult, str]:
         if not await self._may_log_in():

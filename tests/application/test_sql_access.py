@@ -10,10 +10,11 @@ from unittest.mock import AsyncMock, Mock
 import aiomysql
 import pytest
 
-from console.application import sql_access
+from console.application import sql_access, sql_inspection
 from console.application.login_history import LoginHistory
 from console.application.sql_access import SqlAccess
-from console.application.sql_inspection import MISSING_GRANT, STILL_RUNNING, SessionInspector
+from console.application.sql_inspection import MISSING_GRANT, STILL_RUNNING, inspect_sessions
+from console.impact.sql_words import describe_statement
 from console.model.sql_evidence import ConnectResult, InspectionTopic
 from console.settings import SqlSettings
 from console.util.secrets import SQL_PASSWORD_VARIABLE
@@ -69,7 +70,7 @@ async def test_only_an_overloaded_server_gets_another_login(monkeypatch, code: i
 
 async def test_queries_are_limited_and_select_no_literals() -> None:
     session = Mock(execute=AsyncMock(return_value=[]))
-    inspection = await SessionInspector().inspect(session, ALL_TOPICS)
+    inspection = await inspect_sessions(session, ALL_TOPICS)
     assert inspection.problem == ""
     assert session.execute.call_count == 4  # earlier queries, running statements, transactions and DDL jobs
     for (query,), _ in session.execute.call_args_list:
@@ -87,34 +88,32 @@ async def test_queries_are_limited_and_select_no_literals() -> None:
 async def test_failed_query_is_reported_without_its_message(code: int, problem: str) -> None:
     """The server's message can quote user data."""
     session = Mock(execute=AsyncMock(side_effect=aiomysql.OperationalError(code, "near 'secret'")))
-    inspection = await SessionInspector().inspect(session, ALL_TOPICS)
+    inspection = await inspect_sessions(session, ALL_TOPICS)
     assert inspection.problem == problem
 
 
 async def test_inspection_does_not_add_to_a_query_that_is_still_running() -> None:
     session = Mock(execute=AsyncMock(return_value=[(1,)]))
-    inspection = await SessionInspector().inspect(session, ALL_TOPICS)
+    inspection = await inspect_sessions(session, ALL_TOPICS)
     assert inspection.problem == STILL_RUNNING
     assert session.execute.call_count == 1
 
 
-async def test_digest_is_looked_up_once_and_a_slow_store_keeps_the_statements() -> None:
-    lookups = []
-
+async def test_slow_store_keeps_the_statements(monkeypatch: pytest.MonkeyPatch) -> None:
     async def execute(query: str, *values: str) -> list[tuple]:
         if "data_lock_waits" in query:
             raise TimeoutError
-        if "TIDB_DECODE_SQL_DIGESTS" in query:
-            lookups.append(values)
-            return [('["select ?"]',)]
+        if "statements_summary" in query:
+            assert set(values) == {DIGEST}
+            assert "query_sample_text" not in query  # It has literals.
+            return [(DIGEST, "select ?", 600, 5, 5, 40, 80.0)]
         return [(DIGEST, "app", 4, 9)] if "GROUP BY" in query else []
 
-    inspector = SessionInspector()
-    for _ in range(2):
-        inspection = await inspector.inspect(Mock(execute=execute), ALL_TOPICS)
-        assert [each.text for each in inspection.statements] == ["select ?"]
-        assert inspection.problem.startswith("query failed")
-    assert lookups == [(f'["{DIGEST}"]',)]
+    monkeypatch.setattr(sql_inspection, "RATE_INTERVAL_S", 0.001)
+    inspection = await inspect_sessions(Mock(execute=execute), ALL_TOPICS)
+    (statement,) = inspection.statements
+    assert describe_statement(statement, incident_age_s=5) == "select ? (user app, 4 sessions, new)."
+    assert inspection.problem.startswith("query failed")
 
 
 @pytest.fixture
@@ -204,3 +203,13 @@ async def test_login_that_is_cut_off_is_retried(log_in: AsyncMock) -> None:
     assert "2013" in access.login_problem
     assert await access.probe_login(ADDRESS) == (ConnectResult.REJECTED, "1040")
     assert access.login_problem == ""
+
+
+async def test_rejected_direct_login_is_never_repeated(log_in: AsyncMock) -> None:
+    """The account may accept logins only from the proxy's host."""
+    connection = Mock(ensure_closed=AsyncMock())
+    log_in.side_effect = [connection, connection, aiomysql.OperationalError(1045, "denied")]
+    access = SqlAccess(SqlSettings(), Mock())
+    await access.probe_login(ADDRESS)
+    assert [await access.probe_direct_login(ADDRESS) for _ in range(3)] == [ConnectResult.ACCEPTED, None, None]
+    assert log_in.call_count == 3

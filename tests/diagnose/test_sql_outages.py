@@ -16,23 +16,21 @@ from console.observe.tidb_metrics import reduce_sql_metrics
 from console.session.simulation.sql_evaluation import run_sql_outage
 from console.util.virtual_time import run_in_virtual_time
 from tests.detect.builders import OK_ANSWER, SILENT_ANSWER, Stream
+from tests.detect.sql_metrics import (
+    DUPLICATE_KEY,
+    HUNG,
+    IDLE,
+    LOCK_NOWAIT,
+    NO_SUCH_TABLE,
+    NORMAL,
+    READ_ONLY_MODE,
+    REGION_UNAVAILABLE,
+    SYNTAX_ERROR,
+    UNKNOWN_CODE,
+    failing,
+)
 
-DUPLICATE_KEY = 1062
-SYNTAX_ERROR = 1064
-NO_SUCH_TABLE = 1146
-READ_ONLY_MODE = 1836
-LOCK_NOWAIT = 3572
-UNKNOWN_CODE = 4242
-REGION_UNAVAILABLE = 9005
-
-# One second of TiDB metrics. `sql_n` counts statements, and `sql_s` is their total duration in seconds.
-NORMAL = {"sql_n": 100, "sql_s": 1, "sql_in_flight": 1, "sql_timestamps": 100}
-IDLE = {"sql_n": 0, "sql_s": 0, "sql_in_flight": 0}
-HUNG = {**IDLE, "sql_in_flight": 8}
-
-
-def failing(code: int, percent: int) -> dict:
-    return {"sql_errors": percent, f"sql_error/{code}": percent}
+LOGIN_HANGS = "does not complete logins"
 
 
 def diagnose_change(
@@ -91,6 +89,12 @@ def diagnose_change(
         pytest.param(HUNG | {"sql_store_s": 8}, "unknown on stores", id="time is spent in store requests"),
         pytest.param(HUNG | {"sql_timestamps": 0}, "unknown on pd", id="no timestamps from PD"),
         pytest.param(HUNG, "unknown on tidb", id="TiDB by elimination"),
+        pytest.param(HUNG | {"sql_store_s": 0}, "unknown on cluster", id="0.8.0 did not record all waits"),
+        pytest.param(
+            {"sql_n": 150, "sql_in_flight": 30, "sql_s": 30, "sql_lock_s": 28},
+            "lock-wait on transactions",
+            id="QPS rises while statements queue",
+        ),
     ],
 )
 def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
@@ -104,7 +108,7 @@ def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
         pytest.param(IDLE, failing(DUPLICATE_KEY, percent=100), id="client starts with duplicate keys"),
         pytest.param(NORMAL, failing(DUPLICATE_KEY, percent=50), id="more duplicate keys"),
         pytest.param(failing(NO_SUCH_TABLE, percent=20), failing(NO_SUCH_TABLE, percent=30), id="normal errors"),
-        pytest.param(NORMAL, {"sql_n": 20, "sql_in_flight": 8, "sql_s": 8, "sql_lock_waits": 20}, id="hot rows"),
+        pytest.param(NORMAL, {"sql_n": 800, "sql_in_flight": 9, "sql_s": 9}, id="more traffic at the same latency"),
         pytest.param({"sql_in_flight": 4}, IDLE | {"sql_in_flight": 3}, id="long reports outlast the client"),
         pytest.param({"sql_lock_waits": 3}, {"sql_lock_waits": 3, "sql_in_flight": 4}, id="reports beside hot rows"),
         pytest.param(
@@ -150,7 +154,13 @@ def test_brief_failures_open_no_incident() -> None:
             id="server fails too",
         ),
         pytest.param({"result": "does not respond"}, "endpoint-down on cluster", id="servers cannot be probed"),
-        pytest.param({"result": "does not complete logins"}, "unknown on tidb", id="greeting passed through the proxy"),
+        pytest.param({"result": LOGIN_HANGS}, "unknown on cluster", id="TiProxy sends its own greeting"),
+        pytest.param({"result": LOGIN_HANGS, "direct_login": LOGIN_HANGS}, "unknown on tidb", id="direct login hangs"),
+        pytest.param(
+            {"result": "rejects logins", "code": "1105", "direct_login": "accepts connections"},
+            "endpoint-down on proxy",
+            id="TiProxy has no backend",
+        ),
         pytest.param(
             {"result": "rejects logins", "code": "1040"}, "connection-limit on tidb", id="too many connections"
         ),
@@ -173,13 +183,30 @@ def test_session_setup_is_not_traffic() -> None:
     """Drivers send SET after each login, even if every query fails. Of these 14 statements, 7 are SETs."""
     values = reduce_sql_metrics(
         'tidb_server_execute_error_total{db="",type="schema:1146"} 7\n'
-        'tidb_server_handle_query_duration_seconds_count{sql_type="Set"} 7\n'
+        'tidb_executor_statement_total{type="Set"} 7\n'
         'tidb_server_query_total{result="Error",type="Query"} 7\n'
         'tidb_server_query_total{result="OK",type="Query"} 7\n'
     )
     assert values["sql_n"] == 7
     assert values["sql_errors"] == 7
     assert values["sql_error/1146"] == 7
+
+
+def test_only_failed_prepares_are_statements() -> None:
+    values = reduce_sql_metrics(
+        'tidb_server_query_total{result="Error",type="StmtPrepare"} 3\n'
+        'tidb_server_query_total{result="OK",type="StmtPrepare"} 7\n'
+        'tidb_server_query_total{result="OK",type="StmtExecute"} 7\n'
+    )
+    assert (values["sql_n"], values["sql_errors"]) == (10, 3)
+
+
+def test_disconnect_after_a_commit_is_not_a_second_commit() -> None:
+    values = reduce_sql_metrics(
+        'tidb_executor_statement_total{type="Commit"} 4\n'
+        'tidb_server_handle_query_duration_seconds_count{sql_type="Commit"} 8\n'
+    )
+    assert values["sql_type_n/Commit"] == 4
 
 
 @pytest.mark.thorough

@@ -11,6 +11,8 @@ import grpclib.client
 import pytest
 from aiohttp import web
 
+from console.application.sql_inspection import inspect_sessions
+from console.model.sql_evidence import InspectionTopic
 from console.session.options import Options
 from console.session.simulation.sql_evaluation import run_sql_outage
 from console.sim import sql_driver
@@ -101,6 +103,12 @@ def test_sql_statements_are_documented(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setattr(OutsideClient, "connect", connect_client)
     monkeypatch.setattr(sql_driver.SimulatedConnection, "execute", record)
     run_in_virtual_time(run_sql_outage("blocking transaction", seed=1, home=tmp_path))
+
+    async def list_running(text, *_values):  # The simulator lists no running statements, so none was looked up.
+        statements.add(text)
+        return [("ab" * 32, "app", 4, 9)] if "digest, user" in text else []
+
+    run_in_virtual_time(inspect_sessions(Mock(execute=list_running), [InspectionTopic.STATEMENTS]))
 
     assert all(text.startswith("SELECT ") and "FOR UPDATE" not in text for text in statements)
     sources = set(re.findall(r"\b(?:FROM|JOIN) (?!\()(\S+)", " ".join(statements)))

@@ -19,6 +19,7 @@ from console.model.sql_evidence import InspectionTopic, SqlRates
 from console.session.simulation.sql_evaluation import run_sql_outage, score_sql_outage
 from console.session.sql_schedule import InspectionSchedule, LoginSchedule, choose_topics
 from console.sim.evaluate.sql_outages import SQL_OUTAGES, SqlOutage
+from console.sim.physics.sql.layer import BALANCER_HOST
 from console.sim.server import SimServer
 from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE
 from console.util.virtual_time import run_in_virtual_time
@@ -109,6 +110,25 @@ def test_missing_registration_does_not_stop_the_probes(monkeypatch: pytest.Monke
 
     monkeypatch.setitem(SQL_OUTAGES, "case", SqlOutage(begin))
     assert score_sql_outage("case", seed=1)["diagnosis"].endswith(", endpoint-down on proxy")
+
+
+@pytest.mark.thorough
+def test_proxy_that_greets_but_has_no_backend_is_blamed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """TiProxy sends its own greeting, looks for a backend for 15s, and then fails with error 1105."""
+    open_connection = SqlAccess._open_connection
+
+    async def open_through_tiproxy(access, host, port):
+        if host == BALANCER_HOST:
+            await asyncio.sleep(15)
+            raise pymysql.OperationalError(1105, "no backend")
+        return await open_connection(access, host, port)
+
+    async def begin(client) -> None:
+        client.is_idle = True
+        monkeypatch.setattr(SqlAccess, "_open_connection", open_through_tiproxy)
+
+    monkeypatch.setitem(SQL_OUTAGES, "case", SqlOutage(begin))
+    assert score_sql_outage("case", seed=1)["diagnosis"] == "endpoint-down on proxy"
 
 
 @pytest.fixture

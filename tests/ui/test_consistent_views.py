@@ -126,7 +126,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert not re.search(r"(?<!at )(?<![\d,])[\d,]+ \w+/s, baseline", throughput), "no loss of throughput is shown"
         assert not re.search(r"has been| ago |have been", narrative)
     elif "RECOVERING" not in header:
-        assert "No incidents." not in narrative
+        assert "No incident" not in narrative
 
     # The map and the timer agree with the diagnosis.
     for pattern, word in WORD_BY_HEADLINE.items():

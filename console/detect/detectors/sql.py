@@ -5,40 +5,64 @@ Each symptom needs positive evidence. Lower traffic alone is none, because clien
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict, deque
 from statistics import median
 
 from console.detect.ledger import Detector, Ledger
-from console.impact.thresholds import DEGRADED_SHARE, ERROR_RATE_RATIO, MIN_CLIENT_OPS, UNEXPLAINED_SHARE
+from console.detect.sql_baseline import SqlBaseline
+from console.impact.thresholds import (
+    DEGRADED_SHARE,
+    ERROR_RATE_RATIO,
+    MIN_CLIENT_OPS,
+)
 from console.model.cluster import Cluster
+from console.model.database_time import (
+    list_statement_types,
+    measure_extra_time,
+    measure_latency,
+    measure_lock_time,
+    measure_timely_share,
+)
 from console.model.sql_causes import OTHER_ERRORS, ErrorGroup, find_error_group
 from console.model.sql_evidence import WINDOW_S, SqlEvidence, SqlMetric, SqlRates
 from console.model.vocabulary import Symptom
 
 EVALUATION_PERIOD_S = 0.9
-BASELINE_WINDOWS = 60
-RECENT_WINDOWS = 8  # These are not in the baseline yet, because they may show the start of an outage.
-MIN_BASELINE_WINDOWS = 5
-CLEAR_AFTER_S = 3.0
+CLEAR_AFTER_S = 5.0
+MIN_FAILED_ROUNDS = 3  # of the recent rounds, if the failures are intermittent
+MIN_ENDPOINT_DOWN_S = 4.0
+
 MIN_ERROR_RATE = 0.7  # per second
 # The fraction of statements that must fail:
 MIN_ABNORMAL_SHARE = 0.02  # with errors that are never normal
 MIN_INCREASED_SHARE = 0.1  # if the errors are new
+MIN_TYPE_SHARE = 0.4  # of one statement type, if the errors are new
 MIN_OUTAGE_SHARE = 0.8  # if they are routine, or their normal rate is unknown
-MIN_STUCK_STATEMENTS = 2  # One may be an ordinary report or batch job.
-MIN_STUCK_LATENCY_S = 2.0
-MIN_FAILED_ROUNDS = 3  # of the recent rounds, if the failures are intermittent
-MIN_ENDPOINT_DOWN_S = 4.0
+
+# Extra database time, in sessions. A batch job adds one for each of its connections.
+MAX_NORMAL_EXTRA = 0.5
+MIN_HARMFUL_EXTRA = 1.5  # if other statements are late, or if it is spent on locks or quotas; half of it if both
+UNHARMED_SHARE = 0.92  # of the timely statements
+MAX_BATCH_EXTRA = 10.0
+MIN_SLOW_LATENCY_S = 0.1
+MIN_STUCK_LATENCY_S = 10.0  # Without a baseline, statements must take this long.
+SUSTAINED_S = 4.5  # A single slow second stays in the window for `WINDOW_S`.
+NEW_WORKLOAD_RATIO = 2.0
+NEW_WORKLOAD_WINDOWS = 20
 
 
 class SqlTrafficDetector(Detector):
-    """Detects sustained errors, failing logins, and statements that stay in flight."""
+    """Detects sustained errors, failing logins, and a rise in database time."""
 
     raises = (Symptom.SQL_ERRORS, Symptom.SQL_LOGINS_FAIL, Symptom.SQL_STUCK)
 
     def __init__(self) -> None:
         self._evaluated_at = 0.0
-        self._history = deque[SqlRates](maxlen=BASELINE_WINDOWS + RECENT_WINDOWS)
+        self._baseline = SqlBaseline()
+        self._harmless_extra = deque[float](maxlen=2 * NEW_WORKLOAD_WINDOWS)
+        self._busier_windows = 0
+        self._slow_since: float | None = None
         self._last_seen: dict[Symptom, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -47,108 +71,145 @@ class SqlTrafficDetector(Detector):
         self._evaluated_at = cluster.t
         rates = cluster.sql.measure_rates(cluster.t)
         if rates is not None and cluster.t - rates.began >= WINDOW_S - 0.5:
-            baseline = self._list_baseline()
-            for symptom, value in _measure_symptoms(cluster.sql, rates, baseline).items():
+            values = {
+                Symptom.SQL_ERRORS: 100 * _measure_abnormal_errors(cluster.sql, rates, self._baseline),
+                Symptom.SQL_LOGINS_FAIL: _measure_failed_logins(cluster.sql, rates, self._baseline),
+                Symptom.SQL_STUCK: 1000 * rates.database_time / max(1.0, rates.successes)
+                if self._is_slow_for_long(rates)
+                else 0.0,
+            }
+            for symptom, value in values.items():
                 if value:
                     self._last_seen[symptom] = cluster.t
-                    ledger.report(symptom, None, rates.began, value=round(value, 1))
-            if not self._last_seen:
-                self._history.append(rates)
+                    onset = self._slow_since if symptom is Symptom.SQL_STUCK else None
+                    ledger.report(symptom, None, onset or rates.began, value=round(value, 1))
+            self._learn(rates, ledger)
         for symptom, seen in list(self._last_seen.items()):
             if cluster.t - seen >= CLEAR_AFTER_S:
                 ledger.clear(symptom, None, seen)
                 del self._last_seen[symptom]
 
-    def _list_baseline(self) -> list[SqlRates]:
-        baseline = [each for each in list(self._history)[:-RECENT_WINDOWS] if _has_traffic(each)]
-        return baseline if len(baseline) >= MIN_BASELINE_WINDOWS else []
+    def _is_slow_for_long(self, rates: SqlRates) -> bool:
+        if not self._is_slow(rates):
+            self._slow_since = None
+            return False
+        self._slow_since = self._slow_since or rates.began
+        has_waited_throughout = rates.unfinished >= rates.database_time / 2
+        is_known = Symptom.SQL_STUCK in self._last_seen
+        return is_known or has_waited_throughout or rates.began - self._slow_since >= SUSTAINED_S
+
+    def _is_slow(self, rates: SqlRates) -> bool:
+        normal = self._baseline.normal
+        blocked = measure_lock_time(rates, normal) + rates.throttled
+        if normal is None:
+            if blocked >= rates.database_time / 4:
+                return max(rates.unfinished, rates.min_in_flight - 2 * rates.successes) >= MIN_HARMFUL_EXTRA
+            return rates.min_in_flight >= max(MIN_HARMFUL_EXTRA, MIN_STUCK_LATENCY_S * rates.successes)
+
+        extra = measure_extra_time(rates, normal)
+        if extra <= MAX_NORMAL_EXTRA:
+            return False
+        new_extra = extra - median(self._harmless_extra or [0.0])
+        min_share = DEGRADED_SHARE if self._slow_since is None else UNHARMED_SHARE
+        are_others_late = measure_timely_share(rates, normal, self._baseline.recent) < min_share
+        if are_others_late or Symptom.SQL_STUCK in self._last_seen:
+            min_extra = MIN_HARMFUL_EXTRA / 2 if blocked >= new_extra / 2 else MIN_HARMFUL_EXTRA
+            if new_extra >= min_extra:
+                return True
+        latency_s = max(measure_latency(rates, name) for name in ("", *list_statement_types(normal)))
+        slow_extra = extra if latency_s >= MIN_SLOW_LATENCY_S else min(extra, rates.unfinished)
+        return slow_extra >= MAX_BATCH_EXTRA or min(slow_extra, blocked) >= MIN_HARMFUL_EXTRA
+
+    def _learn(self, rates: SqlRates, ledger: Ledger) -> None:
+        """Learn only from windows without extra time. A batch job or a busier workload is tracked separately."""
+        baseline = self._baseline
+        ledger.sql_baseline = normal = baseline.normal
+        if self._last_seen or ledger.find(Symptom.SQL_ENDPOINT_DOWN, None):
+            baseline.discard_pending()
+        elif normal is None or (extra := measure_extra_time(rates, normal)) <= MAX_NORMAL_EXTRA:
+            baseline.add_healthy(rates)
+            self._harmless_extra.append(0.0)
+            self._busier_windows = 0
+        elif self._slow_since is None and measure_timely_share(rates, normal, baseline.recent) >= UNHARMED_SHARE:
+            self._harmless_extra.append(extra)
+            self._busier_windows += rates.successes >= NEW_WORKLOAD_RATIO * normal.successes
+            if self._busier_windows >= NEW_WORKLOAD_WINDOWS:
+                baseline.forget()
 
 
-def _measure_symptoms(evidence: SqlEvidence, rates: SqlRates, baseline: list[SqlRates]) -> dict[Symptom, float]:
-    """Return the value to report for each symptom, or 0 if it is absent."""
-    return {
-        Symptom.SQL_ERRORS: 100 * _measure_abnormal_errors(evidence, rates, baseline),
-        Symptom.SQL_LOGINS_FAIL: _measure_failed_logins(evidence, rates, baseline),
-        Symptom.SQL_STUCK: rates.in_flight if _is_stuck(rates, baseline) else 0.0,
-    }
-
-
-def _has_traffic(rates: SqlRates) -> bool:
-    return rates.get(SqlMetric.STATEMENTS) >= MIN_CLIENT_OPS
-
-
-def _has_fallen(rates: SqlRates, baseline: list[SqlRates], share: float) -> bool:
-    return bool(baseline) and rates.successes < share * median(each.successes for each in baseline)
-
-
-def _map_error_shares(rates: SqlRates) -> dict[ErrorGroup, float]:
-    """Return the fraction of statements that failed, by error group."""
-    statements = max(rates.get(SqlMetric.STATEMENTS), MIN_CLIENT_OPS)
-    shares = defaultdict[ErrorGroup, float](float)
+def _sum_errors(rates: SqlRates) -> dict[ErrorGroup, float]:
+    """Return the failed statements per second, by error group."""
+    errors = defaultdict[ErrorGroup, float](float)
     for code, rate in rates.list_by_label(SqlMetric.ERRORS_BY_CODE):
-        shares[find_error_group(code)] += rate / statements
-    return shares or {OTHER_ERRORS: rates.get(SqlMetric.ERRORS) / statements}  # Older recordings have no codes.
+        errors[find_error_group(code)] += rate
+    return errors or {OTHER_ERRORS: rates.get(SqlMetric.ERRORS)}  # Older recordings have no codes.
 
 
-def _measure_abnormal_errors(evidence: SqlEvidence, rates: SqlRates, baseline: list[SqlRates]) -> float:
+def _measure_share(rates: SqlRates, group: ErrorGroup) -> float:
+    return _sum_errors(rates).get(group, 0.0) / max(rates.get(SqlMetric.STATEMENTS), MIN_CLIENT_OPS)
+
+
+def _measure_abnormal_errors(evidence: SqlEvidence, rates: SqlRates, baseline: SqlBaseline) -> float:
+    """Return the fraction of statements that fail with errors that are sustained and abnormal."""
     if rates.get(SqlMetric.ERRORS) < MIN_ERROR_RATE or not evidence.is_sustained(SqlMetric.ERRORS):
         return 0.0
     codes = [code for code, _ in rates.list_by_label(SqlMetric.ERRORS_BY_CODE)]
     sustained = {find_error_group(code) for code in codes if evidence.is_sustained(SqlMetric.ERRORS_BY_CODE + code)}
-    normal_shares = [_map_error_shares(each) for each in baseline]
-    total = 0.0
-    for group, share in _map_error_shares(rates).items():
-        normal = sum(each.get(group, 0.0) for each in normal_shares) / max(1, len(baseline))
-        is_new = share >= min(ERROR_RATE_RATIO * normal, normal + 0.5)
-        if group.is_never_normal:
-            is_abnormal = share >= MIN_ABNORMAL_SHARE
-        elif group.is_routine:
-            is_abnormal = is_new and share >= MIN_OUTAGE_SHARE and _have_replaced_successes(rates, baseline)
-        else:
-            is_abnormal = is_new and share >= (MIN_INCREASED_SHARE if baseline else MIN_OUTAGE_SHARE)
-        if is_abnormal and (group in sustained or not codes):
-            total += share
-    return min(1.0, total)
+    groups = [group for group in _sum_errors(rates) if group in sustained or not codes]
+    return min(1.0, sum(_measure_share(rates, group) for group in groups if _is_abnormal(group, rates, baseline)))
 
 
-def _have_replaced_successes(rates: SqlRates, baseline: list[SqlRates]) -> bool:
-    """Return whether new errors account for the lost successes. Their share also rises when other clients finish."""
-    if not _has_fallen(rates, baseline, UNEXPLAINED_SHARE):
-        return False
-    lost = median(each.successes for each in baseline) - rates.successes
-    return rates.get(SqlMetric.ERRORS) - max(each.get(SqlMetric.ERRORS) for each in baseline) >= lost / 2
-
-
-def _measure_failed_logins(evidence: SqlEvidence, rates: SqlRates, baseline: list[SqlRates]) -> float:
-    """Health checks and port scans also fail to log in, so the failures must be new, and replace traffic."""
-    if not evidence.is_sustained(SqlMetric.FAILED_LOGINS) or not _has_fallen(rates, baseline, DEGRADED_SHARE):
-        return 0.0
-    normal = median(each.get(SqlMetric.FAILED_LOGINS) for each in baseline)
-    failed = rates.get(SqlMetric.FAILED_LOGINS)
-    return failed if failed > ERROR_RATE_RATIO * normal + MIN_CLIENT_OPS else 0.0
-
-
-def _is_stuck(rates: SqlRates, baseline: list[SqlRates]) -> bool:
-    normal_in_flight = median(each.in_flight for each in baseline) if baseline else 0.0
-    normal_unfinished = median(each.unfinished for each in baseline) if baseline else 0.0
-    normal_lock_waits = median(each.get(SqlMetric.LOCK_WAITS) for each in baseline) if baseline else 0.0
-    is_slow = rates.min_in_flight >= MIN_STUCK_LATENCY_S * rates.successes
-    has_fallen = _has_fallen(rates, baseline, UNEXPLAINED_SHARE)
-
-    # Statements on hot rows also wait for locks, but they keep finishing.
-    min_blocked = 1 if has_fallen and is_slow else MIN_STUCK_STATEMENTS
-    unfinished = rates.unfinished - normal_unfinished
-    lock_waits = rates.get(SqlMetric.LOCK_WAITS) - (0.0 if has_fallen else normal_lock_waits)
-    blocked = unfinished if lock_waits >= unfinished / 4 else 0.0
-    if round(blocked) >= max(min_blocked, (rates.in_flight - normal_unfinished) / 2):
+def _is_abnormal(group: ErrorGroup, rates: SqlRates, baseline: SqlBaseline) -> bool:
+    share = _measure_share(rates, group)
+    if group.is_never_normal:
+        return share >= MIN_ABNORMAL_SHARE
+    if not group.is_routine and share >= MIN_OUTAGE_SHARE:
         return True
-    if rates.min_in_flight < MIN_STUCK_STATEMENTS:
+    if baseline.normal is None:
         return False
-    if rates.throttled >= rates.in_flight / 4:
-        return _has_fallen(rates, baseline, DEGRADED_SHARE) or (is_slow and not baseline)
-    # If a client only finishes, the remaining statements are slow too, but there are fewer of them than before.
-    has_piled_up = rates.min_in_flight >= max(normal_in_flight - 1, normal_unfinished + MIN_STUCK_STATEMENTS)
-    return is_slow and has_fallen and has_piled_up
+    # Errors that grow slowly would raise the median too, but not the oldest periods.
+    oldest_share = max(_measure_share(each, group) for each in list(baseline.periods)[:3])
+    normal_share = min(oldest_share, max(_measure_share(each, group) for each in list(baseline.periods)[-3:]))
+    if share < min(ERROR_RATE_RATIO * normal_share, normal_share + 0.5):
+        return False
+    # TiDB does not count errors by statement type, so they are compared with each type that can have them.
+    metrics = [SqlMetric.COUNT_BY_TYPE + name for name in group.statement_types]
+    if not group.is_routine:
+        rarest = min((rate for rate in map(baseline.recent.get, metrics) if rate >= MIN_CLIENT_OPS), default=math.inf)
+        is_much_of_a_type = _sum_errors(rates)[group] >= MIN_TYPE_SHARE * rarest
+        return share >= (MIN_ABNORMAL_SHARE / 2 if is_much_of_a_type else MIN_INCREASED_SHARE)
+    if _have_replaced_successes(group, rates, baseline.recent, SqlMetric.STATEMENTS, MIN_OUTAGE_SHARE):
+        return True
+    return any(_have_replaced_successes(group, rates, baseline.recent, each, MIN_TYPE_SHARE) for each in metrics)
+
+
+def _have_replaced_successes(
+    group: ErrorGroup, rates: SqlRates, recent: SqlRates, metric: str, min_share: float
+) -> bool:
+    """Return whether new errors account for the lost successes among the statements that `metric` counts.
+
+    The share of errors alone also rises when other clients finish, or when a new client only has errors.
+    """
+    errors, normal_errors = (_sum_errors(each).get(group, 0.0) for each in (rates, recent))
+    normal_successes = recent.get(metric) - normal_errors
+    if normal_successes < MIN_CLIENT_OPS or errors < min_share * rates.get(metric):
+        return False
+    if errors > rates.get(metric) + MIN_ERROR_RATE:  # They come from another type.
+        return False
+    lost = normal_successes - (rates.get(metric) - errors)
+    return lost >= min_share * normal_successes / 2 and errors - normal_errors >= lost / 2
+
+
+def _measure_failed_logins(evidence: SqlEvidence, rates: SqlRates, baseline: SqlBaseline) -> float:
+    """Health checks and port scans also fail to log in, so the failures must be new, and replace traffic."""
+    failed = rates.get(SqlMetric.FAILED_LOGINS)
+    if (
+        baseline.normal is None
+        or failed <= ERROR_RATE_RATIO * baseline.normal.get(SqlMetric.FAILED_LOGINS) + MIN_CLIENT_OPS
+    ):
+        return 0.0
+    has_fallen = rates.successes < DEGRADED_SHARE * baseline.recent.successes
+    return failed if has_fallen and evidence.is_sustained(SqlMetric.FAILED_LOGINS) else 0.0
 
 
 class SqlEndpointDetector(Detector):

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
+from console.impact.sql_words import describe_database_time, find_waits
 from console.model.cluster import Cluster
 from console.model.error_codes import describe_code, describe_error_codes, sum_error_codes
 from console.model.sql_evidence import SqlInspection, SqlMetric, SqlRates
@@ -24,6 +25,7 @@ _TIME_LABELS = {
     SqlMetric.SECONDS: "finished statements",
     SqlMetric.STORE_SECONDS: "store requests",
     SqlMetric.PD_SECONDS: "PD requests",
+    SqlMetric.CPU_SECONDS: "TiDB CPU",
 }
 
 
@@ -67,6 +69,8 @@ def describe_request_path(cluster: Cluster, began: float, baseline: Mapping[str,
             values = [f"{label} {value:.1f}{format_baseline(baseline.get(label))}" for label, value in metrics.items()]
             if values:
                 yield f"TiDB {topic} since {rates.began - began:+.1f}: {'; '.join(values)}"
+        if rates.database_time >= 1:
+            yield from describe_database_time(rates, cluster.sql.baseline, find_waits(cluster))
         if rates.without_timestamps:
             yield f"received no PD timestamps: {', '.join(rates.without_timestamps)}"
     if reads := cluster.reads.find_present_round(cluster.t):
@@ -86,6 +90,10 @@ def _describe_sql_probes(cluster: Cluster) -> Iterator[str]:
     history = Counter(each.result for each in cluster.sql.rounds)
     recent = ", ".join(f"{count} × {result}" for result, count in history.items())
     yield f"SQL endpoint {latest.endpoint} {latest.result}{code} ({latest.seconds:g}s); recent probes: {recent}"
+    if latest.is_greeting_only:
+        yield "only the greeting was read, which TiProxy sends even without a backend"
+    if latest.direct_login is not None:
+        yield f"with a direct login, a TiDB server {latest.direct_login}"
     for result in sorted(set(latest.servers.values())):
         names = ", ".join(name for name, each in latest.servers.items() if each is result)
         yield f"SQL port {result} (direct, without a login): {names}"
@@ -104,3 +112,10 @@ def describe_inspection(inspection: SqlInspection, max_rows: int = MAX_ROWS) -> 
         yield f"DDL job, {job.age_s}s old: {job.type} on {job.target}, {job.state}"
     for group in inspection.statements[:max_rows]:
         yield f"{group.count} running (user {group.user}), oldest {group.age_s}s: {group.text or 'text unavailable'}"
+        if (history := group.history) is not None:
+            current = "" if history.current_per_s is None else f", now {history.current_per_s:g}/s"
+            yield (
+                f"  in a summary of {history.window_s}s: first run {history.seen_s}s ago, "
+                f"newest plan {history.plan_s}s ago, "
+                f"{history.executions} executions in {history.seconds:.1f}s{current}"
+            )

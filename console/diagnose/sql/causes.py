@@ -2,30 +2,51 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from console.detect.detectors.sql import MIN_OUTAGE_SHARE
+from console.detect.detectors.sql import MAX_NORMAL_EXTRA, MIN_OUTAGE_SHARE
+from console.impact.sql_words import describe_database_time, describe_statement, find_waits
 from console.model.cluster import Cluster
+from console.model.component import format_names
+from console.model.database_time import Wait, find_saturated_servers, measure_latency, subtract_baseline
 from console.model.error_codes import OTHER_CODE, describe_code
 from console.model.incident import Incident
 from console.model.sql_causes import LIMIT_ERRORS, LOCK_ERRORS, Layer, SqlCause, SqlExplanation, find_error_group
-from console.model.sql_evidence import ConnectResult, OpenTransaction, SqlInspection, SqlMetric, SqlRates
+from console.model.sql_evidence import (
+    PROXY_ERROR_CODE,
+    ConnectResult,
+    OpenTransaction,
+    SqlInspection,
+    SqlMetric,
+    SqlProbeRound,
+    SqlRates,
+)
 from console.model.vocabulary import Symptom, Trait
 from console.util.formatting import format_duration, pluralize
 from console.util.structs import replace
 
 from .hops import HopResult, check_hops, have_stores_responded
 
+SLOW_COMMIT_S = 0.5
 MIN_BLOCKER_AGE_S = 3
 MAX_DDL_LEAD_S = 30.0  # A schema change is mentioned if it began at most this long before the incident.
 MIN_SHARE = 0.25  # A cause must account for this fraction of the statements, or of those in flight.
-MIN_CODE_SHARE = 0.05  # of the statements, once the errors as a whole are known to be abnormal
+MIN_CODE_SHARE = 0.2  # of the largest increase, once the errors as a whole are known to be abnormal
 _ACTION_BY_LAYER = {
     Layer.PD: "Check the PD leader's load and log, and the network between TiDB and PD.",
     Layer.STORES: "Check the stores' load and logs, and the network between TiDB and the stores.",
     Layer.TIDB: "Check the TiDB servers' CPU, memory, logs and firewall rules.",
 }
+_SLOW_ACTION_BY_LAYER = {
+    None: "Check TiDB's slow query log.",
+    Layer.PD: _ACTION_BY_LAYER[Layer.PD],
+    Layer.STORES: "Fix or stop a new statement or plan. Otherwise, check the stores' load and logs.",
+    Layer.TRANSACTIONS: "Find the hot rows in data_lock_waits, and shorten their transactions.",
+    Layer.TIDB: "Check TiDB's CPU and memory, and the statement's plan.",
+}
+_PROXY_ACTION = "Check the proxy's process, connection limit and backends, and the network path to it."
 _NO_RATES = SqlRates(0.0, {}, 0.0, 0.0, 0.0, without_timestamps=())
 
 
@@ -36,6 +57,11 @@ class _Facts(NamedTuple):
     hops: Mapping[Layer, HopResult]
     inspection: SqlInspection
     age_s: float
+    waits: Sequence[Wait]
+
+    @property
+    def age_at_inspection_s(self) -> float:
+        return self.age_s - (self.cluster.t - self.inspection.t)
 
     @property
     def top_error(self) -> str:
@@ -45,13 +71,16 @@ class _Facts(NamedTuple):
             return ""
         by_code = self.rates.list_by_label(SqlMetric.ERRORS_BY_CODE) or [(OTHER_CODE, self.rates.get(SqlMetric.ERRORS))]
         statements = max(1.0, self.rates.get(SqlMetric.STATEMENTS))
-        for code, rate in sorted(by_code, key=lambda pair: find_error_group(pair[0]).is_routine):
+        increases = {
+            code: subtract_baseline(self.rates, self.cluster.sql.baseline, SqlMetric.ERRORS_BY_CODE + code)
+            for code, _ in by_code
+        }
+        min_increase = MIN_CODE_SHARE * max(increases.values())
+        for code, rate in sorted(by_code, key=lambda pair: (find_error_group(pair[0]).is_routine, -increases[pair[0]])):
             group = find_error_group(code)
-            if has_error_symptom:
-                min_share = 0.0 if group.is_never_normal else MIN_CODE_SHARE
-            else:
-                min_share = MIN_OUTAGE_SHARE if group.is_routine else MIN_SHARE
-            if rate >= min_share * statements:
+            if has_error_symptom and (group.is_never_normal or increases[code] >= min_increase):
+                return code
+            if not has_error_symptom and rate >= (MIN_OUTAGE_SHARE if group.is_routine else MIN_SHARE) * statements:
                 return code
         return ""
 
@@ -79,6 +108,7 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
         hops=hops,
         inspection=inspection if inspection is not None and inspection.t >= incident.began else SqlInspection(),
         age_s=cluster.t - incident.began,
+        waits=find_waits(cluster),
     )
     unlocated = SqlExplanation(
         None,
@@ -92,7 +122,16 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
     evidence = explanation.evidence
     if explanation.cause is not SqlCause.ENDPOINT_DOWN and facts.inspection.problem:
         evidence += (f"Sessions and locks were not fully inspected: {facts.inspection.problem}.",)
-    return replace(explanation, ruled_out=tuple(ruled_out), evidence=evidence, successes=facts.rates.successes)
+    return replace(
+        explanation,
+        ruled_out=tuple(ruled_out),
+        evidence=evidence,
+        successes=facts.rates.successes,
+        database_time=facts.rates.database_time,
+        error_share=facts.rates.error_share,
+        is_draining=sum({each.server: each.in_flight for each in cluster.sql.samples}.values())
+        < facts.rates.max_in_flight / 2,
+    )
 
 
 def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
@@ -101,6 +140,8 @@ def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
     if Symptom.SQL_ENDPOINT_DOWN not in facts.symptoms or not failed:
         return None
     latest = failed[-1]
+    if latest.result is ConnectResult.LOGIN_HANGS or latest.code == PROXY_ERROR_CODE:
+        return _explain_login_failure(facts, latest)
     if latest.result is ConnectResult.REJECTED:
         group = find_error_group(latest.code)
         headline = f"TiDB rejects new connections with {describe_code(latest.code)}."
@@ -109,17 +150,29 @@ def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
         return SqlExplanation(group.layer, group.cause, headline, group.action, evidence, is_rejection=True)
 
     headline = f"The SQL endpoint {latest.endpoint} {latest.result}."
-    if latest.result is ConnectResult.LOGIN_HANGS:  # The greeting has passed through the proxy.
-        in_tidb = SqlExplanation(Layer.TIDB, SqlCause.UNKNOWN, headline, _ACTION_BY_LAYER[Layer.TIDB])
-        return _explain_failed_hop(facts) or in_tidb
     if Layer.TIDB in facts.hops and not facts.hops[Layer.TIDB].is_healthy:
         return _explain_hop(facts, Layer.TIDB)
-    action = "Check the proxy's process, connection limit and backends, and the network path to it."
+    action = _PROXY_ACTION
     is_rejection = latest.result is not ConnectResult.SILENT
     if not any(each.servers for each in facts.cluster.sql.rounds):
         evidence = ("The console cannot reach TiDB's own SQL ports, so the cause may be in the proxy or in TiDB.",)
         return SqlExplanation(None, SqlCause.ENDPOINT_DOWN, headline, action, evidence, is_rejection=is_rejection)
     return SqlExplanation(Layer.PROXY, SqlCause.ENDPOINT_DOWN, headline, action, is_rejection=is_rejection)
+
+
+def _explain_login_failure(facts: _Facts, latest: SqlProbeRound) -> SqlExplanation:
+    """TiProxy sends its own greeting and errors, so only a direct login tells it apart from TiDB."""
+    headline = f"The SQL endpoint {latest.endpoint} {latest.result}."
+    if cause := _explain_failed_hop(facts) or _explain_database_time(facts):
+        return cause
+    if latest.direct_login is None:
+        evidence = ("No direct login has been tested, so the cause may be in the proxy or in TiDB.",)
+        return SqlExplanation(None, SqlCause.UNKNOWN, headline, _PROXY_ACTION, evidence)
+    if latest.direct_login is ConnectResult.ACCEPTED:
+        return SqlExplanation(
+            Layer.PROXY, SqlCause.ENDPOINT_DOWN, headline, _PROXY_ACTION, ("A direct login to TiDB works.",)
+        )
+    return SqlExplanation(Layer.TIDB, SqlCause.UNKNOWN, headline, _ACTION_BY_LAYER[Layer.TIDB])
 
 
 def _explain_throttling(facts: _Facts) -> SqlExplanation | None:
@@ -139,17 +192,19 @@ def _explain_blocker(facts: _Facts) -> SqlExplanation | None:
     if facts.top_error and find_error_group(facts.top_error) not in (LOCK_ERRORS, LIMIT_ERRORS):
         return None
     waiters = sum(each.waiters for each in facts.inspection.transactions)  # Waiters can block others in turn.
-    if waiters < MIN_SHARE * facts.rates.in_flight and _explain_lock_waits(facts) is None:
+    if waiters < MIN_SHARE * facts.rates.in_flight and _find_slow_layer(facts) is not Layer.TRANSACTIONS:
         return None
+    is_storage_slow = _explain_failed_hop(facts) is not None or _find_slow_layer(facts) in (Layer.STORES, Layer.PD)
+    waiting = [f"Waiting: {statement}"] if (statement := _describe_statement(facts)) else []
     for blocker in facts.inspection.transactions:
         is_blocking = blocker.waiters and blocker.age_s >= MIN_BLOCKER_AGE_S and blocker.state != "LockWaiting"
-        if is_blocking and (blocker.state == "Idle" or _explain_failed_hop(facts) is None):
+        if is_blocking and (blocker.state == "Idle" or not is_storage_slow):
             return SqlExplanation(
                 Layer.TRANSACTIONS,
                 SqlCause.LOCK_WAIT,
                 f"Session {blocker.session} blocks others with its row locks on {blocker.table or 'a table'}.",
                 f"Ask its owner to commit or roll back. KILL {blocker.session} ends it, and discards its changes.",
-                (f"Its transaction {_describe_transaction(blocker, facts)}.", *_describe_statements(facts)),
+                (f"Its transaction {_describe_transaction(blocker, facts)}.", *waiting),
                 commands=(f"KILL {blocker.session};",),
                 blocker=blocker.session,
             )
@@ -161,8 +216,10 @@ def _explain_errors(facts: _Facts) -> SqlExplanation | None:
     if not code:
         return None
     group = find_error_group(code)
-    if (code == OTHER_CODE or group is LIMIT_ERRORS) and (failed_hop := _explain_failed_hop(facts)):
-        return failed_hop  # A timeout is an effect.
+    if (code == OTHER_CODE or group is LIMIT_ERRORS) and (
+        cause := _explain_failed_hop(facts) or _explain_database_time(facts)
+    ):
+        return cause  # A timeout is an effect.
     errors = facts.rates.get(SqlMetric.ERRORS)
     statements = max(errors, facts.rates.get(SqlMetric.STATEMENTS))
     reason = "errors that have no code in its metrics" if code == OTHER_CODE else describe_code(code)
@@ -186,53 +243,75 @@ def _explain_failed_logins(facts: _Facts) -> SqlExplanation | None:
 
 def _explain_failed_hop(facts: _Facts) -> SqlExplanation | None:
     for layer in _ACTION_BY_LAYER:  # Each of these depends on the ones before it.
-        if layer in facts.hops and not facts.hops[layer].is_healthy:
+        is_busy = layer is Layer.TIDB and find_saturated_servers(facts.cluster)
+        if layer in facts.hops and not facts.hops[layer].is_healthy and not is_busy:
             return _explain_hop(facts, layer)
     return None
 
 
 def _explain_hop(facts: _Facts, layer: Layer) -> SqlExplanation:
     headline = f"SQL clients are affected, and {facts.hops[layer].clause}."
-    return SqlExplanation(layer, SqlCause.UNKNOWN, headline, _ACTION_BY_LAYER[layer], _describe_statements(facts))
+    return SqlExplanation(layer, SqlCause.UNKNOWN, headline, _ACTION_BY_LAYER[layer])
 
 
-def _explain_lock_waits(facts: _Facts) -> SqlExplanation | None:
-    rates = facts.rates
-    if not rates.min_in_flight or rates.get(SqlMetric.LOCK_WAITS) < MIN_SHARE * rates.in_flight:
+def _find_slow_layer(facts: _Facts) -> Layer | None:
+    """Return the layer that the extra time points to.
+
+    Slow storage also makes transactions hold their locks for longer, and leaves requests unfinished, which count as
+    TiDB's own time. So a lower layer needs only a minority of the time.
+    """
+    total = sum(wait.seconds for wait in facts.waits)
+    if total < MAX_NORMAL_EXTRA:
         return None
-    oldest = [
-        f"The oldest transaction, in session {each.session}, {_describe_transaction(each, facts)}."
-        for each in facts.inspection.transactions[:1]
-    ]
-    return SqlExplanation(
-        Layer.TRANSACTIONS,
-        SqlCause.LOCK_WAIT,
-        "Statements are waiting for row locks.",
-        "Find the blocking transaction in information_schema.data_lock_waits and cluster_tidb_trx.",
-        (*_describe_statements(facts), *oldest),
-    )
+    shares = {layer: sum(wait.seconds for wait in facts.waits if wait.layer is layer) / total for layer in Layer}
+    if find_saturated_servers(facts.cluster) and max(shares[Layer.STORES], shares[Layer.TRANSACTIONS]) < 1 - MIN_SHARE:
+        return Layer.TIDB
+    storage = max((Layer.STORES, Layer.PD), key=shares.__getitem__)
+    if shares[Layer.TRANSACTIONS] < MIN_SHARE:
+        return storage if shares[storage] >= MIN_SHARE else Layer.TIDB
+    are_commits_slow = shares[storage] and measure_latency(facts.rates, "Commit") >= SLOW_COMMIT_S
+    return storage if are_commits_slow or shares[storage] >= MIN_SHARE / 2 else Layer.TRANSACTIONS
 
 
-def _explain_slow_statements(facts: _Facts) -> SqlExplanation | None:
+def _explain_database_time(facts: _Facts) -> SqlExplanation | None:
+    layer = _find_slow_layer(facts)
     is_queued = facts.rates.get(SqlMetric.TOKEN_WAIT_US) >= 1e6
-    if Symptom.SQL_STUCK not in facts.symptoms and not is_queued:
-        return None
-    if facts.cluster.stores and Layer.STORES not in facts.hops:  # TiDB is blamed only by elimination.
-        return None
-    queue = ("More statements are queued at TiDB's token-limit.",) if is_queued else ()
+    if layer in (Layer.TIDB, None):  # TiDB is blamed only by elimination.
+        are_stores_untested = facts.cluster.stores and Layer.STORES not in facts.hops
+        if are_stores_untested or not (is_queued or Symptom.SQL_STUCK in facts.symptoms):
+            return None
+        if is_queued:
+            layer = Layer.TIDB
+        elif any(wait.layer is None for wait in facts.waits):
+            layer = None
+    destination = next((wait.name for wait in facts.waits if wait.layer is layer), "TiDB itself")
+    recent = facts.cluster.sql.measure_rates(facts.cluster.t, math.inf) or facts.rates
+    codes = [
+        code for code, _ in recent.list_by_label(SqlMetric.ERRORS_BY_CODE) if find_error_group(code) is LIMIT_ERRORS
+    ]
+    evidence = [f"Some fail with {describe_code(code)}." for code in codes]
+    if is_queued:
+        evidence.append("More statements are queued at TiDB's token-limit.")
+    waits = facts.waits
+    if layer is Layer.TIDB and (saturated := find_saturated_servers(facts.cluster)):
+        destination = f"TiDB's CPU on {format_names(saturated)}"
+        evidence.append(f"TiDB uses {sum(saturated.values()):.1f} cores there.")
+        waits = ()
     return SqlExplanation(
-        Layer.TIDB,
-        SqlCause.UNKNOWN,
-        "Statements stay in flight in TiDB. Lock waits and throttling do not account for them.",
-        "Check their execution plans, TiDB's CPU usage, and the network between TiDB and the stores.",
-        (*_describe_statements(facts), *queue, *_describe_ddl(facts)),
+        layer,
+        SqlCause.LOCK_WAIT if layer is Layer.TRANSACTIONS else SqlCause.UNKNOWN,
+        f"Statements wait for {destination}." if layer else "Statements are slow, and no layer accounts for it yet.",
+        _SLOW_ACTION_BY_LAYER[layer],
+        (*evidence, *describe_database_time(facts.rates, facts.cluster.sql.baseline, waits), *_describe_ddl(facts)),
+        statement=_describe_statement(facts),
+        is_by_time=True,
     )
 
 
 def _explain_missing_requests(facts: _Facts) -> SqlExplanation | None:
     """Blame the client side if TiDB is idle, although new connections have worked throughout the incident."""
     rounds = [each for each in facts.cluster.sql.rounds if facts.cluster.t - each.t + each.seconds < facts.age_s]
-    is_reachable = len(rounds) > 2 and not any(each.has_failed for each in rounds)
+    is_reachable = len(rounds) > 2 and not any(each.has_failed or each.is_greeting_only for each in rounds)
     if not is_reachable or SqlMetric.IN_FLIGHT not in facts.rates.rates or facts.rates.in_flight >= 1:
         return None
     return SqlExplanation(
@@ -249,18 +328,13 @@ def _describe_transaction(transaction: OpenTransaction, facts: _Facts) -> str:
     return f"has been open for {age} (user {transaction.user}, {transaction.state.lower()})"
 
 
-def _describe_statements(facts: _Facts) -> tuple[str, ...]:
-    for each in facts.inspection.statements[:1]:
-        running = f"In flight for up to {format_duration(each.age_s)}: {pluralize(each.count, 'statement')}"
-        return (f"{running} of user {each.user}{f', {each.text}' if each.text else ''}.",)
-    count = round(facts.rates.in_flight)
-    return (f"TiDB has {pluralize(count, 'statement')} in flight.",) if count else ()
+def _describe_statement(facts: _Facts) -> str:
+    return next((describe_statement(each, facts.age_at_inspection_s) for each in facts.inspection.statements), "")
 
 
 def _describe_ddl(facts: _Facts) -> tuple[str, ...]:
-    incident_age_s = facts.age_s - (facts.cluster.t - facts.inspection.t)
     for job in facts.inspection.ddl_jobs:
-        if job.age_s <= incident_age_s + MAX_DDL_LEAD_S or job.state == "running":
+        if job.age_s <= facts.age_at_inspection_s + MAX_DDL_LEAD_S or job.state == "running":
             return (f"Latest schema change: {job.type} {job.target} ({job.state}).",)
     return ()
 
@@ -272,7 +346,6 @@ _RULES: tuple[Callable[[_Facts], SqlExplanation | None], ...] = (
     _explain_errors,
     _explain_failed_logins,
     _explain_failed_hop,
-    _explain_lock_waits,
-    _explain_slow_statements,
+    _explain_database_time,
     _explain_missing_requests,
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from console.detect.detectors.sql import MIN_HARMFUL_EXTRA
 from console.diagnose.severity import MIN_CERTAIN_CONFIDENCE
 from console.impact.words import list_impact_sentences
 from console.model.cluster import Cluster
@@ -19,6 +20,7 @@ from .causes import explain_sql_incident, is_sql_incident
 NAMED_CAUSE_CONFIDENCE = 0.9
 UNKNOWN_CAUSE_CONFIDENCE = 0.5
 RECOVERY_RATIO = 1.3
+PEAK_SHARE = 0.6  # Below this fraction of its peak, an incident is fading.
 _INDEPENDENT_CAUSES = (SqlCause.READ_ONLY, SqlCause.SCHEMA_MISMATCH)  # No fault leads to these.
 _LAYER_NAMES = {
     Layer.CLIENT: "the client",
@@ -39,8 +41,8 @@ def choose_explanation(
     if incident.cause_ended is not None:
         return previous and _drop_advice(previous)
     explanation = explain_sql_incident(incident, cluster)
-    if previous is not None and _has_faded(previous, explanation):
-        explanation = previous if explanation.commands == previous.commands else _drop_advice(previous)
+    if previous is not None:
+        explanation = _keep_peak(previous, explanation)
     is_fault_certain = best_fault.fault != FaultType.UNKNOWN and best_fault.confidence >= MIN_CERTAIN_CONFIDENCE
     if incident.components:  # A server's symptoms may only coincide with the outage.
         is_specific = explanation.blocker or explanation.cause not in (SqlCause.UNKNOWN, SqlCause.LOCK_WAIT)
@@ -55,12 +57,39 @@ def _drop_advice(explanation: SqlExplanation) -> SqlExplanation:
     return replace(explanation, action=LOCK_ERRORS.action, commands=()) if explanation.commands else explanation
 
 
+def _keep_peak(previous: SqlExplanation, current: SqlExplanation) -> SqlExplanation:
+    """Return the explanation of the incident's worst moment, with the peaks so far."""
+    kept = current
+    if _has_faded(previous, current):
+        kept = previous if current.commands == previous.commands else _drop_advice(previous)
+    return replace(
+        kept,
+        statement=kept.statement
+        or (previous.statement or current.statement if previous.layer is current.layer else ""),
+        database_time=max(previous.database_time, current.database_time),
+        error_share=max(previous.error_share, current.error_share),
+    )
+
+
+def _is_recovering(previous: SqlExplanation, current: SqlExplanation) -> bool:
+    if previous.is_by_time and current.is_draining:
+        return True
+    if current.database_time > max(previous.database_time, MIN_HARMFUL_EXTRA):
+        return False
+    if previous.is_rejection and current.error_share < PEAK_SHARE * previous.error_share:
+        return True
+    if not previous.is_rejection and previous.database_time >= MIN_HARMFUL_EXTRA:
+        return current.database_time < PEAK_SHARE * previous.database_time
+    return current.successes > RECOVERY_RATIO * previous.successes + 1
+
+
 def _has_faded(previous: SqlExplanation, current: SqlExplanation) -> bool:
     """Return whether to keep the previous explanation. The last seconds of an incident show only its recovery."""
-    is_recovering = current.successes > RECOVERY_RATIO * previous.successes + 1
     has_found_blocker = bool(current.blocker) and not previous.blocker
-    if is_recovering and previous.layer is not None and not has_found_blocker:
+    if _is_recovering(previous, current) and previous.layer is not None and not has_found_blocker:
         return True
+    if current.is_by_time and previous.is_by_time:
+        return False
     if current.cause not in (SqlCause.UNKNOWN, previous.cause):
         return False
     return _rank_specificity(previous) > _rank_specificity(current)
@@ -85,6 +114,8 @@ def apply_explanation(
     layer = f" Layer: {_LAYER_NAMES[explanation.layer]}." if explanation.layer else ""
     ruled_out = [f"Ruled out: {'; '.join(explanation.ruled_out)}."] if explanation.ruled_out else []
     headline = explanation.headline
+    causes = (f"{cause}.{layer}",) if is_known or not explanation.statement else ()
+    statement = (explanation.statement,) if explanation.statement else ()
     evidence = (*explanation.evidence, *ruled_out)
     if incident.cause_ended is not None:
         evidence = (f"At the time: {headline}", *evidence)
@@ -95,7 +126,7 @@ def apply_explanation(
         fault=explanation.cause.value,
         component=explanation.layer.value if explanation.layer else incident.component,
         confidence=NAMED_CAUSE_CONFIDENCE if is_known else UNKNOWN_CAUSE_CONFIDENCE,
-        supporting=(explanation.headline, *explanation.evidence, *ruled_out),
+        supporting=(explanation.headline, *statement, *explanation.evidence, *ruled_out),
     )
     is_endpoint_down = any(finding.symptom is Symptom.SQL_ENDPOINT_DOWN for finding in incident.findings)
     severity = "warning" if is_known and diagnosis.severity == "info" else diagnosis.severity
@@ -105,8 +136,8 @@ def apply_explanation(
         component=hypothesis.component,
         confidence=hypothesis.confidence,
         hypotheses=(hypothesis,),
-        narrative=" ".join((headline, *evidence, *clients)),
-        sections=DiagnosisSections(headline, (f"{cause}.{layer}",), evidence, clients),
+        narrative=" ".join((headline, *statement, *evidence, *clients)),
+        sections=DiagnosisSections(headline, (*statement, *causes), evidence, clients),
         action=explanation.action,
         commands=explanation.commands,
         severity="critical" if is_endpoint_down else severity,

@@ -9,11 +9,9 @@ from console.model.component import Role, format_names
 from console.model.health.component_health import evaluate_components
 from console.model.health.membership import list_components
 from console.model.sql_causes import Layer
-from console.model.sql_evidence import ConnectResult, SqlMetric, SqlRates
+from console.model.sql_evidence import ConnectResult, SqlRates
 
 ONSET_MARGIN_S = 1.5  # An incident can be dated one scrape too early.
-MIN_WAITING = 2.0  # concurrent requests
-MIN_WAITING_SHARE = 0.5  # of the statements in flight
 
 
 class HopResult(NamedTuple):
@@ -26,7 +24,7 @@ class HopResult(NamedTuple):
 def check_hops(cluster: Cluster, rates: SqlRates | None) -> dict[Layer, HopResult]:
     """Return the measured hops, from the stores up to the endpoint."""
     results = {
-        Layer.STORES: _check_stores(cluster, rates),
+        Layer.STORES: _check_stores(cluster),
         Layer.PD: _check_pd(cluster, rates),
         Layer.TIDB: _check_sql_servers(cluster),
         Layer.PROXY: _check_endpoint(cluster),
@@ -48,20 +46,10 @@ def _check_servers(cluster: Cluster, role: Role, healthy_clause: str) -> HopResu
     return HopResult(is_healthy=True, clause=healthy_clause) if servers else None
 
 
-def _is_waiting_for(metric: SqlMetric, rates: SqlRates | None) -> bool:
-    """Return whether a hop accounts for most of the time that statements spend in flight."""
-    if rates is None or rates.min_in_flight < MIN_WAITING:
-        return False
-    # Request latency includes the wait for a resource group's quota.
-    return rates.get(metric) - rates.throttled >= max(MIN_WAITING, MIN_WAITING_SHARE * rates.in_flight)
-
-
-def _check_stores(cluster: Cluster, rates: SqlRates | None) -> HopResult | None:
+def _check_stores(cluster: Cluster) -> HopResult | None:
     reads = cluster.reads.find_present_round(cluster.t)
     if reads is not None and reads.is_stall:
         return HopResult(is_healthy=False, clause=f"{len(reads.stalled)} sampled regions do not serve reads")
-    if _is_waiting_for(SqlMetric.STORE_SECONDS, rates):
-        return HopResult(is_healthy=False, clause="statements spend most of their time on store requests")
     return _check_servers(cluster, Role.STORE, "the stores respond")
 
 
@@ -71,8 +59,6 @@ def _check_pd(cluster: Cluster, rates: SqlRates | None) -> HopResult | None:
         return HopResult(is_healthy=False, clause="PD issues no timestamps")
     if rates is not None and rates.without_timestamps:
         return HopResult(is_healthy=False, clause=f"no PD timestamps reach {format_names(rates.without_timestamps)}")
-    if _is_waiting_for(SqlMetric.PD_SECONDS, rates):
-        return HopResult(is_healthy=False, clause="statements spend most of their time waiting for PD")
     return _check_servers(cluster, Role.PD, "PD responds")
 
 
@@ -92,6 +78,6 @@ def _check_sql_servers(cluster: Cluster) -> HopResult | None:
 
 def _check_endpoint(cluster: Cluster) -> HopResult | None:
     latest = cluster.sql.find_round(cluster.t)
-    if latest is None:
+    if latest is None or (latest.is_greeting_only and not latest.has_failed):
         return None
     return HopResult(not latest.has_failed, f"the endpoint {latest.result}")

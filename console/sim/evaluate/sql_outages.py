@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 import aiomysql
@@ -30,11 +32,27 @@ class OutsideClient:
     world: World
     run_in_world: WorldRunner
     is_idle: bool = False
-    has_hot_row: bool = False
+    lock_s: float = 0.0  # If set, every request locks the same row for this long.
     invalid_share: float = 0.1  # of its statements, which always fail
+    _extra_sessions: list[SimulatedConnection] = field(default_factory=list)
 
     async def run(self) -> None:
         await asyncio.gather(*(self._keep_connected() for _ in range(CONNECTIONS)))
+
+    async def open_extra_session(self) -> SimulatedConnection:
+        self._extra_sessions.append(await self.connect())
+        return self._extra_sessions[-1]
+
+    def end_outage(self) -> None:
+        """Undo every outage of this module."""
+        for connection in self._extra_sessions:
+            connection.close()
+        shared = self.world.sql.shared
+        self.world.sql.balancer.is_frozen = shared.is_read_only = shared.is_at_connection_limit = False
+        shared.quota_per_s = math.inf
+        if f"{APP_TABLE}_old" in shared.catalog.tables:
+            shared.catalog.tables[APP_TABLE] = shared.catalog.tables.pop(f"{APP_TABLE}_old")
+        self.lock_s = 0.0
 
     async def connect(self) -> SimulatedConnection:
         return await SimulatedConnection.open(self.run_in_world, BALANCER_HOST)
@@ -53,10 +71,10 @@ class OutsideClient:
             return
         if rng.random() < self.invalid_share:
             await connection.execute("INVALID")
-        elif self.has_hot_row:
+        elif self.lock_s:
             await connection.execute("BEGIN")
             await connection.execute(_WRITE, ("order", 0))
-            await asyncio.sleep(THINK_S[0] / 2)
+            await asyncio.sleep(self.lock_s)
             await connection.execute("COMMIT")
         elif rng.random() < 0.5:
             await connection.execute(_WRITE, ("order", rng.randrange(ROWS)))
@@ -65,7 +83,7 @@ class OutsideClient:
 
 
 async def _hold_locks(client: OutsideClient) -> None:
-    connection = await client.connect()
+    connection = await client.open_extra_session()
     await connection.execute("BEGIN")
     for row in range(ROWS):
         await connection.execute(_WRITE, ("uncommitted", row))
@@ -81,7 +99,7 @@ async def _make_read_only(client: OutsideClient) -> None:
 
 async def _exhaust_connections(client: OutsideClient) -> None:
     for _ in range(CONNECTIONS):  # a leak
-        await client.connect()
+        await client.open_extra_session()
     client.world.sql.shared.is_at_connection_limit = True
 
 
@@ -98,12 +116,12 @@ async def _go_idle(client: OutsideClient) -> None:
     client.is_idle = True
 
 
-async def _contend_for_one_row(client: OutsideClient) -> None:
-    client.has_hot_row = True
+async def _contend_for_one_row(lock_s: float, client: OutsideClient) -> None:
+    client.lock_s = lock_s
 
 
 async def _hold_unused_locks(client: OutsideClient) -> None:
-    connection = await client.connect()
+    connection = await client.open_extra_session()
     await connection.execute("BEGIN")
     await connection.execute(_WRITE, ("uncommitted", ROWS))
 
@@ -122,7 +140,8 @@ SQL_OUTAGES = {
     "connection limit": SqlOutage(_exhaust_connections, (SqlCause.CONNECTION_LIMIT, Layer.TIDB)),
     "resource quota": SqlOutage(_throttle, (SqlCause.THROTTLING, Layer.TIDB)),
     "renamed table": SqlOutage(_rename_table, (SqlCause.SCHEMA_MISMATCH, Layer.TIDB)),
+    "lock queue": SqlOutage(partial(_contend_for_one_row, 0.3), (SqlCause.LOCK_WAIT, Layer.TRANSACTIONS)),
     "idle client": SqlOutage(_go_idle),
-    "hot row": SqlOutage(_contend_for_one_row),
+    "hot row": SqlOutage(partial(_contend_for_one_row, 0.02)),
     "harmless open transaction": SqlOutage(_hold_unused_locks),
 }

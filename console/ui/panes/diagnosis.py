@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import NamedTuple, cast
 
 from console.impact.cluster_status import Impact, build_cluster_status
+from console.impact.sql_words import describe_sql_activity
 from console.model.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
@@ -25,6 +26,7 @@ from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.status_words import choose_impact_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
 from console.ui.widgets.listing import Row, dim_line
+from console.util.formatting import format_sentence
 from console.util.safe_output import clean_block
 from console.util.structs import replace
 
@@ -172,6 +174,8 @@ class DiagnosisView(Pane):
         is_history = diagnosis is not None and diagnosis.is_over and not build_cluster_status(self.view).causes
         if is_history and not undetected_faults:
             lines = [dim_line(each) for each in lines]
+            if build_cluster_status(self.view).client_state is not None:
+                lines = [*self._build_known_facts(columns), EMPTY_LINE, *lines]
         return [Row(each) for each in self._drop_gaps_to_fit(lines)]
 
     def _build_run(
@@ -263,9 +267,18 @@ class DiagnosisView(Pane):
             reason = reasons[0] if reasons else "state unknown"
             text = f"{reason[:1].upper()}{reason[1:]}. Diagnosis is paused until the cluster is observable."
         else:
-            reasons = list_reasons(self.view.cluster, self.view.incidents)[:MAX_OTHER_INCIDENTS]
-            text = "\n".join(["No incident has been diagnosed yet.", *reasons])
+            return self._build_known_facts(columns)
         return _wrap_paragraph(text, columns, "dim") + self._build_first_steps()
+
+    def _build_known_facts(self, columns: int) -> list[Line]:
+        """Show the measurements behind a header that no diagnosis explains."""
+        view = self.view
+        status = build_cluster_status(view)
+        facts = [format_sentence(reason) for reason in list_reasons(view.cluster, view.incidents)[:MAX_OTHER_INCIDENTS]]
+        if status.client_state is not None:
+            facts += describe_sql_activity(view.cluster)
+        headline = _wrap_paragraph(format_sentence(status.state.summary), columns, "strong")
+        return headline + _wrap_paragraph("\n".join(facts or ["No server shows a problem."]), columns, "t")
 
     def _build_first_steps(self) -> list[Line]:
         """Offer the next steps, until the user has taken one."""

@@ -1,0 +1,85 @@
+"""Describes where the extra database time goes, and which statement accounts for it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from console.model.cluster import Cluster
+from console.model.database_time import Wait, list_waits, measure_latency, measure_rise_by_type
+from console.model.error_codes import describe_code
+from console.model.sql_evidence import RunningStatements, SqlMetric, SqlRates
+from console.util.formatting import join_words, pluralize
+
+WAIT_WINDOW_S = 8.0  # A wait is counted when it ends, and a backoff can last several seconds.
+MIN_LISTED_SHARE = 0.1
+MAX_LISTED_WAITS = 3
+ONSET_MARGIN_S = 10.0  # A statement or plan that began this long before the incident still counts as new.
+
+
+def find_waits(cluster: Cluster) -> list[Wait]:
+    rates = cluster.sql.measure_rates(cluster.t, WAIT_WINDOW_S)
+    store_names = {str(store.pd.id): name for name, store in cluster.stores.items() if store.pd is not None}
+    return [] if rates is None else list_waits(rates, cluster.sql.baseline, store_names)
+
+
+def describe_database_time(rates: SqlRates, baseline: SqlRates | None, waits: Sequence[Wait]) -> list[str]:
+    """Return sentences on the size of the rise, its destinations, and the statement type that it affects most."""
+    normal = "" if baseline is None else f" (baseline {baseline.get(SqlMetric.SECONDS):.2f}s)"
+    sentences = [f"Database time is {rates.database_time or rates.get(SqlMetric.SECONDS):.2f}s per second{normal}."]
+    total = sum(wait.seconds for wait in waits)
+    listed = [wait for wait in waits[:MAX_LISTED_WAITS] if wait.seconds >= MIN_LISTED_SHARE * total]
+    if listed:
+        sentences.append(f"Extra time: {join_words([f'{wait.seconds / total:.0%} {wait.name}' for wait in listed])}.")
+    if baseline is not None and (rises := measure_rise_by_type(rates, baseline)):
+        name = max(rises, key=rises.__getitem__)
+        latency, normal = (_format_latency(measure_latency(each, name)) for each in (rates, baseline))
+        sentences.append(f"{name.upper()} takes {latency} (baseline {normal}).")
+    return sentences
+
+
+def describe_statement(running: RunningStatements, incident_age_s: float) -> str:
+    """Return an empty string if the statement may have been caught running by chance."""
+    trend = describe_trend(running, incident_age_s)
+    if not (trend or _is_waiting(running)):
+        return ""
+    facts = (f"user {running.user}", pluralize(running.count, "session"), trend)
+    text = running.text.replace("`", "").replace(" ,", ",") or "A statement that has never finished"
+    return f"{text} ({', '.join(filter(None, facts))})."
+
+
+def describe_trend(running: RunningStatements, incident_age_s: float) -> str:
+    """Say whether a statement is new, more frequent or slower, if its summary reaches back far enough to tell."""
+    history = running.history
+    recent_s = incident_age_s + ONSET_MARGIN_S
+    if history is None or not history.executions or history.window_s <= recent_s:
+        return ""
+    if history.seen_s <= recent_s:
+        return "new"
+    if history.current_per_s is None:
+        return ""
+    mean_per_s = history.executions / history.seen_s
+    if history.current_per_s >= 2 * mean_per_s and history.current_per_s >= mean_per_s + 3 * mean_per_s**0.5:
+        return "more frequent"
+    mean_s = history.seconds / history.executions
+    latency_s = running.count / history.current_per_s if history.current_per_s else running.age_s + 1  # Little's law
+    if history.plan_s <= recent_s:
+        return "slower with a new plan"
+    return "slower" if _is_waiting(running) and latency_s >= 2 * mean_s else ""
+
+
+def _is_waiting(running: RunningStatements) -> bool:
+    return running.count > 1 or running.age_s > 0
+
+
+def _format_latency(seconds: float) -> str:
+    return f"{1000 * seconds:.0f}ms" if seconds < 1 else f"{seconds:.1f}s"
+
+
+def describe_sql_activity(cluster: Cluster) -> list[str]:
+    """Return what TiDB's metrics show right now, whether or not there is an incident."""
+    rates = cluster.sql.measure_rates(cluster.t)
+    if rates is None:
+        return []
+    errors = rates.list_by_label(SqlMetric.ERRORS_BY_CODE)[:1]
+    sentences = [f"{rate:,.1f} statements per second fail with {describe_code(code)}." for code, rate in errors]
+    return sentences + describe_database_time(rates, cluster.sql.baseline, find_waits(cluster))
