@@ -14,8 +14,8 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
-from console.application.load_command import LoadCommand
 from console.experiments.runs.harness import RunHarness
+from console.load_tools.load_command import LoadCommand
 from console.model.exit_codes import ExitCode
 from console.model.scratch import SETTING_FORM
 from console.model.tasks import Task

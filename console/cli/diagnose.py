@@ -148,17 +148,7 @@ def _to_data(diagnosis: Diagnosis) -> dict[str, Any]:
         "action": diagnosis.action,
         "commands": list(diagnosis.commands),
         "suggested": list(diagnosis.suggested),
-        "hypotheses": [
-            {
-                "fault": hypothesis.fault,
-                "component": hypothesis.component,
-                "confidence": hypothesis.confidence,
-                "for": list(hypothesis.supporting),
-                "against": list(hypothesis.against),
-                "test": hypothesis.test,
-            }
-            for hypothesis in diagnosis.hypotheses
-        ],
+        "hypotheses": [each.to_data() | {"test": each.test} for each in diagnosis.hypotheses],
     }
 
 

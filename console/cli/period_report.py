@@ -51,9 +51,7 @@ class Window(click.ParamType[float]):
         return seconds
 
 
-@click.command()
-@click.option("--window", type=Window(), default="7d", show_default=True, help="Time window, such as 12h, 7d or 4w.")
-@click.option(
+_simulated_option = click.option(
     "--sim",
     "--simulated",
     "simulated",
@@ -61,6 +59,11 @@ class Window(click.ParamType[float]):
     is_flag=True,
     help="Report on simulated clusters instead of live ones.",
 )
+
+
+@click.command()
+@click.option("--window", type=Window(), default="7d", show_default=True, help="Time window, such as 12h, 7d or 4w.")
+@_simulated_option
 @click.option("--route", metavar="NAME", help="Also send the KPIs to this alert route.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int:
@@ -143,14 +146,7 @@ def _parse_day(text: str, option: str) -> float:
     help="Write the report as an email file (.eml); - for stdout.",
 )
 @click.option("--route", metavar="NAME", help="Send the report to this alert route, such as email or chat.")
-@click.option(
-    "--sim",
-    "--simulated",
-    "simulated",
-    cls=RenamedOption,
-    is_flag=True,
-    help="Report on simulated clusters instead of live ones.",
-)
+@_simulated_option
 @click.option(
     "--whole-days", is_flag=True, help="Cover the seven full days before today (UTC), so reports have no gaps."
 )

@@ -29,16 +29,16 @@ from console.model.consistency import (
 )
 from console.model.platform import PlatformError
 from console.settings import SqlSettings
+from console.tidb import sql_errors
+from console.tidb.sql_errors import SqlSetupError
+from console.tidb.sql_identity import verify_cluster
+from console.tidb.sql_pool import CONNECT_TIMEOUT_S, SqlPool, SqlSession
 from console.tikv.cluster_identity import ClusterIdentity, ClusterReplacedError
 from console.tikv.raw_client import DEADLINE_S, RawResult
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from . import sql_errors
 from .keys import RETRY_S, RemovalError
-from .sql_errors import SqlSetupError
-from .sql_identity import verify_cluster
-from .sql_pool import CONNECT_TIMEOUT_S, SqlPool, SqlSession
 from .workloads.base import RollbackError, Workload
 
 LOGIN_DEADLINE_S = 20.0

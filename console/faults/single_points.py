@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec import Struct
 
 from console.model.cluster import Cluster
-from console.model.component import VOTING_ROLES, Role, format_names, natural_sort_key
+from console.model.component import SERVER_ROLES, VOTING_ROLES, Role, format_names, natural_sort_key
 from console.model.domains import Domain, DomainType
 from console.model.failure_domains import list_failure_domains, list_location_labels
 from console.model.health.quorum import QuorumLoss, build_planned_quorums, build_quorums
@@ -15,8 +15,7 @@ from console.model.locations import apply_hierarchy, list_domains, map_locations
 from console.model.placement import Placement, RegionPeers
 from console.model.sites import list_site_levels
 from console.model.sql_redundancy import find_lost_sql_tier
-
-from .sql_endpoint import list_servers_beside
+from console.tikv.address import get_host
 
 
 class SinglePoint(Struct, frozen=True):
@@ -151,3 +150,11 @@ def _build_point(what: str, loss: QuorumLoss, design_remedy: str) -> SinglePoint
     if loss.unavailable and loss.held_count <= loss.tolerance:
         return SinglePoint(what, takes, f"restore or replace {format_names(loss.unavailable)}")
     return SinglePoint(what, takes, design_remedy)
+
+
+def list_servers_beside(address: str, cluster: Cluster) -> frozenset[str]:
+    """Return the servers on the host whose own address the endpoint uses. Names are compared, not resolved."""
+    endpoint_host = get_host(address)
+    servers = [each for each in cluster.instances.values() if each.host and each.role in SERVER_ROLES]
+    hosts = {each.host for each in servers if endpoint_host in (each.host, *map(get_host, each.addresses))}
+    return frozenset(each.service for each in servers if address and each.host in hosts)

@@ -140,7 +140,7 @@ class ApplicationReport(Struct, frozen=True, omit_defaults=True):
 
 
 class SqlRound(Struct, frozen=True, omit_defaults=True):
-    """One round of the SQL probe (`application/sql_probe.py`). The fold sets `t` and `lock_waits`."""
+    """One round of the SQL probe (`tidb/sql_probe.py`). The fold sets `t` and `lock_waits`."""
 
     seconds: float = 0.0  # how long it took
     error: str = ""  # why SQL was unavailable; empty if it was available

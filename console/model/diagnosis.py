@@ -77,6 +77,15 @@ class Hypothesis(Struct, frozen=True):
     against: tuple[str, ...] = ()
     test: str = ""  # an observation that would distinguish it from the competing hypothesis
 
+    def to_data(self) -> dict[str, object]:
+        return {
+            "fault": self.fault,
+            "component": self.component,
+            "confidence": self.confidence,
+            "for": list(self.supporting),
+            "against": list(self.against),
+        }
+
 
 class Ambiguity(Struct, frozen=True):
     """Two explanations that contradict each other, and the test that decides between them."""

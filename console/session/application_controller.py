@@ -40,7 +40,7 @@ from .resources import SessionResources
 if TYPE_CHECKING:
     from console.application.logs import ApplicationLogs
     from console.application.probes import Application, Prober
-    from console.application.sql_probe import SqlProbe
+    from console.tidb.sql_probe import SqlProbe
 
     from .application_verifier import DataVerifier
 

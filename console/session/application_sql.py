@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.faults.lab import Lab
-from console.faults.sql_endpoint import find_sql_address
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.settings import ApplicationSettings, SqlSettings
+from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
 
 if TYPE_CHECKING:
-    from console.application.sql_probe import SqlProbe
+    from console.tidb.sql_probe import SqlProbe
 
 
 async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql: SqlSettings) -> SqlProbe | None:
@@ -36,7 +36,7 @@ async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql
         return None
     if not address and not servers:
         raise PlatformError("{sql} has no value, because this cluster has no TiDB; `app test --tidb 2` starts one")
-    from console.application.sql_probe import SqlProbe, find_server_address
+    from console.tidb.sql_probe import SqlProbe, find_server_address
 
     if not address and len(servers) == 1:
         address = await find_server_address(lab, servers[0])

@@ -14,7 +14,6 @@ from console.consistency.config import (
     remove_old_histories,
 )
 from console.consistency.consent import count_ranges, preview_check
-from console.faults.sql_endpoint import find_sql_address
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import (
     CheckPhase,
@@ -29,6 +28,7 @@ from console.model.observation import CHECK, Observation
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.model.session_events import Noted
+from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
 
 from .client_controller import ClientController

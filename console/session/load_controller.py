@@ -14,7 +14,6 @@ from console.builtin_load.config import LoadConfig, count_threads, preview_load
 from console.consistency.config import RunningClient, build_config, create_run_name
 from console.consistency.consent import count_ranges
 from console.faults.builtin_load import read_builtin_load
-from console.faults.sql_endpoint import find_sql_address
 from console.faults.watchdog_process import LOG_NAME
 from console.model.builtin_load import (
     LOAD_RUN_SUFFIX,
@@ -32,6 +31,7 @@ from console.model.session_events import Noted, SessionEvent
 from console.model.traffic_source import has_tidb
 from console.observe.supervised_source import Emit
 from console.storage.load_files import LoadFiles
+from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
 
 from .client_controller import ClientController

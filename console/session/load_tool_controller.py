@@ -9,11 +9,10 @@ from collections.abc import Awaitable, Callable, Mapping
 import msgspec
 
 from console.application.command_line import PD_VARIABLE, build_command, build_sql_variables, uses_sql_endpoint
-from console.application.load_command import LoadCommand
-from console.application.load_output import LoadOutput
 from console.application.program import Program, ProgramError, describe_exit, start_program
 from console.faults.lab import Lab
-from console.faults.sql_endpoint import find_sql_address
+from console.load_tools.load_command import LoadCommand
+from console.load_tools.load_output import LoadOutput
 from console.model.load_tool import STATE_KIND, ToolFailure, ToolPhase, ToolReport
 from console.model.observation import LOAD_TOOL, Observation
 from console.model.platform import PlatformError
@@ -22,6 +21,7 @@ from console.model.view import Mode
 from console.observe.supervised_source import Emit
 from console.observe.ycsb import LogThinner
 from console.storage import StorageError
+from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
 
 from .application_controller import NotReadyError
@@ -142,7 +142,7 @@ class LoadToolController:
         settings = self._resources.settings.sql
         if not settings.address or self._resources.mode is Mode.SIMULATED:
             return  # A scratch lab's own endpoint needs no check, and the simulator has none.
-        from console.application.sql_probe import SqlProbe
+        from console.tidb.sql_probe import SqlProbe
 
         await SqlProbe(lab, settings).check_login()
 

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from console.diagnose.sql.causes import is_sql_incident
-from console.faults.sql_endpoint import find_sql_address
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.platform import PlatformError
@@ -34,6 +33,7 @@ from console.model.sql_evidence import (
 from console.model.traffic_source import has_tidb
 from console.observe.plan import Sources
 from console.observe.supervised_source import Emit
+from console.tidb.sql_endpoint import find_sql_address
 from console.util.safe_output import clean_line
 from console.util.secrets import SQL_PASSWORD_VARIABLE
 from console.util.structs import replace
@@ -42,7 +42,7 @@ from .resources import SessionResources
 from .sql_schedule import InspectionSchedule, LoginSchedule, choose_topics
 
 if TYPE_CHECKING:
-    from console.application.sql_access import SqlAccess
+    from console.tidb.sql_access import SqlAccess
 
 PROBE_PERIOD_S = 1.5
 INCIDENT_CHECK_S = 0.5
@@ -82,8 +82,8 @@ class SqlMonitor:
 
     @cached_property
     def _access(self) -> SqlAccess:
-        from console.application.login_history import LoginHistory
-        from console.application.sql_access import SqlAccess
+        from console.tidb.login_history import LoginHistory
+        from console.tidb.sql_access import SqlAccess
 
         pd = self._sources.pd if self._lab is None else self._lab.pd
         if self._lab is not None and self._lab.connect_simulated_sql is not None:
@@ -96,7 +96,7 @@ class SqlMonitor:
         """Monitor until canceled."""
         while not self.endpoint and not has_tidb(self._resources.pipeline.cluster):
             await self._clock.sleep_until_due(self._clock.now(), 2 * INCIDENT_CHECK_S)
-        await asyncio.to_thread(importlib.import_module, "console.application.sql_access")
+        await asyncio.to_thread(importlib.import_module, "console.tidb.sql_access")
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._probe_repeatedly())
@@ -221,7 +221,7 @@ class SqlMonitor:
         return await self._access.read_greeting(address) if address else ConnectResult.SILENT
 
     async def _find_address(self, name: str) -> str:
-        from console.application.sql_probe import find_server_address
+        from console.tidb.sql_probe import find_server_address
 
         if self._lab is None:
             server = self._resources.pipeline.cluster.sql_servers.get(name)

@@ -20,12 +20,10 @@ from msgspec.structs import asdict
 
 from console.builtin_load.config import LoadConfig
 from console.builtin_load.traffic import Traffic
-from console.consistency import sql_identity, sql_pool
 from console.consistency.config import RunningClient, build_config
 from console.consistency.history import History
 from console.consistency.keys import RemovalError
 from console.consistency.sql_client import SqlClient, SqlProfile
-from console.consistency.sql_errors import classify_error, describe_error
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, get_world_lab, open_virtual_session
 from console.model.builtin_load import BuiltinLoadState, LoadRequest
 from console.model.component import Role
@@ -38,6 +36,8 @@ from console.settings import Settings, SqlSettings
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.storage import Database
+from console.tidb import sql_identity, sql_pool
+from console.tidb.sql_errors import classify_error, describe_error
 from console.tikv.cluster_identity import ClusterIdentity
 from console.util.structs import replace
 from tests.support.mariadb import MariaDb, run_mariadb

@@ -11,13 +11,13 @@ import grpclib.client
 import pytest
 from aiohttp import web
 
-from console.application.sql_inspection import inspect_sessions
 from console.model.sql_evidence import InspectionTopic
 from console.session.options import Options
 from console.session.simulation.sql_evaluation import run_sql_outage
 from console.sim import sql_driver
 from console.sim.evaluate.sql_outages import OutsideClient
 from console.sim.server import SimServer
+from console.tidb.sql_inspection import inspect_sessions
 from console.util.virtual_time import run_in_virtual_time
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 

@@ -11,16 +11,15 @@ from unittest.mock import AsyncMock
 import pymysql
 import pytest
 
-from console.application import sql_inspection
-from console.application.sql_access import SqlAccess
 from console.cli.main import run
-from console.consistency import sql_identity
 from console.model.sql_evidence import InspectionTopic, SqlRates
 from console.session.simulation.sql_evaluation import run_sql_outage, score_sql_outage
 from console.session.sql_schedule import InspectionSchedule, LoginSchedule, choose_topics
 from console.sim.evaluate.sql_outages import SQL_OUTAGES, SqlOutage
 from console.sim.physics.sql.layer import BALANCER_HOST
 from console.sim.server import SimServer
+from console.tidb import sql_identity, sql_inspection
+from console.tidb.sql_access import SqlAccess
 from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE
 from console.util.virtual_time import run_in_virtual_time
 from tests.support.mariadb import MariaDb, run_mariadb

@@ -1,7 +1,7 @@
 """Generates the images in `screenshots/` from simulated clusters with a fixed seed: `make screenshots`.
 
-Demo screenshots are rendered in virtual time and are deterministic, so a test can compare them. The dialog, experiment
-and report screenshots are captured by sending keystrokes to a running console.
+Demo screenshots are rendered in virtual time and are deterministic, so a test can compare them. The others show the
+results of the README's commands, or are captured by sending keystrokes to a running console.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -22,13 +23,16 @@ from console.demo.tape.virtual_session import play_demo
 from console.model.health.cluster_level import Level
 from console.model.view import View
 from console.sim.server import SimServer
+from console.storage.checklists import list_checklist_files, read_checklist
+from console.ui.screens.results import ResultsScreen
 from console.util.structs import replace
 from tests.tools.animation import record_frames, write_animation
 
 OUTPUT_FOLDER = Path(__file__).resolve().parents[2] / "screenshots"
 SEED = 1
 DEADLINE_S = 120.0
-WIDE_SIZE, COMPACT_SIZE = (120, 40), (80, 24)
+TASK_DEADLINE_S = 900.0
+WIDE_SIZE = (120, 40)
 Wanted = Callable[[View], bool]
 MARGIN_PX = 230
 TITLE_BAR_PX = 41  # Rich draws the terminal below a window title bar.
@@ -42,16 +46,14 @@ CALLOUTS = (
 )
 
 
-def _tells_of_clients(view: View) -> bool:
-    return view.diagnosis is not None and "Clients" in view.diagnosis.text
-
-
+TASK_COMMANDS = {
+    "cluster-test": "cluster test --sim --tidb 2 --yes",
+    "app-test": "app test --url sim:sql-no-timeout --only tidb-kill,tidb-pause",
+    "tuning": "experiment tune domain-n-1 --sim",
+}
 # Screenshots of the store kill demo. Each one uses the first view that satisfies its condition.
 DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
     "overview": (WIDE_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
-    "compact-80x24": (COMPACT_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
-    "fault-live": (WIDE_SIZE, lambda v: bool(v.active and v.verdicts)),
-    "diagnosing": (WIDE_SIZE, _tells_of_clients),
     "detected": (
         WIDE_SIZE,
         lambda v: v.latest_record is not None and all(at is not None for _, at in v.latest_record.lanes),
@@ -64,9 +66,9 @@ DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
 
 
 @cache
-def play_store_kill() -> Sequence[View]:
+def play_store_kill(tidb: int = 0) -> Sequence[View]:
     """Run the store kill demo and return its views."""
-    return play_demo(load_scripts()["store-kill"], SEED).frames
+    return play_demo(load_scripts()["store-kill"], SEED, tidb=tidb).frames
 
 
 def draw_demo() -> Iterator[tuple[str, str]]:
@@ -78,6 +80,7 @@ def draw_demo() -> Iterator[tuple[str, str]]:
         yield name, svg
         if name == "detected":
             yield "tour", annotate(svg)
+    yield "demo", asyncio.run(draw_svg(play_store_kill(tidb=2)[-1], WIDE_SIZE))
 
 
 def annotate(svg: str) -> str:
@@ -102,6 +105,8 @@ def annotate(svg: str) -> str:
 
 async def main() -> int:
     """Capture the screenshots that require a running console."""
+    for name, command in TASK_COMMANDS.items():
+        await _take_result(name, command)
     await _take_preview(WIDE_SIZE)
     await _take_experiment(WIDE_SIZE)
     await _take_detection("kubernetes", WIDE_SIZE, address="kube:///", sim=True)
@@ -109,6 +114,25 @@ async def main() -> int:
         where = server.addresses
         await _take_detection("several-hosts", WIDE_SIZE, address=where.docker_host, project=where.project)
     return 0
+
+
+async def _take_result(name: str, command: str) -> None:
+    """Run a task, and open the result that it stored."""
+    home = Path(os.environ["CHAOS_CONSOLE_HOME"])
+    earlier = set(list_checklist_files(home))
+    arguments = [sys.executable, "-m", "console", *command.split()]
+    await asyncio.to_thread(subprocess.run, arguments, stdout=subprocess.DEVNULL, timeout=TASK_DEADLINE_S, check=False)
+    (path,) = set(list_checklist_files(home)) - earlier
+    result = read_checklist(path)
+    notes = tuple((label, text) for label, text in result.notes if str(home) not in text)
+    app, session = await _create_app()
+    async with app.run_test(size=WIDE_SIZE) as pilot:
+        live = await session()
+        await _wait_until(pilot, lambda: len(live.view().cluster.workload.intervals) >= 5)
+        await app.push_screen(ResultsScreen(replace(result, notes=notes)))
+        await _pause(pilot, 1.0)
+        _save(name, app.export_screenshot(title="Chaos Console"))
+        await live.close("the picture is taken")
 
 
 async def _take_preview(size: tuple[int, int]) -> None:
@@ -138,25 +162,16 @@ async def _take_detection(name: str, size: tuple[int, int], **options: Any) -> N
 
 
 async def _take_experiment(size: tuple[int, int]) -> None:
-    """Take screenshots of a running experiment and its report."""
+    """Take a screenshot of a finished experiment."""
     app, session = await _create_app()
     async with app.run_test(size=size) as pilot:
         live = await session()
         await _wait_until(pilot, lambda: len(live.view().cluster.workload.intervals) >= 5)
         await pilot.press("e", "slash", *"n-1", "enter", "down", "enter", "enter")
-        await _wait_until(pilot, lambda: _get_phase(live) == "fault" and bool(live.view().incidents))
-        await _pause(pilot, 6.0)
-        _save("experiment", app.export_screenshot(title="Chaos Console"))
-        await _wait_until(pilot, lambda: not live.view().experiment.running)
-        await pilot.press("escape", "escape", "R")
+        await _wait_until(pilot, lambda: live.view().experiment is not None and not live.view().experiment.running)
         await _pause(pilot, 1.5)
-        _save("report", app.export_screenshot(title="Chaos Console"))
+        _save("experiment", app.export_screenshot(title="Chaos Console"))
         await live.close("the pictures are taken")
-
-
-def _get_phase(live: Any) -> str:
-    run = live.view().experiment
-    return "" if run is None else str(run.phase)
 
 
 async def _create_app(**options: Any) -> tuple[Any, Callable[[], Any]]:
@@ -203,7 +218,7 @@ if __name__ == "__main__":
     OUTPUT_FOLDER.mkdir(exist_ok=True)
     for each in draw_demo():
         _save(*each)
-    write_animation(OUTPUT_FOLDER / "demo.gif", record_frames(play_store_kill()))
+    write_animation(OUTPUT_FOLDER / "demo.gif", record_frames(play_store_kill(tidb=2)))
     with tempfile.TemporaryDirectory(prefix="chaos-shots-") as home:
         os.environ["CHAOS_CONSOLE_HOME"] = home
         os.environ["CHAOS_CONSOLE_CONFIG"] = os.devnull

@@ -90,8 +90,8 @@ async def test_collapsed_panes_open_full_screen(key: str) -> None:
         for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
             assert title in ui.screen_text
 
-        # Each pane shows its content: a store, the time to detect, and the placeholder for a missing diagnosis.
-        for number, inside in (("1", "tikv0"), ("4", "0.3s"), ("5", "No incident")):
+        # Each pane shows its content: a store, the time to detect, and the client impact before a diagnosis.
+        for number, inside in (("1", "tikv0"), ("4", "0.3s"), ("5", "Clients slowed")):
             await ui.press(number)
             assert inside in ui.screen_text
         # Collapse the panes again, and focus the topology.

@@ -16,7 +16,7 @@ from console.util.formatting import pluralize
 from .base import READ, CheckOptions, Context, Key, Request, Response, RollbackError, Workload
 
 if TYPE_CHECKING:
-    from console.consistency.sql_pool import SqlSession
+    from console.tidb.sql_pool import SqlSession
 
 ACCOUNTS = 5
 OPENING_BALANCE = 100

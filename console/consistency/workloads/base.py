@@ -18,7 +18,7 @@ from console.consistency.violation import Violation
 from console.model.consistency import Model, Operation
 
 if TYPE_CHECKING:
-    from console.consistency.sql_pool import SqlSession
+    from console.tidb.sql_pool import SqlSession
     from console.tikv.raw_client import RawResult
 
 READ = "read"

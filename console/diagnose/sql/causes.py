@@ -29,6 +29,7 @@ from console.util.structs import replace
 
 from .hops import HopResult, check_hops, have_stores_responded
 
+QUERY_TIMEOUT_CODE = "3024"
 SLOW_COMMIT_S = 0.5
 MIN_BLOCKER_AGE_S = 3
 MAX_DDL_LEAD_S = 30.0  # A schema change is mentioned if it began at most this long before the incident.
@@ -289,6 +290,8 @@ def _explain_database_time(facts: _Facts) -> SqlExplanation | None:
     codes = [
         code for code, _ in recent.list_by_label(SqlMetric.ERRORS_BY_CODE) if find_error_group(code) is LIMIT_ERRORS
     ]
+    if facts.inspection.problem:  # The console's own queries may have timed out.
+        codes = [code for code in codes if code != QUERY_TIMEOUT_CODE]
     evidence = [f"Some fail with {describe_code(code)}." for code in codes]
     if is_queued:
         evidence.append("More statements are queued at TiDB's token-limit.")

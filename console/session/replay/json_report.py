@@ -68,16 +68,7 @@ def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:
         "restarted_before": list(incident.restarted_before),
         "confidence": diagnosis.confidence,
         "severity": diagnosis.severity,
-        "hypotheses": [
-            {
-                "fault": hypothesis.fault,
-                "component": hypothesis.component,
-                "confidence": hypothesis.confidence,
-                "for": list(hypothesis.supporting),
-                "against": list(hypothesis.against),
-            }
-            for hypothesis in diagnosis.hypotheses
-        ],
+        "hypotheses": [each.to_data() for each in diagnosis.hypotheses],
         "stalled_s": diagnosis.stalled_s,
         "periods": [period.to_data() for period in diagnosed.impact.periods],
         "narrative": diagnosis.narrative,

@@ -21,6 +21,13 @@ def _format_value(value: float) -> str:
     return str(int(value)) if float(value).is_integer() and abs(value) < 1e15 else repr(float(value))
 
 
+def name_json_type(value: object) -> str:
+    """Return the type of a value that is not an object, as Go's decoder names it in errors."""
+    if isinstance(value, list):
+        return "array"
+    return "string" if isinstance(value, str) else "number"
+
+
 class MetricsPage:
     """Builds a Prometheus metrics page. Families appear in the order in which they are added."""
 
@@ -43,6 +50,15 @@ class MetricsPage:
             self.begin_family(name, kind, help_text)
             for labels, value in listed_rows:
                 self.add_sample(name, value, labels)
+
+    def add_process(self, cpu_s: float, memory: float, started_wall: float) -> None:
+        """Add the standard metrics of a process."""
+        for name, kind, help_text, value in (
+            ("cpu_seconds_total", "counter", "Total user and system CPU time spent in seconds.", cpu_s),
+            ("resident_memory_bytes", "gauge", "Resident memory size in bytes.", memory),
+            ("start_time_seconds", "gauge", "Start time of the process since unix epoch in seconds.", started_wall),
+        ):
+            self.add_family(f"process_{name}", kind, help_text, [({}, value)])
 
     def add_histogram(
         self,

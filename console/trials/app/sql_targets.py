@@ -6,12 +6,12 @@ import contextlib
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
-from console.application import sql_catalog
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
 from console.model.platform import PlatformError
 from console.model.probe_errors import count_probes
 from console.model.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_server, find_probe_tables
+from console.tidb import sql_catalog
 from console.tikv.address import find_component_at
 from console.tikv.key_encoding import KeyRange, encode_table_range
 from console.tikv.region_route import list_regions_in
@@ -19,7 +19,7 @@ from console.trials.server_requests import measure_request_rates
 from console.util.formatting import join_words
 
 if TYPE_CHECKING:
-    from console.application.sql_probe import SqlProbe
+    from console.tidb.sql_probe import SqlProbe
 
 PROBING_PERIODS = 3
 PROBING_PERIOD_S = 3.3

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from console.consistency.consent import MAX_RANGES
-from console.consistency.sql_errors import DENIED_CODES
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
 from console.model.consistency import DATABASE_PREFIX, MAX_CHECK_RATE, CheckRequest, CheckState, Verdict
 from console.model.session_api import RefusedError
+from console.tidb.sql_errors import DENIED_CODES
 from console.util.structs import replace
 from console.util.virtual_time import is_virtual_time
 

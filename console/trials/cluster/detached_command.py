@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import IO
 
-from console.application.load_command import LoadCommand
+from console.load_tools.load_command import LoadCommand
 from console.util.data_folder import make_private_folder
 
 MAX_LOG_BYTES = 10_000_000

@@ -8,13 +8,13 @@ import signal
 
 from msgspec import Struct
 
-from console.application.pending_requests import PendingRequests
 from console.experiments.runs.harness import POLL_S, RunHarness
-from console.faults.sql_endpoint import find_sql_address
 from console.impact.thresholds import MIN_HUNG_S
+from console.load_tools.pending_requests import PendingRequests
 from console.model.component import Role
 from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE
 from console.model.load_tool import ToolDowntime
+from console.tidb.sql_endpoint import find_sql_address
 from console.tikv.address import split_address
 from console.tikv.command_line import find_bound_port
 from console.util.structs import replace

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from console.experiments.runs.harness import RunHarness
-from console.faults.sql_endpoint import list_servers_beside
+from console.faults.single_points import list_servers_beside
 from console.model.component import Role
 from console.model.domains import Domain, describe_ambiguity, normalize_domain_name
 from console.model.fault import Refusal

@@ -7,8 +7,8 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from console.application.load_command import LoadCommand
 from console.impact.thresholds import MIN_CLIENT_OPS
+from console.load_tools.load_command import LoadCommand
 from console.model.cluster import EMPTY_MAPPING, Cluster
 from console.model.component import Role, natural_sort_key
 from console.model.domains import Domain, DomainType

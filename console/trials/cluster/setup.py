@@ -6,9 +6,6 @@ import asyncio
 import shutil
 
 from console.application.command_line import uses_sql_endpoint
-from console.application.sql_probe import SqlProbe
-from console.consistency.sql_grants import require_grants
-from console.consistency.sql_identity import verify_cluster
 from console.experiments.runs.evidence import read_versions
 from console.experiments.runs.harness import RunHarness
 from console.faults.builtin_load import read_builtin_load
@@ -21,6 +18,9 @@ from console.model.domains import DomainType
 from console.model.health.membership import list_components
 from console.model.locations import map_locations
 from console.model.platform import PlatformError
+from console.tidb.sql_grants import require_grants
+from console.tidb.sql_identity import verify_cluster
+from console.tidb.sql_probe import SqlProbe
 from console.util.structs import replace
 
 from .results import ClusterReport, ServerRow

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from console.application.load_command import LoadCommand
+from console.load_tools.load_command import LoadCommand
 from console.trials.cluster import detached_command
 from console.trials.cluster.detached_command import MAX_LOGS, start_detached
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from console.application.pending_requests import PendingRequests
+from console.load_tools.pending_requests import PendingRequests
 from console.model.cluster import Cluster
 from console.model.load_tool import LoadToolState, ToolDowntime, ToolFailure, ToolPhase
 from console.trials.cluster.hung_requests import HangWatch, RequestWaits

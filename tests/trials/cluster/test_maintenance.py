@@ -9,9 +9,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from console.application.load_command import LoadCommand
 from console.cli import cluster
 from console.cli.main import run
+from console.load_tools.load_command import LoadCommand
 from console.model.exit_codes import ExitCode
 from console.trials.cluster import maintenance
 from tests.trials.virtual_commands import SIGSEGV_EXIT_CODE, crash_server, run_interruptibly, use_virtual_time

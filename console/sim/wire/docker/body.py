@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 from console.sim.physics.engine.engine import EngineRefusalError
+from console.sim.wire.http import name_json_type
 
 LIMIT_FIELDS = {
     "Memory": "memory",
@@ -34,12 +35,7 @@ def decode_object(body: bytes) -> dict[str, Any]:
         )
         raise EngineRefusalError(500, f"invalid character '{at}' {detail}") from None
     if not isinstance(value, dict):
-        if isinstance(value, list):
-            kind = "array"
-        elif isinstance(value, str):
-            kind = "string"
-        else:
-            kind = "number"
+        kind = name_json_type(value)
         raise EngineRefusalError(500, f"json: cannot unmarshal {kind} into Go value of type map")
     return value
 

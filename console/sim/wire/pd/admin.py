@@ -11,7 +11,7 @@ from console.sim.physics.pd.schedule import KNOWN_SCHEDULERS
 from console.sim.physics.pd.stores import SLOW_STORE_SCHEDULER, NodeState, SlowStoreHold, StoreMeta, StoreState
 from console.sim.physics.store.region import Region
 from console.sim.physics.world import World
-from console.sim.wire.http import WireRequest, WireResponse, build_pretty_response
+from console.sim.wire.http import WireRequest, WireResponse, build_pretty_response, name_json_type
 
 NO_SCHEDULER = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found"
 NO_OPERATOR = "[PD:operator:ErrOperatorNotFound]operator not found"
@@ -28,12 +28,7 @@ def parse_body(request: WireRequest) -> dict[str, Any] | WireResponse:
             return build_pretty_response("EOF", 400)
         return build_pretty_response(f"invalid character '{text[0]}' looking for beginning of value", 400)
     if not isinstance(value, dict):
-        if isinstance(value, list):
-            kind = "array"
-        elif isinstance(value, str):
-            kind = "string"
-        else:
-            kind = "number"
+        kind = name_json_type(value)
         return build_pretty_response(
             f"json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}", 400
         )

@@ -37,21 +37,7 @@ def render_pd_metrics(world: World, member: PdMember) -> str:
 
 def _add_process(world: World, member: PdMember, page: MetricsPage) -> None:
     usage = world.usages[member.container.id]
-    page.add_family(
-        "process_cpu_seconds_total",
-        "counter",
-        "Total user and system CPU time spent in seconds.",
-        [({}, usage.meters["cpu"].get_value(world.now))],
-    )
-    page.add_family(
-        "process_resident_memory_bytes", "gauge", "Resident memory size in bytes.", [({}, usage.measure_memory())]
-    )
-    page.add_family(
-        "process_start_time_seconds",
-        "gauge",
-        "Start time of the process since unix epoch in seconds.",
-        [({}, member.started_wall)],
-    )
+    page.add_process(usage.meters["cpu"].get_value(world.now), usage.measure_memory(), member.started_wall)
 
 
 def _add_etcd(world: World, member: PdMember, page: MetricsPage) -> None:

@@ -70,18 +70,7 @@ def _add_process(world: World, node: StoreNode, page: MetricsPage) -> None:
     usage = world.usages[node.container.id]
     now = world.now
     cpu = usage.meters["cpu"].get_value(now)
-    page.add_family(
-        "process_cpu_seconds_total", "counter", "Total user and system CPU time spent in seconds.", [({}, cpu)]
-    )
-    page.add_family(
-        "process_resident_memory_bytes", "gauge", "Resident memory size in bytes.", [({}, usage.measure_memory())]
-    )
-    page.add_family(
-        "process_start_time_seconds",
-        "gauge",
-        "Start time of the process since unix epoch in seconds.",
-        [({}, node.started_wall)],
-    )
+    page.add_process(cpu, usage.measure_memory(), node.started_wall)
     page.add_family(
         "tikv_thread_cpu_seconds_total",
         "counter",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.consistency.sql_grants import REQUIRED_PRIVILEGES, list_missing_privileges
+from console.tidb.sql_grants import REQUIRED_PRIVILEGES, list_missing_privileges
 
 
 @pytest.mark.parametrize(

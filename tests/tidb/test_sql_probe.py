@@ -9,12 +9,12 @@ from typing import Any
 import pymysql
 import pytest
 
-from console.application.sql_probe import SqlProbe
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.session.application_sql import build_sql_probe
 from console.settings import ApplicationSettings, SqlSettings
+from console.tidb.sql_probe import SqlProbe
 from tests.support.mariadb import MariaDb, run_mariadb
 from tests.support.ports import reserve_port
 

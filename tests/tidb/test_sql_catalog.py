@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.application.sql_catalog import count_statements
+from console.tidb.sql_catalog import count_statements
 
 
 class OneRowSession:

@@ -12,9 +12,9 @@ import certifi
 import pytest
 from pymysql.constants import CLIENT
 
-from console.consistency.sql_errors import TLS_FAILED_CODE, classify_error
-from console.consistency.sql_pool import SqlPool
 from console.settings import SqlSettings
+from console.tidb.sql_errors import TLS_FAILED_CODE, classify_error
+from console.tidb.sql_pool import SqlPool
 
 USER = "checker"
 SSL_REQUEST_BYTES = 36  # A plaintext login starts with a prefix of the same size, followed by the user name.

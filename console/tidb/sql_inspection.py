@@ -11,8 +11,6 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from console.consistency.sql_errors import DENIED_CODES, classify_error
-from console.consistency.sql_pool import SqlSession
 from console.model.error_codes import describe_code
 from console.model.sql_evidence import (
     DdlJob,
@@ -24,6 +22,9 @@ from console.model.sql_evidence import (
 )
 from console.util.safe_output import clean_line
 from console.util.structs import replace
+
+from .sql_errors import DENIED_CODES, classify_error
+from .sql_pool import SqlSession
 
 QUERY_TIMEOUT_S = 3.0
 MAX_ROWS = 5

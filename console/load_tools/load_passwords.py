@@ -6,10 +6,9 @@ import re
 import shlex
 from urllib.parse import unquote
 
+from console.application.command_line import join_continued_lines
 from console.util.redaction import REDACTED_TEXT
 from console.util.secret_names import is_secret_name
-
-from .command_line import join_continued_lines
 
 _SHELL_WORD = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^ \t\r\n])+""", re.DOTALL)
 _SCRIPT_OPTION = re.compile(r"-[eilux]*c")  # as in `sh -ec SCRIPT`

@@ -7,13 +7,13 @@ import re
 from collections import deque
 from collections.abc import Callable
 
+from console.application.output import MAX_LINE_BYTES, SHOWN_LENGTH
 from console.model.load_tool import ToolFailure
 from console.tikv.ycsb_output import is_last_word, is_throughput_report, parse_error_code, strip_line
 from console.util.formatting import elide_middle
 from console.util.safe_output import clean_lines
 
 from .load_command import LoadCommand
-from .output import MAX_LINE_BYTES, SHOWN_LENGTH
 
 KEPT_LINES = 8
 # After a worker fails, sysbench waits for its other threads, which may hang. go-tpc continues and exits with 0.

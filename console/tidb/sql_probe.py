@@ -15,16 +15,6 @@ from random import Random
 import aiomysql
 import msgspec
 
-from console.consistency.sql_errors import (
-    DENIED_CODES,
-    LOGIN_DENIED_CODES,
-    MISSING_TABLE_CODES,
-    classify_error,
-    describe_error,
-    suggest_login_remedy,
-)
-from console.consistency.sql_identity import verify_cluster
-from console.consistency.sql_pool import LIST_PERIOD_S, SqlPool, SqlSession
 from console.faults.lab import Lab
 from console.model.application import APPLICATION, SQL_ROUND_KIND, SqlRound
 from console.model.component import Role
@@ -38,6 +28,17 @@ from console.tikv.address import join_address
 from console.tikv.command_line import find_bound_port
 from console.util.safe_output import clean_line
 from console.util.structs import replace
+
+from .sql_errors import (
+    DENIED_CODES,
+    LOGIN_DENIED_CODES,
+    MISSING_TABLE_CODES,
+    classify_error,
+    describe_error,
+    suggest_login_remedy,
+)
+from .sql_identity import verify_cluster
+from .sql_pool import LIST_PERIOD_S, SqlPool, SqlSession
 
 OWN_ALIAS = "chaos_console_probe"  # identifies these statements in TiDB's statement summary
 ROUND_PERIOD_S = 1.0

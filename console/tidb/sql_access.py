@@ -8,18 +8,18 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from typing import Any
 
-from console.consistency import sql_errors
-from console.consistency.sql_connection import open_connection
-from console.consistency.sql_identity import verify_cluster
-from console.consistency.sql_pool import SqlSession, read_login
 from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE, describe_code
 from console.model.sql_evidence import ConnectResult, InspectionTopic, SqlInspection
 from console.settings import SqlSettings
 from console.tikv.address import split_address
 from console.tikv.pd_client import PdClient
 
+from . import sql_errors
 from .login_history import RETRY_ADVICE, LoginHistory, LoginRecord
+from .sql_connection import open_connection
+from .sql_identity import verify_cluster
 from .sql_inspection import QUERY_TIMEOUT_S, inspect_sessions
+from .sql_pool import SqlSession, read_login
 
 CONNECT_TIMEOUT_S = 2.5
 # A slow server may still reject the credentials, and that response must not be missed.

@@ -6,9 +6,9 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-from console.consistency.sql_pool import SqlSession
 from console.model.sql_activity import SqlDriver, SqlTable, StatementGroup
 
+from .sql_pool import SqlSession
 from .sql_probe import OWN_ALIAS
 
 MAX_ROWS = 5000

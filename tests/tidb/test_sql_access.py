@@ -10,13 +10,13 @@ from unittest.mock import AsyncMock, Mock
 import aiomysql
 import pytest
 
-from console.application import sql_access, sql_inspection
-from console.application.login_history import LoginHistory
-from console.application.sql_access import SqlAccess
-from console.application.sql_inspection import MISSING_GRANT, STILL_RUNNING, inspect_sessions
 from console.impact.sql_words import describe_statement
 from console.model.sql_evidence import ConnectResult, InspectionTopic
 from console.settings import SqlSettings
+from console.tidb import sql_access, sql_inspection
+from console.tidb.login_history import LoginHistory
+from console.tidb.sql_access import SqlAccess
+from console.tidb.sql_inspection import MISSING_GRANT, STILL_RUNNING, inspect_sessions
 from console.util.secrets import SQL_PASSWORD_VARIABLE
 
 GREETING = b"\x01\x00\x00\x00\x0a"  # a MySQL packet header and protocol version 10

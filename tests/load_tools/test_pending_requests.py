@@ -14,7 +14,7 @@ import time
 
 import pytest
 
-from console.application.pending_requests import PendingRequests
+from console.load_tools.pending_requests import PendingRequests
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="Linux")
 ACK_DELAY_S = 0.25  # Linux delays an ACK by at most 200ms.

@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.application.load_command import LoadCommand
+from console.load_tools.load_command import LoadCommand
 
 
 @pytest.mark.parametrize(

@@ -9,11 +9,11 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import PurePath
 
+from console.application.command_line import clean_pasted_command, find_shell_mistake
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_secrets
 
-from .command_line import clean_pasted_command, find_shell_mistake
 from .load_passwords import LoadPasswords
 
 MAX_COMMAND_LENGTH = 8000

@@ -6,9 +6,9 @@ import shlex
 
 import pytest
 
-from console.application.load_command import LoadCommand
 from console.cli.common import CommandError
 from console.cli.load_option import add_load_command
+from console.load_tools.load_command import LoadCommand
 from console.model.exit_codes import ExitCode
 from console.session.options import Options
 from console.util.secrets import redact_secrets

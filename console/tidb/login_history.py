@@ -18,11 +18,12 @@ from typing import BinaryIO
 
 import msgspec
 
-from console.consistency.sql_errors import SqlSetupError
 from console.faults.scratch.record import try_lock
 from console.model.platform import PlatformError
 from console.tikv.pd_client import PdClient, read_cluster_id
 from console.util.data_folder import make_private_folder
+
+from .sql_errors import SqlSetupError
 
 FOLDER_NAME = "sql-logins"
 MAX_UNANSWERED = 2  # TiDB may have counted each as a failure, and three is the usual lockout limit.
