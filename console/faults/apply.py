@@ -75,7 +75,8 @@ class Applier:
         """Apply the fault and verify its effect. Raises NotAppliedError."""
         try:
             await self._check_same_instance(injection)
-            lands = read_boot_clock() + MAX_LANDING_S + kind.calculate_extra_apply_s(read_undo(injection))
+            extra_s = kind.calculate_extra_apply_s(read_undo(injection))
+            lands = read_boot_clock() + MAX_LANDING_S * self._lab.timeout_factor + extra_s
             injection = await self._registry.transition(injection, InjectionEvent.CALL_BEGAN, lands_boot=lands)
             if is_halted():
                 self._registry.put(replace(injection, lands_boot=0.0))
@@ -91,7 +92,7 @@ class Applier:
             event = InjectionEvent.ENDED_ITSELF if kind.spec.momentary else InjectionEvent.EFFECT_FOUND
             await self._advance_state(injection, event, effect)
         except (PlatformError, StorageError, NoEffectError, TargetGoneError, TimeoutError) as error:
-            reason = str(error) or f"{self._lab.controller} timed out"
+            reason = str(error) or f"{self._lab.controller} timed out{self._lab.timeout_hint}"
             raise NotAppliedError(f"{injection.kind} on {injection.component}: {reason}") from error
         finally:
             self._registry.forget_ended_call(injection.id)
@@ -125,7 +126,7 @@ class Applier:
         return injection, call
 
     async def _wait_for_effect(self, kind: FaultKind[Any, Any], lab: Lab, undo: Undo) -> str:
-        deadline = read_loop_time() + EFFECT_TIMEOUT_S
+        deadline = read_loop_time() + EFFECT_TIMEOUT_S * lab.timeout_factor
         while True:
             try:
                 return await kind.check_effect(lab, undo)
@@ -156,7 +157,7 @@ def has_answered(call: asyncio.Task[None]) -> bool:
 
 
 async def _apply_in_time(kind: FaultKind[Any, Any], lab: Lab, undo: Undo) -> None:
-    async with asyncio.timeout(APPLY_TIMEOUT_S + kind.calculate_extra_apply_s(undo)):
+    async with asyncio.timeout(APPLY_TIMEOUT_S * lab.timeout_factor + kind.calculate_extra_apply_s(undo)):
         with expect_cluster(undo.get("cluster_id", "")):
             await shorten_down_time(lab, undo)
             await shorten_logs(lab, undo)

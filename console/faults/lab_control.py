@@ -69,12 +69,12 @@ class Preflights:
 
     async def _check_kind(self, kind: FaultKind[Any, Any], host: str) -> Availability:
         try:
-            async with asyncio.timeout(PREFLIGHT_TIMEOUT_S):
+            async with asyncio.timeout(PREFLIGHT_TIMEOUT_S * self._lab.timeout_factor):
                 if kind.spec.needs_scratch and await self._lab.find_scratch() is None:
                     return NOT_IN_SCRATCH
                 return await kind.check_availability(self._lab.at_host(host))
         except (PlatformError, TimeoutError) as error:
-            reason = str(error) or f"{self._lab.controller} timed out"
+            reason = str(error) or f"{self._lab.controller} timed out{self._lab.timeout_hint}"
             return _FailedPreflight(ok=False, reason=f"preflight failed: {reason}")
 
 

@@ -159,7 +159,7 @@ async def recheck_watched(lab: Lab, journal: Journal, injection: Injection, pace
 
 async def _is_inactive(lab: Lab, kind: FaultKind[Any, Any], injection: Injection, pace: RevertPace) -> bool:
     try:
-        checks = await _read_checks(kind.verify(lab, read_undo(injection)), pace)
+        checks = await _read_checks(lab, kind.verify(lab, read_undo(injection)), pace)
     except TargetGoneError:
         return True
     return all(check.ok for check in checks)
@@ -374,8 +374,8 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
     """Undo the fault with retries. Returns None on success, or else the last error.
 
     Non-retryable errors get `MAX_ATTEMPTS` attempts. Retryable errors and timeouts are retried until the deadline,
-    which is `undo_s` after the start, plus `verify_s` if the cluster reports that the revert is in progress.
-    Raises TargetGoneError or ClusterReplacedError.
+    which is `undo_s` after the start, plus `verify_s` if the cluster reports that the revert is in progress. On a slow
+    platform, an attempt that has started can run past the deadline. Raises TargetGoneError or ClusterReplacedError.
     """
     last_error: PlatformError = PlatformError("no attempt was made")
     began = read_loop_time()
@@ -387,7 +387,7 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
         if remaining_s <= 0:
             break
         try:
-            async with asyncio.timeout(remaining_s):
+            async with asyncio.timeout(remaining_s * lab.timeout_factor):
                 await _undo_once(lab, kind, undo)
             return None
         except ClusterReplacedError:  # a PlatformError that must not be retried
@@ -402,9 +402,8 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
             if failed_attempts or isinstance(last_error, RevertUnderWayError):  # Keep the more specific error.
                 break
             host = f" ({undo['host']})" if len(lab.hosts) > 1 and undo.get("host") else ""
-            last_error = PlatformError(
-                f"the revert timed out after {pace.undo_s:g}s waiting for {lab.controller}{host}", retryable=True
-            )
+            message = f"the revert timed out after {read_loop_time() - began:.0f}s waiting for {lab.controller}{host}"
+            last_error = PlatformError(message + lab.timeout_hint, retryable=True)
         await asyncio.sleep(max(0.0, min(pause_s, deadline - read_loop_time())))
         pause_s = min(2 * pause_s, MAX_PAUSE_S)
     return last_error
@@ -424,9 +423,9 @@ async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, 
     deadline = read_loop_time() + pace.verify_s
     healthy_since: float | None = None
     while True:
-        checks = await _read_checks(kind.verify(lab, undo), pace)
-        checks = checks + await _read_checks(verify_down_time(lab, undo), pace)
-        checks = checks + await _read_checks(verify_log_limit(lab, undo), pace)
+        checks = await _read_checks(lab, kind.verify(lab, undo), pace)
+        checks = checks + await _read_checks(lab, verify_down_time(lab, undo), pace)
+        checks = checks + await _read_checks(lab, verify_log_limit(lab, undo), pace)
         now = read_loop_time()
         if all(check.ok for check in checks):
             if healthy_since is None:
@@ -441,14 +440,15 @@ async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, 
         await asyncio.sleep(pace.poll_s)
 
 
-async def _read_checks(reading: Awaitable[list[Check]], pace: RevertPace) -> list[Check]:
+async def _read_checks(lab: Lab, reading: Awaitable[list[Check]], pace: RevertPace) -> list[Check]:
+    timeout_s = pace.verify_s * lab.timeout_factor
     try:
-        async with asyncio.timeout(pace.verify_s):
+        async with asyncio.timeout(timeout_s):
             return await reading
     except PlatformError as error:
         return [Check(ok=False, message=str(error), final=False)]
     except TimeoutError:
-        return [Check(ok=False, message=f"verification timed out after {pace.verify_s:g}s", final=False)]
+        return [Check(ok=False, message=f"verification timed out after {timeout_s:g}s{lab.timeout_hint}", final=False)]
 
 
 def find_worst_outcome(results: Sequence[Revert]) -> Outcome:

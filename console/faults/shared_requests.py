@@ -22,6 +22,8 @@ class _CachedRequest(NamedTuple):
 class SharedRequests:
     """Runs each request in its own task, so that concurrent callers share it and none of them can cancel it."""
 
+    timeout_factor = 1.0  # multiplies the timeouts of work on a platform that the user has declared slow
+
     def __init__(self) -> None:
         self._cached_requests: dict[str, _CachedRequest] = {}
         self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
@@ -75,6 +77,6 @@ class SharedRequests:
         cleanups = list(self._cleanups)
 
         if pending_tasks:
-            await asyncio.wait(pending_tasks, timeout=CLEANUP_TIMEOUT_S)
+            await asyncio.wait(pending_tasks, timeout=CLEANUP_TIMEOUT_S * self.timeout_factor)
         if cleanups:
-            await asyncio.wait(cleanups, timeout=CLEANUP_TIMEOUT_S)
+            await asyncio.wait(cleanups, timeout=CLEANUP_TIMEOUT_S * self.timeout_factor)

@@ -64,6 +64,9 @@ class WatchdogState:
     can_renew: bool = True  # leases are writable, so an expired lease means that its holder is gone
     checked_at: dict[str, float] = field(default_factory=dict)  # monotonic time of the last check, by watched injection
     ends_checked_at: float = field(default_factory=time.monotonic)
+    # One task per injection ID, so that a hung host delays neither other reverts nor the lease renewal.
+    tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
+    revert_count: int = 0
 
     def __post_init__(self) -> None:
         self.journal = Journal(self.db, self.lab.id)
@@ -130,17 +133,14 @@ class WatchdogState:
             if reason and i.id in in_force
         }
 
-    async def find_landed(self) -> list[Injection]:
-        """Return the reverted injections whose delayed inject call has since taken effect."""
-        now = time.monotonic()
-        landed_injections = []
+    def list_due(self) -> list[Injection]:
+        """Return the overdue injections, and the WATCHED ones that are due for another check."""
+        due = [i for i in self.list_overdue() if i.state is not InjectionState.WATCHED]
         for injection in self.live:
-            is_check_due = now - self.checked_at.get(injection.id, 0.0) >= CHECK_INTERVAL_S
+            is_check_due = time.monotonic() - self.checked_at.get(injection.id, 0.0) >= CHECK_INTERVAL_S
             if injection.state is InjectionState.WATCHED and is_check_due:
-                self.checked_at[injection.id] = now
-                if not await revert_procedure.recheck_watched(self.lab, self.journal, injection):
-                    landed_injections.append(injection)
-        return landed_injections
+                due.append(injection)
+        return due
 
 
 def _is_overdue(injection: Injection) -> bool:
@@ -153,27 +153,27 @@ def _is_overdue(injection: Injection) -> bool:
 
 async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = None, idle_s: float = MAX_IDLE_S) -> int:
     """Run until there have been no live injections for `idle_s`, and return the number of reverts."""
-    stop = stop or asyncio.Event()
     state = WatchdogState(lab, db)
-    quiet_since = time.monotonic()
-    reverted_count = 0
-    while not stop.is_set():
-        if not await state.renew_lease():
-            return reverted_count
+    async with asyncio.TaskGroup() as group:
+        await _watch_journal(state, group, stop or asyncio.Event(), idle_s)
+    with contextlib.suppress(StorageError):
+        await release_lease(db, lab.id, WATCHDOG_LEASE, state.holder_name)
+    return state.revert_count
 
+
+async def _watch_journal(state: WatchdogState, group: asyncio.TaskGroup, stop: asyncio.Event, idle_s: float) -> None:
+    quiet_since = time.monotonic()
+    while not stop.is_set() and await state.renew_lease():
+        # Drop finished tasks before reading the journal, so that their results are in it.
+        state.tasks = {key: task for key, task in state.tasks.items() if not task.done()}
         await state.read_live()
-        try:
-            # A WATCHED injection is already reverted, so it is due again only if its delayed inject call has landed.
-            reasons = await state.find_early_ends()
-            due = [i for i in state.list_overdue() if i.state is not InjectionState.WATCHED] + await state.find_landed()
-            reasons |= {i.id: _explain_revert(i) for i in due}
-            if reasons:
-                reverted_count += await _revert_due(state, reasons)
-        except (StorageError, PlatformError) as error:
-            _log.warning("%s", error)
+        reasons = await state.find_early_ends()
+        reasons |= {i.id: _explain_revert(i) for i in state.list_due()}
+        for injection in state.live:
+            if injection.id in reasons and injection.id not in state.tasks:
+                state.tasks[injection.id] = group.create_task(_revert_due(state, injection, reasons[injection.id]))
 
         # Decide whether to exit. Stuck injections need manual intervention, so they do not keep the watchdog running.
-        await state.read_live()
         unreverted = [i for i in state.live if not i.state.stuck]
         if unreverted:
             quiet_since = time.monotonic()
@@ -190,9 +190,6 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(POLL_S):
                 await stop.wait()
-    with contextlib.suppress(StorageError):
-        await release_lease(db, lab.id, WATCHDOG_LEASE, state.holder_name)
-    return reverted_count
 
 
 def _explain_revert(injection: Injection) -> str:
@@ -200,31 +197,29 @@ def _explain_revert(injection: Injection) -> str:
     return f"{reason}, so the watchdog reverts it"
 
 
-async def _revert_due(state: WatchdogState, reasons: dict[str, str]) -> int:
-    due = [i for i in state.live if i.id in reasons]
-    results = await asyncio.gather(
-        *(revert_procedure.revert_one(state.lab, state.journal, i, reasons[i.id]) for i in due)
-    )
-    for result in results:
-        _log.info(
-            "%s %s on %s (%s): %s %s",
-            result.injection,
-            result.kind,
-            result.component,
-            result.reason,
-            result.outcome,
-            result.detail,
-        )
-        row = {
-            "lab": state.lab.id,
-            "id": result.injection,
-            "reason": result.reason,
-            "outcome": result.outcome,
-            "detail": result.detail,
-        }
-        with contextlib.suppress(StorageError):
-            await audit.append(state.db, "watchdog", "revert", row)
-    return len(results)
+async def _revert_due(state: WatchdogState, injection: Injection, reason: str) -> None:
+    try:
+        # A WATCHED injection is already reverted, so it is due again only if its delayed inject call has landed.
+        if injection.state is InjectionState.WATCHED:
+            state.checked_at[injection.id] = time.monotonic()
+            if await revert_procedure.recheck_watched(state.lab, state.journal, injection):
+                return
+        result = await revert_procedure.revert_one(state.lab, state.journal, injection, reason)
+    except (StorageError, PlatformError) as error:
+        _log.warning("%s", error)
+        return
+    state.revert_count += 1
+    fault = f"{result.injection} {result.kind} on {result.component}"
+    _log.info("%s (%s): %s %s", fault, result.reason, result.outcome, result.detail)
+    row = {
+        "lab": state.lab.id,
+        "id": result.injection,
+        "reason": result.reason,
+        "outcome": result.outcome,
+        "detail": result.detail,
+    }
+    with contextlib.suppress(StorageError):
+        await audit.append(state.db, "watchdog", "revert", row)
 
 
 async def ensure_watchdog_running(db: Database, database: Path, address: str, project: str, lab: str) -> None:

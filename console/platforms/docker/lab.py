@@ -23,7 +23,7 @@ from console.util.structs import replace
 
 from . import crash_log
 from .engine import Engine, EngineEndpoint, EngineError, parse_container
-from .engine.endpoint import format_addresses
+from .engine.endpoint import TIMEOUT_HINT, format_addresses
 from .engine.project import ComponentMap, ComposeProject
 from .fixed_addresses import find_own_address
 from .source import DockerSource
@@ -57,11 +57,13 @@ class DockerLab(Lab):
 
     platform = "docker"
     can_execute = True
+    timeout_hint = TIMEOUT_HINT
 
     def __init__(self, lab_id: str, compose: ComposeProject, tls: TlsAccess = NO_TLS) -> None:
         super().__init__(lab_id, compose.address, compose.full_name, tls)
         self.compose = compose
         self.host = next(iter(compose.engines)) if len(compose.engines) == 1 else ""
+        self.timeout_factor = max(engine.timeout_factor for engine in compose.engines.values())
 
     @staticmethod
     async def create(engines: Engine | Iterable[Engine], project: str, settings: Settings | None = None) -> DockerLab:

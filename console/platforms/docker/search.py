@@ -40,7 +40,8 @@ async def find_lab(selector: LabSelector) -> DockerLab:
         _check_local_socket(endpoints[0])
     engines = [Engine(endpoint) for endpoint in endpoints]
     try:
-        projects_allowed = await _find_projects(selector, engines, None if is_chosen else FIND_TIMEOUT_S)
+        timeout_s = None if is_chosen else FIND_TIMEOUT_S * engines[0].timeout_factor
+        projects_allowed = await _find_projects(selector, engines, timeout_s)
         project = _choose_project(selector, projects_allowed, is_named, accept_unlabeled=is_chosen)
         lab = await _narrow_to_cluster(await DockerLab.create(engines, project, selector.settings), selector)
         lab.is_simulated = await _are_simulated(engines)
@@ -95,7 +96,7 @@ async def _find_projects(selector: LabSelector, engines: Sequence[Engine], timeo
             async with asyncio.timeout(timeout_s):
                 return await find_projects(engine, build_component_map(selector.settings))
         except (PlatformError, TimeoutError) as error:
-            reason = str(error) or f"no response within {timeout_s:g}s"
+            reason = str(error) or f"no response within {timeout_s:g}s{DockerLab.timeout_hint}"
             place = f"{clean_line(engine.where.url)} ({engine.where.source})"
             raise OpenError(f"the Docker engine at {place} is unavailable: {reason}") from error
 

@@ -18,7 +18,7 @@ from console.boundary import caps, http_body, json_text
 
 from .api_version import is_at_least
 from .credentials import DOCKER_HUB, Credentials, find_registry, transfer_with_optional_login
-from .endpoint import EngineEndpoint
+from .endpoint import DEADLINE_S, TIMEOUT_HINT, EngineEndpoint
 from .errors import EngineError, shorten_id
 from .output_streams import FrameDecoder, LineSplitter
 from .response_caps import collect_output
@@ -34,6 +34,7 @@ ONE_SHOT_API = "1.41"
 PROMPT_STATS_API = "1.44"
 SAMPLE_S = 2.0  # older engines wait for up to two rounds of the stats collector
 MAX_TRANSFER_S = 24 * 3600.0
+START_TIMEOUT_S = 15.0
 EXECUTE_TIMEOUT_S = 10.0
 EXIT_CODE_TIMEOUT_S = 2.0
 FREEZE_TRIES = 3
@@ -62,6 +63,7 @@ class Engine:
     def __init__(self, where: EngineEndpoint, *, deadline_s: float | None = None) -> None:
         self.where = where
         self.deadline_s = deadline_s or where.deadline_s
+        self.timeout_factor = max(1.0, self.deadline_s / DEADLINE_S)  # multiplies the timeouts of longer operations
         self._transport = EngineTransport(where, self.deadline_s)
         self._sdk = SdkCaller(self._transport)
 
@@ -210,14 +212,14 @@ class Engine:
 
     async def start(self, container: str) -> None:
         """Start a container. Does nothing if it is already running."""
-        await self._transport.send_command("start", container, deadline_s=15)
+        await self._transport.send_command("start", container, deadline_s=START_TIMEOUT_S * self.timeout_factor)
 
     async def restart(self, container: str, grace_s: int) -> None:
         """Stop a container with a grace period, then start it."""
         await self._sdk.call(
             f"restart {shorten_id(container)}",
             lambda api: api.restart(container, timeout=grace_s),
-            deadline_s=grace_s + 15,
+            deadline_s=grace_s + START_TIMEOUT_S * self.timeout_factor,
             urgent=True,
         )
 
@@ -301,17 +303,19 @@ class Engine:
 
     async def execute(self, container: str, command: list[str]) -> tuple[int, str]:
         """Run a command in a running container, and return its exit code and output."""
+        timeout_s = EXECUTE_TIMEOUT_S * self.timeout_factor
 
         def work(api: docker.APIClient) -> tuple[int, str]:
             exec_id = api.exec_create(container, command)["Id"]
             stream = api.exec_start(exec_id, stream=True)
             try:  # the SDK's iterator treats a broken connection as the end of the output
-                output = collect_output(stream._stream, caps.COMMAND_OUTPUT, EXECUTE_TIMEOUT_S)
+                output = collect_output(stream._stream, caps.COMMAND_OUTPUT, timeout_s)
             finally:
                 stream._response.close()
-            return _wait_for_exit_code(api, exec_id), output.decode("utf-8", "replace")
+            code = _wait_for_exit_code(api, exec_id, EXIT_CODE_TIMEOUT_S * self.timeout_factor)
+            return code, output.decode("utf-8", "replace")
 
-        return await self._sdk.call(f"exec in {shorten_id(container)}", work, urgent=True, deadline_s=EXECUTE_TIMEOUT_S)
+        return await self._sdk.call(f"exec in {shorten_id(container)}", work, urgent=True, deadline_s=timeout_s)
 
     async def build(self, folder: str, tag: str, on_step: StepListener) -> None:
         """Build an image whose base image is on Docker Hub. The caller can detect stalls through `on_step`."""
@@ -393,14 +397,14 @@ def _report_steps(steps: Iterator[Mapping[str, Any]], on_step: StepListener) -> 
         raise EngineError("the engine closed the connection") from error
 
 
-def _wait_for_exit_code(api: docker.APIClient, exec_id: str) -> int:
+def _wait_for_exit_code(api: docker.APIClient, exec_id: str, timeout_s: float) -> int:
     """Return the exit code of a finished command, polling briefly because the engine may report it late.
 
     Raises EngineError.
     """
-    deadline = time.monotonic() + EXIT_CODE_TIMEOUT_S
+    deadline = time.monotonic() + timeout_s
     while (code := api.exec_inspect(exec_id).get("ExitCode")) is None:
         if time.monotonic() > deadline:
-            raise EngineError("the command timed out")
+            raise EngineError(f"the command timed out{TIMEOUT_HINT}")
         time.sleep(0.02)
     return int(code)

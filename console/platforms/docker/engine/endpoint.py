@@ -31,6 +31,7 @@ UNIX_SCHEMES = ("unix", "http+unix")
 DEADLINE_S = 5.0
 MAX_DEADLINE_S = 60.0
 DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # also read by Compose and other SDK clients
+TIMEOUT_HINT = f" (for a slow engine, raise {DEADLINE_VARIABLE})"
 _MAX_DEADLINE_DIGITS = 9
 
 

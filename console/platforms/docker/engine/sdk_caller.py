@@ -93,6 +93,8 @@ class SdkCaller:
             request = response.request
             refusal = build_refusal(request.method, request.path_url, response.status_code, response.content)
             raise EngineError(f"{what}: {refusal}", refusal.status, retryable=refusal.retryable) from error
+        except requests.Timeout as error:
+            raise self._transport.build_timeout(what, deadline) from error
         except (docker.errors.DockerException, requests.RequestException, OSError) as error:
             raise EngineError(
                 f"{self._transport.host_prefix}{what}: {describe_engine_error(error)}", retryable=True

@@ -15,7 +15,7 @@ from console.boundary.revert_priority import is_reverting
 
 from .api_version import choose_version
 from .connections import EngineConnections
-from .endpoint import EngineEndpoint
+from .endpoint import TIMEOUT_HINT, EngineEndpoint
 from .errors import EngineError, describe_engine_error, shorten_id
 
 LOG = logging.getLogger(__name__)
@@ -62,7 +62,8 @@ class EngineTransport:
             raise EngineError(f"{what}: the engine returned an unexpected response ({type(error).__name__})") from error
 
     def build_timeout(self, what: str, deadline_s: float) -> EngineError:
-        return EngineError(f"{self.where.label} did not respond within {deadline_s:g}s: {what}", retryable=True)
+        message = f"{self.where.label} did not respond within {deadline_s:g}s: {what}{TIMEOUT_HINT}"
+        return EngineError(message, retryable=True)
 
     async def get_api_version(self) -> str:
         """Return the API version, negotiating it on the first call."""

@@ -18,9 +18,10 @@ from console.faults import helper_owner
 from console.faults.kind import InstanceUndo, MarkedUndo, finish_despite_cancel
 from console.model.fault import Availability
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
-from console.platforms.docker.engine import Engine, EngineError
+from console.platforms.docker.engine import EngineError
 
 from ..lab import LAB_LABEL, DockerLab
+from . import probe_cache
 
 HELPER_IMAGE = "chaos-console/nettools:1"
 BUILD_IMAGE_HINT = "`chaos-console dev nettools` builds it on the engine"
@@ -72,7 +73,7 @@ def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool =
     Args:
         held: True if the helper belongs to an injection in the journal, and False for a one-shot helper.
     """
-    owner = helper_owner.build_owner_labels(lab.folder if held else None, seconds + REMOVAL_GRACE_S)
+    owner = helper_owner.build_owner_labels(lab.folder if held else None, seconds + REMOVAL_GRACE_S * lab.timeout_factor)
     return {HELPER_LABEL: injection, LAB_LABEL: lab.id, **owner}
 
 
@@ -115,7 +116,8 @@ async def start_helper(lab: DockerLab, undo: HelperUndo, fault_arguments: Sequen
     command = ["hold", undo["id"], str(undo["seconds"]), *fault_arguments]
     await engine.create(name, HELPER_IMAGE, command, _build_container_config(spec, labels))
     await engine.start(name)
-    deadline = time.monotonic() + READY_TIMEOUT_S
+    timeout_s = READY_TIMEOUT_S * lab.timeout_factor
+    deadline = time.monotonic() + timeout_s
     while time.monotonic() < deadline:
         log_lines = (await engine.read_log_tail(name, 20)).strip().splitlines()
         if "applied" in log_lines:
@@ -125,7 +127,7 @@ async def start_helper(lab: DockerLab, undo: HelperUndo, fault_arguments: Sequen
             last_line = log_lines[-1] if log_lines else "no output"
             raise EngineError(f"the helper could not apply the fault: {last_line}")
         await asyncio.sleep(0.1)
-    raise EngineError(f"the helper did not apply the fault within {READY_TIMEOUT_S:g}s")
+    raise EngineError(f"the helper did not apply the fault within {timeout_s:g}s{lab.timeout_hint}")
 
 
 async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spec: HelperSpec) -> str:
@@ -136,20 +138,21 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
     """
     engine = lab.engine
     name = build_helper_name(injection, f"once-{time.monotonic_ns() % 10**9}")
-    labels = build_labels(lab, injection, ONE_SHOT_TIMEOUT_S, held=False)
+    labels = build_labels(lab, injection, ONE_SHOT_TIMEOUT_S * lab.timeout_factor, held=False)
     image = spec.shell_image or HELPER_IMAGE
     create_task = asyncio.create_task(engine.create(name, image, list(command), _build_container_config(spec, labels)))
     try:
         await asyncio.shield(create_task)  # on cancellation, the cleanup below waits for this task
         await engine.start(name)
-        return await _wait_for_output(engine, name)
+        return await _wait_for_output(lab, name)
     finally:
         await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, create_task)))
 
 
-async def _wait_for_output(engine: Engine, name: str) -> str:
+async def _wait_for_output(lab: DockerLab, name: str) -> str:
     """Wait for a one-shot helper to exit, and return its output. Raises EngineError if it fails or times out."""
-    deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
+    engine = lab.engine
+    deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S * lab.timeout_factor
     while time.monotonic() < deadline:
         state = (await engine.inspect(name, urgent=True)).get("State", {})
         has_exited = not state.get("Running") and state.get("Status") != "created"
@@ -161,14 +164,14 @@ async def _wait_for_output(engine: Engine, name: str) -> str:
                 raise EngineError(f"the helper failed: {last_line}")
             return output
         await asyncio.sleep(0.05)
-    raise EngineError("the helper timed out")
+    raise EngineError(f"the helper timed out{lab.timeout_hint}")
 
 
 async def _remove_container(lab: DockerLab, name: str, create_task: asyncio.Task[str]) -> None:
     await asyncio.wait({create_task})  # a canceled call still creates the container, so wait before removing it
     if not create_task.cancelled() and (error := create_task.exception()) is not None:
         _log.info("%s: %s; if it is created later, the orphan sweep will find it", name, error)
-    deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
+    deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S * lab.timeout_factor
     while True:
         try:
             return await lab.engine.remove(name)
@@ -223,7 +226,7 @@ def any_of(*features: str) -> tuple[str, ...]:
 
 async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Availability:
     """Check that the helper image is present and that the engine's kernel meets every `any_of` requirement."""
-    features = await read_kernel_features(lab)
+    features = await read_kernel_features(lab, *needs)
     if features is None:
         return IMAGE_MISSING
     for alternatives in needs:
@@ -234,17 +237,32 @@ async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Avail
     return Availability(ok=True)
 
 
-async def read_kernel_features(lab: DockerLab) -> KernelFeatures | None:
-    """Probe the engine's kernel, or return None if the helper image is missing. The probe is cached per host."""
-    if await lab.engine.find_image(HELPER_IMAGE) is None:
+async def read_kernel_features(
+    lab: DockerLab, *needs: tuple[str, ...], command: str = "probe", spec: HelperSpec | None = None
+) -> KernelFeatures | None:
+    """Return what a `chx` command reports about the engine's kernel, or None if the helper image is missing.
+
+    A stored result is used only if it meets `needs`, because a missing module may have been installed since.
+    """
+    image = await lab.engine.find_image(HELPER_IMAGE)
+    if image is None:
         return None
-    return await lab.request_once(f"what the kernel can do {lab.host}", lambda: _probe_kernel(lab))
+    question = f"{command} with {image.get('Id')} on {lab.host}"
+    output = await lab.request_once(f"stored {question}", lambda: probe_cache.read_output(lab, question))
+    stored = _parse_features(output)
+    if stored.supported and all(set(alternatives) & set(stored.supported) for alternatives in needs):
+        return stored
+
+    async def probe() -> KernelFeatures:
+        output = await run_once(lab, f"probe{time.monotonic_ns() % 10**6}", (command,), spec or HelperSpec())
+        await probe_cache.write_output(lab, question, output)
+        return _parse_features(output)
+
+    return await lab.request_once(question, probe)
 
 
-async def _probe_kernel(lab: DockerLab) -> KernelFeatures:
-    """Run `chx probe`, which prints `FEATURE ok` or `FEATURE no REASON` once for each feature."""
-    probe_id = f"probe{time.monotonic_ns() % 10**6}"
-    output = await run_once(lab, probe_id, ("probe",), HelperSpec())
+def _parse_features(output: str) -> KernelFeatures:
+    """Parse one line of `FEATURE ok` or `FEATURE no REASON` for each feature."""
     supported = []
     errors = {}
     for line in output.splitlines():

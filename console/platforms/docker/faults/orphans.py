@@ -111,7 +111,7 @@ async def _list_orphaned_rows(lab: DockerLab, live_ids: Collection[str]) -> list
     rows = []
     clock_lead_s = await lab.read_clock_lead(lab.host)
     for row in await _list_helper_rows(lab):
-        if _build_orphan(row).injection in live_ids or _may_be_in_use(row, clock_lead_s):
+        if _build_orphan(row).injection in live_ids or _may_be_in_use(lab, row, clock_lead_s):
             continue
         if not helper_owner.is_owned_elsewhere(_read_labels(row), lab.folder):
             rows.append(row)
@@ -137,7 +137,7 @@ async def _list_helper_rows(lab: DockerLab) -> list[dict[str, Any]]:
     return await lab.engine.list_containers({HELPER_LABEL: None, LAB_LABEL: lab.id})
 
 
-def _may_be_in_use(row: Mapping[str, Any], clock_lead_s: float) -> bool:
+def _may_be_in_use(lab: DockerLab, row: Mapping[str, Any], clock_lead_s: float) -> bool:
     """Return whether a helper was created recently by a process that is still running.
 
     That process may be about to write it to the journal or read its output.
@@ -147,7 +147,7 @@ def _may_be_in_use(row: Mapping[str, Any], clock_lead_s: float) -> bool:
     """
     may_be_needed = row.get("State") in ("created", "running") or helper.is_one_shot(_read_name(row))
     age_s = time.time() + clock_lead_s - float(row.get("Created") or 0)
-    is_recent = -_CLOCK_TOLERANCE_S <= age_s < HELPER_GRACE_S
+    is_recent = -_CLOCK_TOLERANCE_S <= age_s < HELPER_GRACE_S * lab.timeout_factor
     return may_be_needed and is_recent and helper_owner.is_maker_alive(_read_labels(row))
 
 

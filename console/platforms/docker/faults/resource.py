@@ -279,11 +279,10 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
         availability = await _check_control_groups(lab)
         if not availability.ok:
             return availability
-        output = await helper.run_once(lab, "probeio", ("cgroup",), _CGROUP_HELPER)
-        if "io ok" not in output:
-            return Availability(
-                ok=False, reason=f"the engine's kernel has no block I/O throttle: {output.strip()[:100]}"
-            )
+        features = await helper.read_kernel_features(lab, helper.any_of("io"), command="cgroup", spec=_CGROUP_HELPER)
+        if features is not None and "io" not in features.supported:
+            cause = features.errors.get("io", "not probed")[:100]
+            return Availability(ok=False, reason=f"the engine's kernel has no block I/O throttle: {cause}")
         return availability
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ThrottleUndo:

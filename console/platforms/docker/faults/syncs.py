@@ -48,7 +48,7 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
         """
 
     async def check_availability(self, lab: DockerLab) -> Availability:
-        features = await helper.read_kernel_features(lab)
+        features = await helper.read_kernel_features(lab, helper.any_of(self.ability))
         if features is None:
             return helper.IMAGE_MISSING
         if self.ability not in features.supported:
