@@ -13,7 +13,7 @@ from msgspec import Struct
 from console.model.cluster import Cluster
 from console.model.fault import Effect, Fault
 from console.model.fault_catalogue.resource import MIN_FREE_MB
-from console.model.health.health_problems import SMALL_VOLUME_BYTES, find_reserve
+from console.model.health.health_problems import RESERVED_SHARE
 from console.model.vocabulary import FaultType
 from console.util.formatting import format_quantity
 from console.util.quantity import format_size, parse_size
@@ -48,6 +48,7 @@ class TargetUse(Struct, frozen=True):
     sent_kbit: float | None = None  # per second
     free_bytes: float | None = None
     capacity_bytes: float | None = None
+    reserve_bytes: float | None = None  # the configured `storage.reserve-space`
     leads_nothing: bool = False
 
 
@@ -161,17 +162,14 @@ def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -
 
 
 def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
-    if not use.free_bytes or not use.capacity_bytes:
+    if not use.free_bytes or not use.capacity_bytes or use.reserve_bytes is None:
         return Effect()
     size = params["megabytes"] * BYTES_PER_MIB
     free = use.free_bytes
-    if use.capacity_bytes <= SMALL_VOLUME_BYTES:
-        reason = f"a store rejects writes only when its disk is full, and {MIN_FREE_MB} MB is always left free"
-        return Effect(
-            f"expect no effect at any value: with a capacity of {format_size(use.capacity_bytes)} {reason}",
-            is_felt=False,
-        )
-    reserve = find_reserve(use.capacity_bytes)
+    reserve = max(use.reserve_bytes, RESERVED_SHARE * use.capacity_bytes) if use.reserve_bytes else 0
+    if reserve <= MIN_FREE_MB * BYTES_PER_MIB:
+        reason = f"{use.name} rejects writes only within its storage.reserve-space of {format_size(reserve)}"
+        return Effect(f"expect no effect at any value: {reason}, and {MIN_FREE_MB} MB always stays free", is_felt=False)
     present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} free on {use.name}"
     if free - size < reserve:
         return Effect(f"{present}, so it will reject writes within a minute")

@@ -56,6 +56,7 @@ from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .pd_queries import SHARED_RESPONSE_S, RegionHolders
 from .platform import get_platform
+from .store_status import read_reserve
 from .target_selection import SelectorError, find_selected_domain, parse_region, select_sides, select_targets
 
 CALL_AFTER_GRACE_S = 20.0  # time to kill the process, restart it and observe the restart
@@ -189,6 +190,8 @@ class InjectionPlanner:
             if guard_input.fault.kind == FaultType.CPU_STRESS:
                 cores = await self._lab.at_host(target.host).count_cores()
             use = read_use(guard_input.cluster, target.service, cores)
+            if guard_input.fault.kind == FaultType.DISK_FULL and target.role is Role.STORE:
+                use = replace(use, reserve_bytes=await read_reserve(self._lab, target))
             effects.append(predict_effect(guard_input.fault, guard_input.params, use))
         # False sorts before True, so an unaffected target comes first.
         return min(effects, key=lambda effect: effect.is_felt, default=Effect())

@@ -12,6 +12,7 @@ from console.model.platform import PlatformError
 from console.model.versions import VOLATILE_SETTINGS, parse_version
 from console.observe.instance_facts import InstanceFacts
 from console.observe.tikv_metrics import DEADLINE_S, reduce_metrics
+from console.util.quantity import parse_size
 
 from .lab import Lab
 from .pd.admin import ORDER_TIMEOUT_S, build_identity
@@ -25,6 +26,15 @@ async def read_config(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
 async def read_raft_settings(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
     """Return the `raftstore` section of a store's configuration. Raises PlatformError."""
     return read_mapping((await read_config(lab, store)).get("raftstore"))
+
+
+async def read_reserve(lab: Lab, store: InstanceFacts) -> float | None:
+    """Return a store's `storage.reserve-space` in bytes, or None if its status port does not report it."""
+    try:
+        storage = read_mapping((await read_config(lab, store)).get("storage"))
+    except PlatformError:
+        return None
+    return parse_size(str(storage.get("reserve-space")))
 
 
 async def read_counters(lab: Lab, store: InstanceFacts) -> dict[str, float]:

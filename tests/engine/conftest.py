@@ -23,6 +23,7 @@ from tests.faults.shell import ENGINE_DEADLINE_S
 from . import images
 from .realbed import TEST_LABEL, RealBed
 from .shipped import Shipped
+from .syncing_store import store  # noqa: F401 - a fixture
 from .two_engine_session import session  # noqa: F401 - a fixture
 
 ALL_CASES = os.environ.get("CHAOS_CRASH") == "all"  # test every fault type, target and crash case

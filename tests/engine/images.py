@@ -44,17 +44,25 @@ def list_missing_tools() -> str:
     return ", ".join(name for name in NETWORK_TOOLS if _find_program(name) is None)
 
 
-def pack_standins(into: IO[bytes]) -> None:
-    """Write a tar archive with Python, a shell and the mock servers, installed at the paths of the real binaries."""
+def pack_standins(into: IO[bytes], launcher: Path | None = None) -> None:
+    """Write a tar archive with Python, a shell and the mock servers, installed at the paths of the real binaries.
+
+    Args:
+        launcher: A Python script that runs each mock server, given its path and arguments.
+    """
     with tarfile.open(fileobj=into, mode="w") as tar:
         tree = _Tree(tar)
         tree.add_python()
         tree.add_shell()
         for script in sorted((ENGINE_FOLDER / "standin").glob("*.py")):
             tree.add_file(str(script), f"standin/{script.name}")
+        python = f"{find_interpreter()} -SEBu"
+        if launcher:
+            tree.add_file(str(launcher), f"standin/{launcher.name}")
+            python += f" /standin/{launcher.name}"
         for place, script_name in STANDIN_SCRIPTS.items():
             # Run under the interpreter's process name, so that killing `pd-server` by name does not hit a mock.
-            start = f'#!/bin/sh\nexec {find_interpreter()} -SEBu /standin/{script_name} "$@"\n'
+            start = f'#!/bin/sh\nexec {python} /standin/{script_name} "$@"\n'
             tree.add_content(place, start.encode(), 0o755)
         tree.add_content("usr/bin/curl", CURL_SCRIPT, 0o755)
 
@@ -144,6 +152,8 @@ class _Tree:
             if _SKIPPED.search(folder.removeprefix(library)):
                 continue
             for name in names:
+                if ".opt-" in name:  # bytecode for `python -O`
+                    continue
                 file = f"{folder}/{name}"
                 self.add_file(file, file)
                 if name.endswith(".so"):

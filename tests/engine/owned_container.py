@@ -13,7 +13,7 @@ from tests.faults.owned_cluster import OWN_WRITE_RATE, TARGET
 from .realbed import MEMORY_LIMIT, TEST_LABEL, RealBed
 
 # A new process has a new network namespace and new dynamic ports, as after any crash.
-RESTARTING_KINDS = ("kill", "stop", "restart", "crash-loop", "long-absence", "rolling-restart")
+RESTARTING_KINDS = ("kill", "stop", "restart", "crash-loop", "long-absence", "rolling-restart", "memory")
 QDISC_KINDS = ("bandwidth", "latency", "reorder", "duplicate", "corrupt")  # refused if the target has a root qdisc
 OWN_QDISC = "tc qdisc add dev eth0 root handle 1: tbf rate 1gbit burst 1mb latency 50ms"
 OWN_RULE = "iptables -A INPUT -i eth0 -p tcp --dport 9 -j DROP"

@@ -7,17 +7,17 @@ import contextlib
 import fcntl
 import json
 import os
-import shutil
 import subprocess
 import tempfile
 import uuid
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
 from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
 from console.util.structs import replace
-from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES, Bed
+from tests.faults.bed import LOAD, STORES, Bed
 from tests.faults.fixtures import KINDS
 from tests.support.ports import reserve_port
 
@@ -27,7 +27,6 @@ TEST_LABEL = "chaos-console.test"  # set on every test resource; the value ident
 SHARED_VALUE = "shared"  # label value for resources shared between sessions
 MEMORY_LIMIT = "64m"
 TIMEOUT_S = 120.0  # seven Python processes must start on a host that may be slow and busy
-PD_ENDPOINTS = ",".join(f"{m}:2379" for m in MEMBERS)
 NETEM_WORDS = ("qdisc", "add", "dev", "lo", "root", "netem", "delay", "1ms")
 _NETWORK_KINDS = [n for n, k in KINDS.items() if k.spec.family == "network" and n != "partition"]
 HELPER_KINDS = (*_NETWORK_KINDS, "cpu-stress", "disk-full", "disk-slow", "disk-hang")
@@ -40,6 +39,8 @@ class RealBed(Bed):
     """
 
     has_fixed_ports = True  # as in the bundled lab; otherwise, the engine allocates the host ports
+    launcher: Path | None = None  # see `images.pack_standins`
+    load_options: tuple[str, ...] = ()
 
     kind = "real"
     pace = replace(Bed.pace, undo_s=30, verify_s=60)
@@ -62,10 +63,10 @@ class RealBed(Bed):
 
     def prepare(self) -> None:
         """Create the images, network and volumes."""
-        self._import(images.pack_standins, self.image)
+        self._import(partial(images.pack_standins, launcher=self.launcher), self.image)
         self._prepare_nettools()
         self.run_docker_now("network", "create", "--label", f"{TEST_LABEL}={self.token}", self.network)
-        for service in (*MEMBERS, *STORES):
+        for service in (*self.members, *STORES):
             self.run_docker_now("volume", "create", "--label", f"{TEST_LABEL}={self.token}", self.name_volume(service))
 
     def _import(self, pack: Callable[[IO[bytes]], None], tag: str, *changes: str, mark: str = "") -> None:
@@ -107,13 +108,14 @@ class RealBed(Bed):
         )
         if tried.strip():
             self.cannot = dict.fromkeys(("duplicate", "corrupt"), f"no netem: {tried.strip()[:100]}")
-        if "cgroupfs" not in self.run_docker_now("info", "--format", "{{.CgroupDriver}}"):
-            unmanaged = dict.fromkeys(("cpu-stress", "disk-slow"), "control groups are not the engine's to manage")
-            self.cannot = {**self.cannot, **unmanaged}
 
     def name_volume(self, service: str) -> str:
         """Return the name of a service's data volume."""
         return f"{self.project}_{service}"
+
+    def reserve_host_port(self) -> int:
+        """Reserve a port to publish, until `close`."""
+        return self._ports.enter_context(reserve_port())
 
     def run_container(
         self, service: str, command: Sequence[str], publish: Sequence[int] = (), env: Sequence[str] = (),
@@ -128,15 +130,16 @@ class RealBed(Bed):
         words += ["--network-alias", service, "--dns-opt", "timeout:1", "--dns-opt", "attempts:1"]
         words += [w for mark in marks for w in ("--label", mark)] + [w for e in env for w in ("--env", e)]
         for port in publish:
-            host_port = self._ports.enter_context(reserve_port()) if self.has_fixed_ports else ""
+            host_port = self.reserve_host_port() if self.has_fixed_ports else ""
             words += ["--publish", f"127.0.0.1:{host_port}:{port}"]
-        words += ["--volume", f"{self.name_volume(service)}:/data"] if service in (*MEMBERS, *STORES) else []
+        words += ["--volume", f"{self.name_volume(service)}:/data"] if service in (*self.members, *STORES) else []
         self.run_docker_now(*words, *options, self.image, *command)
 
     def create_container(self, service: str, *env: str, options: Sequence[str] = ()) -> None:
         """Create and start the container for a service. `options` are added to `docker run`."""
-        if service in MEMBERS:
-            members = ",".join(f"{m}=http://{m}:2380" for m in MEMBERS)
+        endpoints = ",".join(f"{member}:2379" for member in self.members)
+        if service in self.members:
+            members = ",".join(f"{m}=http://{m}:2380" for m in self.members)
             self.run_container(
                 service,
                 ["/pd-server", f"--name={service}", f"--initial-cluster={members}"],
@@ -145,15 +148,16 @@ class RealBed(Bed):
                 options=options,
             )
         elif service in STORES:
-            command = ["/tikv-server", f"--advertise-addr={service}:20160", f"--pd-endpoints={PD_ENDPOINTS}",
+            command = ["/tikv-server", f"--advertise-addr={service}:20160", f"--pd-endpoints={endpoints}",
                        f"--labels=host={service}"]  # fmt: skip
             self.run_container(service, command, [20180], env, options=options)
         else:
-            properties = ["-p", f"tikv.pd={PD_ENDPOINTS}", "-p", "tikv.type=raw"]
+            properties = ["-p", f"tikv.pd={endpoints}", "-p", "tikv.type=raw", *self.load_options]
             self.run_container(service, ["/go-ycsb", "run", "tikv", *properties], env=env, options=options)
 
-    async def start_cluster(self, services: Sequence[str] = SERVICES) -> None:
-        """Start the containers for `services` concurrently."""
+    async def start_cluster(self, services: Sequence[str] | None = None) -> None:
+        """Start the containers for `services`, by default all, concurrently."""
+        services = self.services if services is None else services
         await asyncio.gather(*(asyncio.to_thread(self.create_container, s) for s in services))
 
     def close(self) -> None:
@@ -202,7 +206,7 @@ class RealBed(Bed):
         while self._extra:
             await self.run_docker(*self._extra.pop(), code=None)
         there = await self.inspect_all()
-        await asyncio.gather(*(self._heal(s, there.get(s)) for s in SERVICES))
+        await asyncio.gather(*(self._heal(s, there.get(s)) for s in self.services))
         await self.wait_until_well()
 
     async def remove_helpers(self) -> list[str]:
@@ -232,28 +236,37 @@ class RealBed(Bed):
         except AssertionError as error:
             mark = f"label={TEST_LABEL}={self.token}"
             shown = await self.run_docker("ps", "-a", "--filter", mark, "--format", "{{.Names}} {{.Status}}")
-            answers = {s: await self.probe_port(s) for s in SERVICES if s != LOAD}
+            answers = {s: await self.probe_port(s) for s in self.services if s != LOAD}
             raise AssertionError(f"{error}; ports answer {answers}; containers:\n{shown}") from None
 
     async def is_well(self) -> bool:
         """Return whether all health checks pass and PD reports every store as Up."""
         there = await self.inspect_all()
-        if len(there) < len(SERVICES):
+        if len(there) < len(self.services):
             return False
-        answers = await asyncio.gather(*(self.probe_port(s, raw=there[s]) for s in SERVICES if s != LOAD))
+        answers = await asyncio.gather(*(self.probe_port(s, raw=there[s]) for s in self.services if s != LOAD))
         if set(answers) != {200}:
             return False
-        ports = there[MEMBERS[0]]["NetworkSettings"]["Ports"]["2379/tcp"]
+        ports = there[self.members[0]]["NetworkSettings"]["Ports"]["2379/tcp"]
         shown = await asyncio.to_thread(_fetch, f"http://127.0.0.1:{ports[0]['HostPort']}/pd/api/v1/stores")
         stores = shown.get("stores", []) if isinstance(shown, dict) else []
         return len(stores) == len(STORES) and all(s["store"]["state_name"] == "Up" for s in stores)
 
     # -- external inspection -------------------------------------------------------------------------------------------
 
+    async def run_on_host(self, script: str) -> str:
+        """Run a script on the engine's host, and return its output."""
+        environment = {"PATH": f"{os.environ.get('PATH', '')}:{images.PATH}"}
+        done = await asyncio.to_thread(
+            subprocess.run, ["sh", "-c", script], env=environment, capture_output=True, text=True, timeout=20
+        )
+        return done.stdout
+
     async def list_traces(self, service: str, raw: Any = None) -> list[str]:
-        """List fault rules by running host tools in the container's network namespace."""
+        """List fault rules by running host tools in the container's network namespace. Requires root and nsenter."""
         pid = (raw or await self.inspect(service))["State"]["Pid"]
-        return await asyncio.to_thread(_list_rules_in_namespace, int(pid)) if pid else []
+        shown = await self.run_on_host(f"nsenter -t {pid} -n sh -c 'iptables-save; tc qdisc show'") if pid else ""
+        return sorted(line for line in shown.splitlines() if "CHX-" in line or "chx:" in line or " c4a5:" in line)
 
     async def list_files(self, service: str, raw: Any = None) -> list[str]:
         """List the console's files in the data volume, using `docker exec` if the host cannot read it."""
@@ -267,10 +280,15 @@ class RealBed(Bed):
 
     async def read_throttle(self, service: str, raw: Any = None) -> str:
         """Read the write limit from the host's cgroup files."""
-        path = self.find_control_group(raw or await self.inspect(service)).lstrip("/")
-        group = Path("/sys/fs/cgroup")
-        places = (group / "blkio" / path / "blkio.throttle.write_bps_device", group / path / "io.max")
-        return "".join(p.read_text() for p in places if p.exists()).strip()
+        raw = raw or await self.inspect(service)
+        find_group = f"group=$(grep -m1 {raw['Id']} /proc/{raw['State']['Pid']}/cgroup | cut -d: -f3)"
+        files = "/sys/fs/cgroup/blkio$group/blkio.throttle.write_bps_device /sys/fs/cgroup$group/io.max"
+        return (await self.run_on_host(f"{find_group}; cat {files} || :")).strip()
+
+    async def shares_cpu_with(self, helper: Any, target: Any) -> bool:
+        """Read the cgroups of the helper's children from /proc, because each cgroup driver has its own paths."""
+        children = f"$(grep -ls '^PPid:.{helper['State']['Pid']}$' /proc/[0-9]*/status | sed s/status/cgroup/)"
+        return target["Id"] in await self.run_on_host(f"grep -E '^0::|[:,]cpu[:,]' /dev/null {children}")
 
     # -- test scenarios ------------------------------------------------------------------------------------------------
 
@@ -316,19 +334,6 @@ class RealBed(Bed):
 def _open_lock(name: str) -> IO[str]:
     """Open a lock file shared by all test sessions on this host."""
     return (Path(tempfile.gettempdir()) / f"chaos-console-test-{name}.lock").open("w")
-
-
-def _list_rules_in_namespace(pid: int) -> list[str]:
-    """List the console's iptables rules and qdiscs in a process's namespace. Requires root and nsenter."""
-    if os.geteuid() or not shutil.which("nsenter"):
-        return []
-    lines = []
-    for tool in (["iptables-save"], ["tc", "qdisc", "show"]):
-        if found := shutil.which(tool[0], path=f"{os.environ.get('PATH', '')}:{images.PATH}"):
-            words = ["nsenter", "-t", str(pid), "-n", found, *tool[1:]]
-            said = subprocess.run(words, capture_output=True, text=True, check=False, timeout=20).stdout
-            lines += [line for line in said.splitlines() if "CHX-" in line or "chx:" in line or " c4a5:" in line]
-    return sorted(lines)
 
 
 def _fetch(url: str) -> object:

@@ -195,8 +195,3 @@ class JoinedBed(RealBed):
     async def list_helpers(self, injection: str = "") -> list[str]:
         mark = f"label={HELPER_LABEL}={injection}" if injection else f"label={LAB_LABEL}"
         return (await self.run_docker("ps", "-a", "--filter", mark, "--format", "{{.Names}}")).split()
-
-    def find_control_group(self, raw: Any) -> str:
-        """Read the cgroup path from /proc, because each engine names its cgroups differently."""
-        lines = Path(f"/proc/{raw['State']['Pid']}/cgroup").read_text().splitlines()
-        return next(line for line in lines if raw["Id"] in line).split(":", 2)[2]

@@ -51,6 +51,7 @@ class Bed:
     kind = ""
     docker_host = ""
     project = ""
+    members: tuple[str, ...] = MEMBERS
     fixed_address = "172.31.77.9"  # static IP address on the network created by `add_network`
     pace = RevertPace(undo_s=10, verify_s=15, stable_s=0.4, poll_s=0.05, snapshot_s=0.1)
     params: Mapping[str, dict[str, float]] = {  # test overrides for default fault parameters
@@ -64,6 +65,11 @@ class Bed:
     cannot: Mapping[str, str] = {}  # fault type -> reason it is unsupported on this engine
     lost_port: tuple[str, ...] = ("unpublished", "refused")  # `probe_port` results if exited or disconnected
     events_wait_s = 0.0  # how long `docker events` must listen
+
+    @property
+    def services(self) -> tuple[str, ...]:
+        """The PD members, stores and load generator."""
+        return (*self.members, *STORES, LOAD)
 
     def name(self, service: str) -> str:
         """Return the container name of a service."""
@@ -100,10 +106,10 @@ class Bed:
 
     async def inspect_all(self) -> dict[str, dict[str, Any]]:
         """Inspect all existing services with a single `docker inspect` process."""
-        shown = await self.run_docker("inspect", *map(self.name, SERVICES), code=None)
+        shown = await self.run_docker("inspect", *map(self.name, self.services), code=None)
         found, _ = json.JSONDecoder().raw_decode(shown.lstrip())  # errors about missing containers follow the JSON
         there = {each["Name"].removeprefix("/"): each for each in found}
-        return {s: there[self.name(s)] for s in SERVICES if self.name(s) in there}
+        return {s: there[self.name(s)] for s in self.services if self.name(s) in there}
 
     async def inspect_named(self, container: str) -> dict[str, Any]:
         """Return the `docker inspect` output for a container name."""
@@ -154,8 +160,8 @@ class Bed:
     async def snapshot_all(self) -> dict[str, dict[str, Any]]:
         """Return the snapshots of all services."""
         there = await self.inspect_all()
-        found = await asyncio.gather(*(self.snapshot_service(s, there.get(s)) for s in SERVICES))
-        return dict(zip(SERVICES, found, strict=True))
+        found = await asyncio.gather(*(self.snapshot_service(s, there.get(s)) for s in self.services))
+        return dict(zip(self.services, found, strict=True))
 
     # -- external evidence of faults ---------------------------------------------------------------------------------
 
@@ -171,9 +177,9 @@ class Bed:
         """Return the container's cgroup write limit, or an empty string if there is none."""
         raise NotImplementedError
 
-    def find_control_group(self, raw: Any) -> str:
-        """Return a container's cgroup path, given its `docker inspect` output."""
-        return f"/docker/{raw['Id']}"
+    async def shares_cpu_with(self, helper: Any, target: Any) -> bool:
+        """Return whether a helper runs processes in the target's CPU cgroup, given their `docker inspect` output."""
+        return bool(helper["HostConfig"]["CgroupParent"] == f"/docker/{target['Id']}")
 
     async def list_helpers(self, injection: str = "") -> list[str]:
         """List running and stopped helper containers for one injection or, by default, the whole cluster."""
@@ -188,7 +194,7 @@ class Bed:
 
     async def request_pd(self, path: str, *members: str, there: Mapping[str, Any] | None = None) -> Any:
         """Send a GET to each PD member in turn. Return the first response as JSON or text, or None if all fail."""
-        for member in members or MEMBERS:
+        for member in members or self.members:
             raw = (there or {}).get(member) or await self.inspect(member)
             bound = raw["NetworkSettings"]["Ports"].get("2379/tcp")
             if bound:

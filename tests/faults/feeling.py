@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from .bed import LOAD, MEMBERS, STORES, Bed
+from .bed import LOAD, STORES, Bed
 
 
 @dataclass(frozen=True)
@@ -82,7 +82,7 @@ def _build_cut_check(
 
 
 def _list_peers(s: InjectedFault) -> tuple[str, ...]:
-    return STORES if s.target in STORES else MEMBERS
+    return STORES if s.target in STORES else s.bed.members
 
 
 def _build_rule_check(pattern: str) -> Callable[[InjectedFault], Awaitable[bool]]:
@@ -122,7 +122,7 @@ async def _has_cpu_limit(s: InjectedFault) -> bool:
 async def _has_cpu_stress(s: InjectedFault) -> bool:
     (helper,) = await s.bed.list_helpers(s.injection)
     raw = await s.bed.inspect_named(helper)
-    return bool(raw["State"]["Running"] and raw["HostConfig"]["CgroupParent"] == s.bed.find_control_group(s.before))
+    return bool(raw["State"]["Running"] and await s.bed.shares_cpu_with(raw, s.before))
 
 
 async def _has_memory_limit(s: InjectedFault) -> bool:
@@ -229,7 +229,7 @@ EFFECT_CHECKS: dict[str, Callable[[InjectedFault], Awaitable[bool]]] = {
     "quorum-loss": _is_paused,
     "crash-loop": _has_crashed_often,
     "partition": _is_partitioned,
-    "isolate-pd": _build_cut_check(lambda _: MEMBERS),
+    "isolate-pd": _build_cut_check(lambda s: s.bed.members),
     "isolate-peers": _build_cut_check(_list_peers),
     "isolate-clients": _build_cut_check(lambda _: (LOAD,)),
     "one-way": _build_cut_check(_list_peers, "I"),

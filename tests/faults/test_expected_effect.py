@@ -23,6 +23,7 @@ IDLE = TargetUse(
     sent_kbit=900.0,
     free_bytes=99 * GIB,
     capacity_bytes=100 * GIB,
+    reserve_bytes=5 * GIB,
 )
 
 
@@ -56,8 +57,9 @@ def test_ineffective_default_suggests_effective_value(kind: str, message: str) -
         # Using up a 1.5-core quota takes 3 busy workers, each on its own core.
         ("cpu-stress", replace(IDLE, cores=2)),
         ("disk-slow", replace(IDLE, written_kb=0.0)),  # No limit is below zero.
-        # A store this small rejects writes only when its disk is full, and the fault always leaves 2 GiB free.
-        ("disk-full", replace(IDLE, capacity_bytes=4 * GIB)),
+        # A store rejects writes only within its reserve, and the fault always leaves 2 GiB free.
+        ("disk-full", replace(IDLE, capacity_bytes=4 * GIB, reserve_bytes=GIB)),
+        ("disk-full", replace(IDLE, reserve_bytes=0)),  # a scratch lab, whose stores share the host's large disk
     ],
 )
 def test_no_value_is_offered_if_none_has_an_effect(kind: str, use: TargetUse) -> None:

@@ -73,11 +73,11 @@ async def test_deadlines_follow_the_engine_timeout(bed: Bed, tmp_path: Path, mon
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("timeout", "outcome"), [("5", Outcome.FAILED), ("60", Outcome.COMPLETE)])
+@pytest.mark.parametrize(("setting", "outcome"), [("5", Outcome.FAILED), ("60", Outcome.COMPLETE)])
 async def test_revert_waits_for_a_slow_start(
-    bed: Bed, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, timeout: str, outcome: Outcome
+    bed: Bed, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str, outcome: Outcome
 ) -> None:
-    monkeypatch.setenv("DOCKER_CLIENT_TIMEOUT", timeout)
+    monkeypatch.setenv("DOCKER_CLIENT_TIMEOUT", setting)
     async with open_command(bed, proxy.url, tmp_path, undo_s=1.0) as injector:
         injection = await injector.inject_or_fail("kill", "tikv1")
         proxy.hold("/start")
@@ -141,6 +141,6 @@ async def test_kernel_is_probed_again_only_after_a_change(
         change_response(method, key)
         assert [await count_probes("loss"), await count_probes("loss")] == [1, 0]
     for content in (b"iptables ok\nstatistic no unknown match\n", b"\xff"):  # a module installed since, and damage
-        for path in list(tmp_path.glob(".probe-*")):
+        for path in await asyncio.to_thread(lambda: list(tmp_path.glob(".probe-*"))):
             path.write_bytes(content)
         assert [await count_probes("loss"), await count_probes("loss")] == [1, 0]

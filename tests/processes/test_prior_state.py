@@ -228,6 +228,20 @@ async def test_own_v2_limit_is_restored(tmp_path: Path, kind: str, params: dict,
     assert not await host.run(KINDS[kind].build_check_script(undo))
 
 
+@pytest.mark.skipif(not Path("/proc/self").exists(), reason="it needs Linux")
+async def test_overwritten_limit_ends_the_fault(tmp_path: Path) -> None:
+    host = UnifiedHost(tmp_path, {"cpu.max": "80000 100000"})
+    undo = await host.plan("cpu", percent=10) | {"pid": os.getpid()}
+    store = InstanceFacts(undo["container"], TARGET, TARGET, Role.STORE, "lab")
+    lab = SimpleNamespace(get_shell=lambda _: host, inspect_instance=AsyncMock(return_value=store))
+    await KINDS["cpu"].apply_on(host, undo)
+    assert await KINDS["cpu"].find_end(lab, undo) == ""
+
+    (host.unit / "cpu.max").write_text("80000 100000\n")  # as systemd does on a reload
+    assert "cpu.max was overwritten" in await KINDS["cpu"].find_end(lab, undo)
+    assert await KINDS["cpu"].find_end(lab, undo | {"pid": 0}) == ""  # An exit removes the cgroup, and is no reload.
+
+
 SHARED_UNIT = {"cgroup.procs": "7\n8", "../cgroup.subtree_control": "cpu memory", "cpu.max": "max 100000"}
 DROP_IN = "/run/systemd/system.control/tikv.service.d/50-CPUQuota.conf"
 

@@ -48,7 +48,6 @@ ALLOWED_SKIPS = {
     "block I/O throttling": r"the engine's kernel has no block I/O throttle",
     "cgroup v1": r"^the test makes a control group of version 1$|^it needs root and the cgroup v1 freezer$",
     "cgroup v2": r"^it needs root and cgroup v2$",
-    "the cgroupfs driver": r"control groups are (not the engine's to manage|managed by systemd)",
     "user namespaces": r"^it needs user namespaces$",
 }
 

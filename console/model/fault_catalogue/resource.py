@@ -134,7 +134,10 @@ RESOURCE_FAULTS = (
         kind=FaultType.DISK_FULL,
         family="resource",
         title="Disk fill",
-        signature="available space near zero; writes fail; reads succeed",
+        signature=(
+            "none until free space is below storage.reserve-space, which the labs set to 0; "
+            "then the store rejects writes and its leaders move away"
+        ),
         help=(
             f"Fills the disk with a file. Refused if the Docker engine would have under {MIN_FREE_MB} MB free; "
             "revert deletes only that file."

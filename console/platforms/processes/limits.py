@@ -242,6 +242,14 @@ class Limit(HostFault[LimitUndo]):
             return f"{undo['service']} was killed at the limit"
         return await super().check_effect(lab, undo)
 
+    async def find_end(self, lab: ProcessLab, undo: LimitUndo) -> str:
+        """Also detect an overwritten limit. systemd rewrites the cgroup files of its units on every reload."""
+        if _get_method(undo) is _Method.IN_PLACE:
+            script = f"{self.build_check_script(undo)}\n[ -e /proc/{undo['pid']:d} ] || echo exited"
+            if not (await lab.get_shell(undo["hosts"][0]).run(script)).strip():
+                return f"{undo['file']} was overwritten, for example by `systemctl daemon-reload`"
+        return await super().find_end(lab, undo)
+
     async def revert(self, lab: ProcessLab, undo: LimitUndo) -> None:
         await super().revert(lab, undo)
         if self.spec.kind == FaultType.MEMORY and not (await require_instance(lab, undo)).running:

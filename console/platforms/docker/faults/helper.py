@@ -73,7 +73,9 @@ def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool =
     Args:
         held: True if the helper belongs to an injection in the journal, and False for a one-shot helper.
     """
-    owner = helper_owner.build_owner_labels(lab.folder if held else None, seconds + REMOVAL_GRACE_S * lab.timeout_factor)
+    owner = helper_owner.build_owner_labels(
+        lab.folder if held else None, seconds + REMOVAL_GRACE_S * lab.timeout_factor
+    )
     return {HELPER_LABEL: injection, LAB_LABEL: lab.id, **owner}
 
 

@@ -109,6 +109,7 @@ class StatusPort:
         return WireResponse(200, b"", "text/plain; charset=utf-8")
 
     def _build_config(self) -> dict[str, Any]:
+        reserve = "5GiB" if self.node.disk.reserve else "0KiB"
         view: dict[str, Any] = {
             "log": {"level": "info"},
             "memory-usage-limit": "700MiB",
@@ -121,7 +122,7 @@ class StatusPort:
                 "graceful-shutdown-timeout": "20s",
                 "labels": {},
             },
-            "storage": {"data-dir": "/data", "reserve-space": "0KiB", "block-cache": {"capacity": "128MiB"}},
+            "storage": {"data-dir": "/data", "reserve-space": reserve, "block-cache": {"capacity": "128MiB"}},
             "raftstore": {
                 "raft-base-tick-interval": "1s",
                 "raft-heartbeat-ticks": 2,

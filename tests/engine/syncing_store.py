@@ -1,0 +1,35 @@
+"""A fixture for a store that exits on its first failed sync, as TiKV does."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from console.observe.instance_facts import InstanceFacts
+from console.platforms.docker.lab import DockerLab
+
+from .images import find_interpreter
+from .realbed import RealBed
+
+STORE = "tikv9"
+# Each start appends one byte, so "after start 2" proves that the file survived the restart.
+SYNC_LOOP = """
+import os, time
+with open("/wal", "a") as wal:
+    wal.write("x")
+    wal.flush()
+    while True:
+        os.fsync(wal)
+        print(f"synced after start {wal.tell()}", flush=True)
+        time.sleep(0.2)
+"""
+
+
+@pytest.fixture
+async def store(bed: RealBed, lab: DockerLab) -> AsyncIterator[InstanceFacts]:
+    bed.run_container(STORE, [find_interpreter(), "-S", "-c", SYNC_LOOP])
+    try:
+        yield next(instance for instance in await lab.list_instances() if instance.service == STORE)
+    finally:
+        await bed.run_docker("rm", "-f", bed.name(STORE))
