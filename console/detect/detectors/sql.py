@@ -94,7 +94,8 @@ class SqlTrafficDetector(Detector):
             self._slow_since = None
             return False
         self._slow_since = self._slow_since or rates.began
-        has_waited_throughout = rates.unfinished >= rates.database_time / 2
+        # Among many quick statements, a few are in flight at every scrape without being the same ones.
+        has_waited_throughout = rates.unfinished >= max(rates.database_time / 2, MIN_SLOW_LATENCY_S * rates.successes)
         is_known = Symptom.SQL_STUCK in self._last_seen
         return is_known or has_waited_throughout or rates.began - self._slow_since >= SUSTAINED_S
 
@@ -111,7 +112,7 @@ class SqlTrafficDetector(Detector):
             return False
         new_extra = extra - median(self._harmless_extra or [0.0])
         min_share = DEGRADED_SHARE if self._slow_since is None else UNHARMED_SHARE
-        are_others_late = measure_timely_share(rates, normal, self._baseline.recent) < min_share
+        are_others_late = self._measure_timely_share(rates, normal) < min_share
         if are_others_late or Symptom.SQL_STUCK in self._last_seen:
             min_extra = MIN_HARMFUL_EXTRA / 2 if blocked >= new_extra / 2 else MIN_HARMFUL_EXTRA
             if new_extra >= min_extra:
@@ -119,6 +120,16 @@ class SqlTrafficDetector(Detector):
         latency_s = max(measure_latency(rates, name) for name in ("", *list_statement_types(normal)))
         slow_extra = extra if latency_s >= MIN_SLOW_LATENCY_S else min(extra, rates.unfinished)
         return slow_extra >= MAX_BATCH_EXTRA or min(slow_extra, blocked) >= MIN_HARMFUL_EXTRA
+
+    def _measure_timely_share(self, rates: SqlRates, normal: SqlRates) -> float:
+        """Traffic may fall just as a batch job connects. The lost statements were then never sent, and are not late."""
+        recent = self._baseline.recent
+        share = measure_timely_share(rates, normal, recent)
+        is_from_new_sessions = measure_extra_time(rates, normal) <= rates.connections - recent.connections
+        is_quick = rates.database_time < MIN_SLOW_LATENCY_S * rates.successes
+        if is_from_new_sessions and is_quick:
+            return share * max(1.0, recent.successes / rates.successes)
+        return share
 
     def _learn(self, rates: SqlRates, ledger: Ledger) -> None:
         """Learn only from windows without extra time. A batch job or a busier workload is tracked separately."""
@@ -130,7 +141,7 @@ class SqlTrafficDetector(Detector):
             baseline.add_healthy(rates)
             self._harmless_extra.append(0.0)
             self._busier_windows = 0
-        elif self._slow_since is None and measure_timely_share(rates, normal, baseline.recent) >= UNHARMED_SHARE:
+        elif self._slow_since is None and self._measure_timely_share(rates, normal) >= UNHARMED_SHARE:
             self._harmless_extra.append(extra)
             self._busier_windows += rates.successes >= NEW_WORKLOAD_RATIO * normal.successes
             if self._busier_windows >= NEW_WORKLOAD_WINDOWS:
