@@ -1,5 +1,6 @@
 # Run `make help` to list the targets. It prints the `##` comment on each rule.
-PYTHON ?= python3
+# The interpreters to try, in order. Stock Ubuntu 22.04 and macOS have a `python3` that is too old.
+PYTHONS := $(if $(PYTHON),"$(PYTHON)",python3 python3.14 python3.13 python3.12 python3.11 python3.15)
 BIN := .venv/bin
 # --no-deps: the lock is complete. Otherwise pip re-resolves packages with extras and rejects the unhashed versions.
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps
@@ -16,19 +17,46 @@ CHECK_PACKAGES := (for package in .venv/lib/*/site-packages/*.dist-info; do test
 # The stamp survives a Python upgrade, a moved clone and an interrupted update, which all break the environment.
 REINSTALL := $(shell { $(BIN)/python -I -c 'import console' && $(CHECK_PACKAGES); } >/dev/null 2>&1 || echo FORCE)
 
+# Debian and Ubuntu package ensurepip separately, and `venv` fails without it.
+FOUND_PYTHON = $(shell for python in $(PYTHONS); do \
+	"$$python" $(CHECK_VERSION) && "$$python" -c 'import ensurepip' && echo "$$python" && break; done 2>/dev/null)
+
+define CREATE_VENV
+python="$(FOUND_PYTHON)"; \
+if [ -n "$$python" ]; then \
+	echo "Creating .venv with $$("$$python" --version)"; "$$python" -m venv --clear .venv; \
+elif [ -n "$(PYTHON)" ]; then \
+	echo "PYTHON=$(PYTHON) is not Python 3.11 or newer with the venv module. Omit it to search for one."; exit 2; \
+elif command -v uv >/dev/null; then \
+	echo "Creating .venv with uv"; rm -rf .venv; uv venv --quiet --seed --python '>=3.11' .venv; \
+else \
+	echo "Python 3.11 or newer with the venv module was not found. Install it, then run make again:"; \
+	$(PRINT_INSTALL_COMMAND); exit 2; \
+fi
+endef
+
+define PRINT_INSTALL_COMMAND
+if command -v apt-get >/dev/null && python3 $(CHECK_VERSION) 2>/dev/null; then echo "  sudo apt-get install python3-venv"; \
+elif apt-cache show python3.11-venv >/dev/null 2>&1; then echo "  sudo apt-get install python3.11-venv"; \
+elif command -v dnf >/dev/null; then echo "  sudo dnf install python3.12"; \
+elif command -v brew >/dev/null; then echo "  brew install python@3.13"; \
+else echo "  curl -LsSf https://astral.sh/uv/install.sh | sh    # uv downloads Python"; \
+fi
+endef
+
 .venv/run.stamp: requirements.lock requirements-build.lock pyproject.toml $(REINSTALL)
-	@$(PYTHON) $(CHECK_VERSION) || { echo "Python 3.11 or newer is required; select one with PYTHON=..." >&2; exit 2; }
 	@rm -f $@
-	@{ $(BIN)/python $(CHECK_VERSION) && $(INSTALL) --help && $(CHECK_PACKAGES); } >/dev/null 2>&1 \
-		|| { echo "Creating .venv" >&2; $(PYTHON) -m venv --clear .venv; } \
-		|| { rm -rf .venv; echo "Failed to create .venv. On Debian or Ubuntu, install python3-venv and try again." >&2; exit 2; }
-	$(INSTALL) --require-hashes -r requirements.lock -r requirements-build.lock
-	$(INSTALL) --no-build-isolation --editable .
+	@{ $(BIN)/python $(CHECK_VERSION) && $(INSTALL) --help && $(CHECK_PACKAGES); } >/dev/null 2>&1 || { $(CREATE_VENV); } >&2
+	@echo "Installing dependencies" >&2
+	@$(INSTALL) --require-hashes -r requirements.lock -r requirements-build.lock
+	@echo "Installing Chaos Console" >&2
+	@$(INSTALL) --no-build-isolation --editable .
 	@$(BIN)/python -m compileall -q console
 	@touch $@
 
 .venv/dev.stamp: .venv/run.stamp requirements-dev.lock
-	$(INSTALL) --require-hashes -r requirements-dev.lock
+	@echo "Installing development tools" >&2
+	@$(INSTALL) --require-hashes -r requirements-dev.lock
 	@touch $@
 
 run: .venv/run.stamp ## Install into .venv and open the console

@@ -1,4 +1,4 @@
-"""Test that make repairs a broken .venv, with the real venv and pip on a project that needs no download."""
+"""Test how make creates and repairs .venv, with the real venv and pip on a project that needs no download."""
 
 import os
 import shutil
@@ -61,3 +61,43 @@ def test_broken_environment_is_repaired_and_a_working_one_is_kept(project):
     (venv / "bin/python").unlink()
     (venv / "bin/python").symlink_to("removed-python")  # The interpreter was uninstalled.
     assert run_make(project).endswith("started\n")
+
+
+def run_with_old_python(project, programs, *arguments):
+    """Run `make run` on a system whose `python3` fails the version check, and that has only these other programs."""
+    directory = project / "bin"
+    directory.mkdir()
+    for name in ("make", "rm", "touch", "echo"):
+        (directory / name).symlink_to(shutil.which(name))
+    for name, script in ({"python3": "exit 1"} | programs).items():
+        (directory / name).write_text(f"#!/bin/sh\n{script}\n")
+        (directory / name).chmod(0o755)
+    environment = {"PATH": str(directory), "PIP_NO_INDEX": "1"}
+    command = ["make", "run", *arguments]
+    return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, check=False)
+
+
+def test_newer_interpreter_is_found(project):
+    without_venv = 'case "$2" in *ensurepip*) exit 1;; esac'
+    done = run_with_old_python(project, {"python3.13": without_venv, "python3.12": f'exec {sys.executable} "$@"'})
+    assert done.stdout.endswith("started\n")
+    assert "Installing dependencies" in done.stderr
+    assert "pip install" not in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("programs", "arguments", "message"),
+    [
+        ({"apt-get": "", "apt-cache": ""}, [], "sudo apt-get install python3.11-venv"),
+        ({"dnf": ""}, [], "sudo dnf install python3.12"),
+        ({"brew": ""}, [], "brew install python@3.13"),
+        ({}, [], "uv/install.sh"),
+        ({"uv": 'echo "uv $*"; exit 1'}, [], "uv venv --quiet --seed --python >=3.11 .venv"),
+        ({"uv": ""}, ["PYTHON=python3"], "PYTHON=python3 is not Python 3.11"),
+    ],
+)
+def test_missing_interpreter_stops_with_a_fix(project, programs, arguments, message):
+    done = run_with_old_python(project, programs, *arguments)
+    assert done.returncode == 2
+    assert message in done.stderr
+    assert not (project / ".venv").exists()
