@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.run import DEADLINE_VARIABLE, OUT_OF_TIME, count_skipped, record_skips, run_together
+from tests.tools.run import DEADLINE_VARIABLE, OUT_OF_TIME, count_skipped, list_other_shards, record_skips, run_together
 
 REPORT = """<testsuites><testsuite>
 <testcase name="a"/>
@@ -60,3 +60,9 @@ def test_an_unexpected_skip_fails_only_in_ci(
     monkeypatch.chdir(tmp_path)
     Path("test_skip.py").write_text(f"import pytest\ndef test_skip(): pytest.skip({reason!r})")
     assert run_together([["test_skip.py"]], skip_log) == [exit_code]
+
+
+def test_each_file_is_in_exactly_one_shard() -> None:
+    assert list_other_shards("1/1") == []
+    ignored = list_other_shards("1/2") + list_other_shards("2/2")
+    assert sorted(ignored) == sorted(Path(__file__).parent.rglob("test_*.py"))

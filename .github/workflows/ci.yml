@@ -4,18 +4,27 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ github.event_name == 'schedule' && 180 || 90 }}
+    strategy:
+      fail-fast: false
+      matrix:
+        job: >-
+          ${{ fromJSON(github.event_name == 'schedule'
+          && '["cov", "crash", "longest"]'
+          || '["quick", "platforms", "thorough-1", "thorough-2"]') }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -23,7 +32,7 @@ jobs:
       # It installs the Kubernetes API server and the newest Python.
       - uses: mamba-org/setup-micromamba@v3
       # As root, because the tests of faults need control groups, nftables and mounts.
-      - run: sudo env "PATH=$PATH" GITHUB_ACTIONS=true .ci/run
+      - run: sudo env "PATH=$PATH" GITHUB_ACTIONS=true .ci/run ${{ matrix.job }}
 
   # A new user's first run: no root, and PingCAP's unmodified images.
   official-images:

@@ -1,7 +1,7 @@
 """The `make test` runner. Runs the quick unit and engine tests concurrently, then reports skipped tests and reasons.
 
-`--rest` runs the tests marked `thorough` (recordings, all demos and real crashes), which CI also runs. `--longest` runs
-the slowest tests, which are only needed before a release.
+`--rest` runs the tests marked `thorough` (recordings, all demos and real crashes), which CI also runs. `--rest unit`
+and `--rest engine` run the part without or with Docker. `--longest` runs the slowest tests.
 
 CI sets CHAOS_SKIP_LOG to a file. Any skip outside `ALLOWED_SKIPS` then fails the run, and the names of the allowed
 skips that occurred are appended to that file.
@@ -30,6 +30,7 @@ UNIT_OPTIONS = ["-n", str(2 * CORES), "--dist", "worksteal"]  # extra workers, s
 # Use a separate cache directory, because the unit and engine runs are concurrent.
 ENGINE_OPTIONS = ["-o", "addopts=--strict-markers -ra", "-o", "cache_dir=.pytest_cache/engine", "tests/engine"]
 SKIP_LOG_VARIABLE = "CHAOS_SKIP_LOG"
+SHARD_VARIABLE = "CHAOS_TEST_SHARD"
 WITHOUT_DOCKER_VARIABLE = "CHAOS_CI_WITHOUT_DOCKER"
 # Maps the name shown in the CI summary line to a pattern that the skip reason must match.
 ALLOWED_SKIPS = {
@@ -60,26 +61,37 @@ def main() -> int:
     if arguments == ["--longest"]:
         # The tests on two engines share a bridge address, so their group must stay on one worker.
         return subprocess.call([*PYTEST, *UNIT_OPTIONS, "--dist", "loadgroup", "-m", "longest"])
-    if arguments and arguments != ["--rest"]:
+    if arguments not in ([], ["--rest"], ["--rest", "unit"], ["--rest", "engine"]):
         return subprocess.call([*PYTEST, "-m", "not engine", *arguments])
     chosen = "thorough and not longest" if arguments else "not thorough and not longest"
-    runs = [[*UNIT_OPTIONS, "-m", f"not engine and {chosen}"]]
+    durations = ["--durations=20"] if skip_log else []
+    unit_run = [*UNIT_OPTIONS, *durations, "-m", f"not engine and {chosen}"]
+    unit_run += [f"--ignore={path}" for path in list_other_shards(os.environ.pop(SHARD_VARIABLE, "1/1"))]
+    runs = [] if "engine" in arguments else [unit_run]
     reason = asyncio.run(find_missing_engine())
     if reason:
         print(f"engine tests: left out, because no Docker engine can be used here ({reason})", flush=True)
         if skip_log and not os.environ.get(WITHOUT_DOCKER_VARIABLE):
             return 1
-        runs[0].append("--ignore=tests/engine")
-    else:
+        unit_run.append("--ignore=tests/engine")
+    elif "unit" not in arguments:
         clusters = CORES + 1 if arguments else 1  # one per worker; workers mostly wait on their cluster
         # Tests that start additional clusters share an xdist group, so they run sequentially on one worker.
-        runs.append([*ENGINE_OPTIONS, "-n", str(clusters), "--dist", "loadgroup", "-m", f"engine and {chosen}"])
+        workers = ["-n", str(clusters), "--dist", "loadgroup"]
+        runs.append([*ENGINE_OPTIONS, *workers, *durations, "-m", f"engine and {chosen}"])
     # Run the thorough suites sequentially. Each saturates both cores, so together they would starve each other.
     batches = [[run] for run in reversed(runs)] if arguments else [runs]
     codes = [code for batch in batches for code in run_together(batch, skip_log)]
     if not arguments:
         print("tests marked `thorough`: left out; `make test ARGS=--rest` runs them, as CI does")
     return next((code for code in codes if code), 0)
+
+
+def list_other_shards(shard: str) -> list[Path]:
+    """Return the test files outside a shard such as `1/2`."""
+    number, count = map(int, shard.split("/"))
+    paths = sorted(Path(__file__).parents[1].rglob("test_*.py"))
+    return [path for index, path in enumerate(paths) if index % count != number - 1]
 
 
 def run_together(runs: list[list[str]], skip_log: str = "") -> list[int]:

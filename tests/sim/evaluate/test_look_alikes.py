@@ -57,12 +57,13 @@ def test_invisible_fault_raises_no_incident(fault: FaultType) -> None:
 
 
 @pytest.mark.thorough
-def test_rolling_restart_is_diagnosed_as_planned_or_a_restart_in_every_mode() -> None:
+def test_rolling_restart_is_diagnosed_as_a_restart_in_every_mode() -> None:
+    """Each store restarts in its own container. `planned` is only for instances that were replaced by new ones."""
     flight = simulate_fault(FaultType.ROLLING_RESTART, "all-stores", lasts_s=90.0)
     for mode in MODES:
         scored = score_flight(flight, mode)
         assert scored.right
-        assert scored.said in ("planned", "restart", "rolling-restart")
+        assert scored.said == "restart"
 
 
 @pytest.mark.thorough
