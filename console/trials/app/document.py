@@ -11,6 +11,7 @@ from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.result_summary import REVERT_STEP, Advice, ResultSummary, merge_advice
+from console.model.view import ChartMark
 from console.settings import ApplicationSettings
 from console.tikv.server_ends import list_seen_crashes
 from console.trials.checklist import count_verdicts, finish_checklist
@@ -50,7 +51,7 @@ def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -
         summary=summary,
         details=tuple(_list_details(trial)),
         checks=trial.checks,
-        chart=chart,
+        chart=chart and _mark_recovery(chart, trial),
         runs=(trial.run,) if trial.run else (),
         rerun_as=trial.fault,
     )
@@ -65,6 +66,14 @@ def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -
         return row  # Something other than the lag has decided the verdict.
     bound = ">" if trial.verdict in (Survival.AFTER_REVERT, Survival.NEVER) else ""
     return replace(row, figure=bound + format_figure(lag_s, within_s), figure_s=lag_s, clients=summary.client_impact)
+
+
+def _mark_recovery(chart: ScenarioChart, trial: FaultTrial) -> ScenarioChart:
+    """Throughput can return while a request still hangs, so the mark follows the time that decided the verdict."""
+    marks = [(t, mark) for t, mark in chart.marks if mark != ChartMark.RECOVERED]
+    if trial.application_back_s:
+        marks.append((chart.injected_at + trial.application_back_s, ChartMark.RECOVERED))
+    return replace(chart, marks=tuple(sorted(marks)))
 
 
 def _format_recovery(seconds: float | None) -> str:
