@@ -88,7 +88,7 @@ def _describe_impact(trial: FaultTrial) -> str:
     if trial.verdict is Survival.NEVER:
         return "stayed down"
     if trial.hung_s > trial.longest_stall_s:
-        return f"hung {trial.hung_s:.0f}s"
+        return f"a request hung {trial.hung_s:.0f}s"
     if not trial.stalls:
         return "some errors" if trial.error else "no stall"
     is_open = trial.is_cut_short or trial.application_back_s is None
@@ -134,7 +134,7 @@ def add_result(checklist: Checklist, result: ApplicationResult, shell: ShellOpti
         limit_s=application.within,
         facts=tuple(("Crash", crash.summary) for crash in crashes),
         notes=(
-            ("App lag", "how long the app stayed down after the cluster had recovered"),
+            ("App lag", "how long the app stayed down, or a request hung, after the cluster recovered"),
             *(("Skipped", reason) for reason in skip_reasons),
             ("App", application.url if application.is_simulated else ""),
             ("Regions", result.regions_text),

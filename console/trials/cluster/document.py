@@ -32,14 +32,21 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
     facts += [("Warning", warning) for warning in report.warnings]
     return replace(
         finish_checklist(checklist, summary, [run.rollback for run in report.runs]),
+        title="Cluster test with HTTP checks" if HTTP_CHECK_OPTIONS[1] in report.shell.test else "",
         rows=rows,
         limit_s=report.rto_s,
         facts=tuple(facts),
-        notes=(("Assumes", describe_assumption(report)),),
+        notes=(("Assumes", describe_assumption(report)), *_explain_harmless_disk_hang(rows)),
         setup=_describe_setup(report),
         simulator_options=(*rerun.cluster, *rerun.test) if is_simulated else (),
         has_simulated_fix=has_fix,
     )
+
+
+def _explain_harmless_disk_hang(rows: Sequence[ChecklistRow]) -> Facts:
+    if not any(row.name == "store-disk-hang" and row.figure_s == 0 for row in rows):
+        return ()
+    return (("Disk hang", "the other replicas can commit without the hung disk; a longer hang may stall clients"),)
 
 
 def _summarize_report(report: ClusterReport, rows: Sequence[ChecklistRow]) -> ResultSummary:

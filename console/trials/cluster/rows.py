@@ -82,8 +82,10 @@ def _find_deciding_figure(result: ScenarioResult, rto_s: float) -> _Figure:
     """Return a duration only if it agrees with the verdict, so that a row never fails with a passing figure."""
     measurement = result.measurement
     status = STATUS_BY_VERDICT.get(result.verdict)
+    if status is None and not result.is_unreached:
+        return _Figure("unsupported" if result.is_untestable else "not applicable")
     if status is None or not result.checks:
-        return _Figure("skipped" if status is None else "not run")
+        return _Figure("not run")
     check = merge_results(result.checks)
     has_passed = status is CheckStatus.PASS
     if measurement is not None:

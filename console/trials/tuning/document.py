@@ -8,7 +8,7 @@ from console.model.checklist import Checklist, ChecklistRow
 from console.model.fault import Outcome
 from console.model.listed_rows import ComparisonRow
 from console.model.result_summary import REVERT_STEP, Advice, ResultSummary
-from console.reports.run_comparison import Metric
+from console.reports.run_comparison import OUTAGE_METRIC, WRITE_STALL_METRIC, Metric
 from console.reports.run_result import build_run_chart
 from console.storage.runs import StoredRun
 from console.trials.checklist import finish_checklist
@@ -51,7 +51,8 @@ def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
     )
     costs = [row for row in report.cost_rows if row.first != row.second]
     costs += [row for row in report.rows if row.better is False]
-    facts = [("Cost", _describe_change(row)) for row in costs]
+    facts = [("Fault", run.experiment) for run in report.baseline.runs[:1]]
+    facts += [("Cost", _describe_change(row)) for row in costs]
     if report.cost_rows and not costs:
         facts.append(("Cost", "none found"))
     facts += [("Crash", crash) for cost in report.candidate.costs for crash in cost.crashes]
@@ -71,15 +72,27 @@ def _build_side(side: TuningSide, metric: Metric) -> ChecklistRow:
     row = ChecklistRow(name=side.name, verdict="done", clients="not measured", runs=tuple(run.id for run in side.runs))
     if not values:
         return row
+    caption = f"{side.median_run.outage or 'No client outage'} in the median run."
+    if metric is WRITE_STALL_METRIC:
+        caption += " The write stall is measured separately, by the data check."
     median_s = statistics.median(values)
     return replace(
         row,
         figure=f"{median_s:.1f}s",
         figure_s=median_s,
-        clients=f"{min(values):.1f}–{max(values):.1f}s in {pluralize(len(values), 'run')}",
-        summary=ResultSummary(status=None, verdict=f"MEDIAN RUN: {side.median_run.outage or 'No client outage'}"),
+        columns=(("range", f"{min(values):.1f}–{max(values):.1f}s in {pluralize(len(values), 'run')}"),),
+        clients=_describe_clients(side),
+        summary=ResultSummary(status=None, verdict=f"MEDIAN RUN: {caption}"),
         chart=build_run_chart(side.median_run.facts),
     )
+
+
+def _describe_clients(side: TuningSide) -> str:
+    outages = OUTAGE_METRIC.list_values(side.runs)
+    if not outages:
+        return "not measured"
+    outage_s = statistics.median(outages)
+    return f"stalled {outage_s:.0f}s" if outage_s else "no stall"
 
 
 def _build_advice(report: TuningReport) -> Advice:

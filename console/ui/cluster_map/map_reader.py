@@ -138,7 +138,11 @@ class MapReader:
         """Return the server's status if it is unhealthy, otherwise its QPS if it is a TiDB server."""
         if (component_status := self._status.unhealthy_components.get(name)) is not None:
             return _name_status(component_status)
-        return ("" if self._status.is_unknown else describe_sql_load(self._cluster, [name]), "dim")
+        load = "" if self._status.is_unknown else describe_sql_load(self._cluster, [name])
+        check = self._cluster.consistency
+        if load and self._status.client_state is not None and check is not None and check.is_running:
+            return ("up", "dim")  # The check's own statements would make stalled clients look served.
+        return (load, "dim")
 
     def _summarize_sql_servers(self) -> tuple[Line, ...]:
         """Return the variants of a label for all TiDB servers, longest first."""
