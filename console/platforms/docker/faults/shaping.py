@@ -45,7 +45,6 @@ from .helper import any_of
 _DROP_MECHANISM = "iptables DROP to and from {}, in the target's namespace"
 _DIRECTION_WORDS = ("in", "out", "both")
 _LOCAL_ADDRESSES = ("127.0.0.1", "0.0.0.0", "::1", "::")  # noqa: S104 - these never identify another host
-_REORDER_CORRELATION = "50%"  # how much netem's decision for a packet depends on that for the previous one
 
 _Needs = tuple[tuple[str, ...], ...]  # `any_of` requirements, all of which must be met
 
@@ -254,7 +253,8 @@ class Reorder(NamespaceFault):
         percent = spec.params["percent"]
         delay = spec.params["delay"]
         if await _has_netem(lab):
-            return ["netem", "delay", f"{delay:g}ms", "reorder", f"{percent:g}%", _REORDER_CORRELATION]
+            # With a correlation argument, netem reorders far fewer packets than requested.
+            return ["netem", "delay", f"{delay:g}ms", "reorder", f"{percent:g}%"]
         return _build_nfqueue_arguments(delay, reorder_percent=percent)
 
 
