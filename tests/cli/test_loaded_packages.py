@@ -39,6 +39,8 @@ PACKAGES_BY_COMMAND = {
     "status": {
         *BASE_PACKAGES,
         "application",
+        "load_tools",
+        "tidb",
         "storage",
         "tikv",
         "cluster",

@@ -137,9 +137,11 @@ def test_app_test_tells_the_sql_apps_apart(app: str, results: list[str], exit_co
     code = run([word.replace("sql-no-timeout", app) for word in command])
 
     output = capsys.readouterr().out
-    assert re.findall(r"^tidb-\w+ .* (\w+)$", output, re.MULTILINE) == results
+    rows = re.findall(r"^([✓✖]) (tidb-\w+) ", output, re.MULTILINE)
+    verdicts = {name: "PASS" if glyph == "✓" else "FAIL" for glyph, name in rows}
+    assert [verdicts["tidb-kill"], verdicts["tidb-pause"]] == results
     assert code == exit_code
-    assert "on the simulator" in output
+    assert "SIMULATED" in output
 
 
 @pytest.mark.thorough
@@ -166,7 +168,8 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     assert all(pause["lost"] == 0 for trial in result["baseline"]["runs"] for pause in trial["cost"]["pauses"])
 
     page = (tmp_path / "tune.html").read_text()
-    assert "Improved on the simulator" in page
+    assert "SIMULATED" in page
+    assert "PASS: longest" in page
     assert "raft-store-max-leader-lease" in page
 
 

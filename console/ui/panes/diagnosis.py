@@ -278,7 +278,7 @@ class DiagnosisView(Pane):
         if status.client_state is not None:
             facts += describe_sql_activity(view.cluster)
         headline = _wrap_paragraph(format_sentence(status.state.summary), columns, "strong")
-        return headline + _wrap_paragraph("\n".join(facts or ["No server shows a problem."]), columns, "t")
+        return headline + _wrap_paragraph("\n".join(facts or ["The cause is not known yet."]), columns, "t")
 
     def _build_first_steps(self) -> list[Line]:
         """Offer the next steps, until the user has taken one."""
