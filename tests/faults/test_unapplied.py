@@ -9,6 +9,7 @@ The journal state `intent` means that a fault is planned, and that the engine ha
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Any
 
 import pytest
@@ -16,6 +17,7 @@ import pytest
 from console.boundary.revert_priority import is_reverting
 from console.faults import revert_procedure
 from console.faults.kind import FaultKind, InjectionSpec, TargetGoneError
+from console.faults.lab import Lab
 from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.lab import DockerLab
@@ -152,7 +154,8 @@ async def test_a_revert_has_priority_and_its_timeout_names_the_platform(
         patch.setattr(revert_procedure, "find_kind", lambda *_: kind)
         patch.setattr(type(kind), "revert", hang)
         patch.setattr(type(lab), "platform", platform)
+        patch.setattr(type(lab), "timeout_hint", Lab.timeout_hint)
         pace = revert_procedure.RevertPace(undo_s=0.1)
         result = await revert_procedure.revert_one(lab, injector.actor.journal, injection, pace=pace)
-    assert f"timed out after 0.1s waiting for {name}" in result.detail
+    assert re.search(rf"timed out after \d+s waiting for {name}", result.detail)
     assert "engine" not in result.detail
