@@ -46,8 +46,8 @@ async def test_syncs_fail_and_the_revert_restarts_the_store_with_its_data(
     await wait_for_log("synced after start 2")
 
     async def is_restored() -> bool:
-        # The helper is gone and the store runs. The health check must fail, because this store has no status port.
-        return [check.ok for check in await kind.verify(lab, undo)] == [True, True, False]
+        # The helper is gone and the store runs. The remaining checks need a status port, which it does not have.
+        return [check.ok for check in await kind.verify(lab, undo)][:2] == [True, True]
 
     await bed.wait_until(is_restored, "the restored store")
     assert await bed.list_helpers() == []

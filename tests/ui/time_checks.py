@@ -106,4 +106,4 @@ def check_summary(view: View) -> None:
         lanes = read_lanes(record, view)
         lasted = format_duration(lanes["reverted"] - record.began) if "reverted" in lanes else ""
         detected = "" if record.detected is None else f"{record.detected - record.began:.1f}s"
-        assert re.search(rf"\| {record.kind} [^|]*\| {lasted}[^|]*\| {detected}", text), record.title
+        assert re.search(rf"\| (\d+ )?{record.kind} [^|]*\| {detected}[^|]*\| {lasted}", text), record.title

@@ -52,6 +52,7 @@ class TidbStatusPort:
         page.add_sample("tidb_server_handle_query_duration_seconds_sum", round(counters.seconds, 3))
         page.add_sample("tidb_server_handle_query_duration_seconds_count", counters.statements - sets)
         page.add_sample("tidb_server_handle_query_duration_seconds_count", sets, {"sql_type": "Set"})
+        page.add_sample("tidb_executor_statement_total", sets, {"type": "Set"})
         page.add_sample("tidb_server_query_total", failed, {"result": "Error", "type": "Query"})
         page.add_sample("tidb_server_query_total", counters.statements - failed, {"result": "OK", "type": "Query"})
         page.add_sample("tidb_server_tokens", counters.in_flight)
