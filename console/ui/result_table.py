@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from console.model.checklist import LIMIT_POSITION, Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
+from console.model.impact_periods import ImpactType
 
 from .styled_text import EMPTY_LINE, Line, get_plain_text, line, measure_width, merge_spans
 from .widgets.chart import BLOCK_GLYPHS, average_by_column
@@ -100,7 +101,12 @@ def _draw_bar(row: ChecklistRow, result: Checklist, width: int) -> Line:
 def _draw_small_chart(chart: ScenarioChart | None, width: int) -> Line:
     if chart is None or not chart.rates or width < 1:
         return EMPTY_LINE
-    values = average_by_column(chart.samples, fit_time_axis(chart.samples, (), width))
+    axis = fit_time_axis(chart.samples, (), width)
+    values = average_by_column(chart.samples, axis)
+    for stall in (period for period in chart.periods if period.type is ImpactType.STALLED):
+        column = axis.find_column((stall.began + stall.ended) / 2)
+        if 0 <= column < len(values):  # The mean of a wide column would hide a short stall.
+            values[column] = min((ops for t, _, ops in chart.rates if stall.began < t <= stall.ended), default=None)
     return draw_sparkline(values, chart.baseline_ops or max(ops for _, _, ops in chart.rates))
 
 

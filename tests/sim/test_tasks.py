@@ -169,7 +169,7 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
 
     page = (tmp_path / "tune.html").read_text()
     assert "SIMULATED" in page
-    assert "PASS: longest" in page
+    assert "PASS: median" in page
     assert "raft-store-max-leader-lease" in page
 
 

@@ -6,10 +6,13 @@ from pathlib import Path
 import pytest
 
 from console.cli.main import cli
+from console.model.checklist import ScenarioChart
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.result_summary import INLINE_COMMAND
 from console.storage.checklists import read_checklist
 from console.trials.shell_options import ShellOptions
 from console.ui.result_lines import draw_result, draw_row_page
+from console.ui.result_table import draw_rows
 from console.ui.result_text import write_result
 from console.ui.styled_text import get_plain_text, measure_width
 from console.util.safe_output import CleanStream
@@ -57,3 +60,11 @@ def test_completed_commands_accept_their_arguments(name):
     (command,) = INLINE_COMMAND.findall(shell.complete_commands(f"Run `chaos-console {name}`.", __file__))
     context = cli.get_command(None, name).make_context(name, command.split()[2:])
     assert {"lab", __file__} & set(map(str, context.params.values()))
+
+
+def test_small_chart_keeps_a_short_stall():
+    rates = tuple((t, 1, 0 if t in (51, 52) else 100) for t in range(1, 100))
+    stall = ImpactPeriod(ImpactType.STALLED, Source.TIDB, began=50, ended=52)
+    chart = ScenarioChart(source=Source.TIDB, baseline_ops=100, rates=rates, periods=(stall,), marks=())
+    _, (row,) = draw_rows(replace(FAILED, rows=(replace(FAILED_ROW, chart=chart),)), 76)
+    assert get_plain_text(row).count("▁") == 1

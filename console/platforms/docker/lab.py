@@ -63,7 +63,7 @@ class DockerLab(Lab):
         super().__init__(lab_id, compose.address, compose.full_name, tls)
         self.compose = compose
         self.host = next(iter(compose.engines)) if len(compose.engines) == 1 else ""
-        self.timeout_factor = max(engine.timeout_factor for engine in compose.engines.values())
+        self.timeout_factor = max((engine.timeout_factor for engine in compose.engines.values()), default=1.0)
 
     @staticmethod
     async def create(engines: Engine | Iterable[Engine], project: str, settings: Settings | None = None) -> DockerLab:

@@ -46,7 +46,7 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
 def _explain_harmless_disk_hang(rows: Sequence[ChecklistRow]) -> Facts:
     if not any(row.name == "store-disk-hang" and row.figure_s == 0 for row in rows):
         return ()
-    return (("Disk hang", "the other replicas can commit without the hung disk; a longer hang may stall clients"),)
+    return (("Note", "the other replicas can commit without a hung disk; a longer hang may stall clients"),)
 
 
 def _summarize_report(report: ClusterReport, rows: Sequence[ChecklistRow]) -> ResultSummary:

@@ -8,7 +8,7 @@ from console.model.checklist import Checklist, ChecklistRow
 from console.model.fault import Outcome
 from console.model.listed_rows import ComparisonRow
 from console.model.result_summary import REVERT_STEP, Advice, ResultSummary
-from console.reports.run_comparison import OUTAGE_METRIC, WRITE_STALL_METRIC, Metric
+from console.reports.run_comparison import OUTAGE_METRIC, RECOVERY_METRIC, WRITE_STALL_METRIC, Metric
 from console.reports.run_result import build_run_chart
 from console.storage.runs import StoredRun
 from console.trials.checklist import finish_checklist
@@ -41,6 +41,7 @@ def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
     is_improved = report.verdict is TuningVerdict.IMPROVED
     has_plain_reason = is_improved or report.verdict is TuningVerdict.INCONCLUSIVE
     reason = report.reason if has_plain_reason else f"{report.verdict.label}: {report.reason}"
+    reason = reason.replace("longest ", "median ", 1)  # Each figure is the median of the runs' longest values.
     steps = [] if is_improved else [_NEXT_STEP_BY_VERDICT[report.verdict]]
     summary = ResultSummary(
         status=status,
@@ -57,6 +58,8 @@ def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
         facts.append(("Cost", "none found"))
     facts += [("Crash", crash) for cost in report.candidate.costs for crash in cost.crashes]
     notes = [("Medians", _describe_change(row)) for row in (*report.rows, *report.cost_rows) if row not in costs]
+    if any(row.name == RECOVERY_METRIC.name for row in report.rows):
+        notes.append(("Recovery", "from the revert until the cluster is steady again; it is not a client outage"))
     return replace(
         finish_checklist(checklist, summary, [report.rollback]),
         title=f"Tune {checklist.project}",
