@@ -35,6 +35,22 @@ async def test_own_settings_are_restored(bed: SimBed, runner: FaultRunner, kind:
 
 
 @pytest.mark.thorough
+async def test_store_killed_during_a_memory_revert_is_restarted(bed: SimBed, injector: Injector, monkeypatch) -> None:
+    await bed.run_docker("update", "--memory", "8g", "--memory-swap", "8g", bed.name(TARGET))
+    await injector.inject_or_fail("memory", TARGET, megabytes=4096)
+    engine = injector.actor.lab.engine
+    update = engine.update
+
+    async def kill_and_update(*arguments) -> None:
+        await bed.run_docker("kill", bed.name(TARGET))
+        await update(*arguments)
+
+    monkeypatch.setattr(engine, "update", kill_and_update)
+    (result,) = await injector.actor.revert_all("done", disarm=False)
+    assert result.outcome is Outcome.COMPLETE, result.detail
+
+
+@pytest.mark.thorough
 async def test_stricter_limits_are_not_loosened(bed: SimBed, injector: Injector) -> None:
     store = await bed.find_store_id(TARGET)
     await bed.run_docker("update", "--cpus", "0.05", bed.name(TARGET))

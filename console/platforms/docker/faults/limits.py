@@ -197,6 +197,7 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         if _find_changed_limit(facts, undo):
             # The engine refuses a memory limit above the memory-and-swap limit, so both are raised in one call.
             await lab.engine.update(undo["container"], undo["before"])
+            facts = await require_instance(lab, undo)  # The old limit may have killed the process in the meantime.
         if not facts.running:
             await lab.engine.start(facts.id)
 
