@@ -37,10 +37,11 @@ def test_demo_leads_to_the_cluster_test(follow):
 
 
 def test_fix_of_the_cluster_test_passes(follow):
-    output, (fix,) = follow(find_task("cluster test") + " --yes", ExitCode.CHECK_FAILED)
-    assert re.findall(r"^✖ (\S+)", output, re.MULTILINE) == ["tidb-pause", "tidb-partition", "zone-partition"]
+    """Two scenarios suffice here, because tests/sim/test_tasks.py runs the full plan with and without the fix."""
+    output, (fix,) = follow(find_task("cluster test") + " --yes --only tidb-kill,tidb-pause", ExitCode.CHECK_FAILED)
+    assert re.findall(r"^✖ (\S+)", output, re.MULTILINE) == ["tidb-pause"]
     output, (usage,) = follow(fix + " --yes")
-    assert "PASS   15 of 15 scenarios met the 30s RTO" in output
+    assert "PASS   2 of 2 scenarios met the 30s RTO" in output
     assert "--tiup" in follow(usage)[0]
 
 
