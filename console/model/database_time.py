@@ -35,7 +35,8 @@ class Wait(NamedTuple):
 
 def measure_latency(rates: SqlRates, statement_type: str = "") -> float:
     """Return the mean latency of the finished statements of one type, or of all. It is 0 without any."""
-    count, seconds = rates.get(SqlMetric.STATEMENTS), rates.get(SqlMetric.SECONDS)
+    count = rates.get(SqlMetric.STATEMENTS)
+    seconds = rates.get(SqlMetric.SECONDS)
     if statement_type:
         count = rates.get(SqlMetric.COUNT_BY_TYPE + statement_type)
         seconds = rates.get(SqlMetric.SECONDS_BY_TYPE + statement_type)
@@ -50,7 +51,8 @@ def measure_rise_by_type(rates: SqlRates, baseline: SqlRates) -> dict[str, float
     """Return the extra time of each statement type whose latency has had a large rise."""
     extra_by_type = {}
     for name in list_statement_types(baseline):
-        latency_s, normal_s = measure_latency(rates, name), measure_latency(baseline, name)
+        latency_s = measure_latency(rates, name)
+        normal_s = measure_latency(baseline, name)
         if latency_s >= LARGE_RISE * normal_s:
             extra_by_type[name] = rates.get(SqlMetric.COUNT_BY_TYPE + name) * (latency_s - normal_s)
     return extra_by_type
