@@ -192,7 +192,6 @@ class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
 
     @property
     def is_simulated(self) -> bool:
-        """Whether the application is simulated."""
         return self.url.startswith(SIMULATED_SCHEME)
 
     def find_mistake(self) -> str:
@@ -360,7 +359,6 @@ def remove_cluster_settings(settings: Settings) -> Settings:
 
 
 def get_config_path() -> Path:
-    """Return the path of the config file."""
     given_path = os.environ.get("CHAOS_CONSOLE_CONFIG")
     return Path(os.path.expanduser(given_path or platformdirs.user_config_path(APP_NAME) / "config.toml"))
 

@@ -20,8 +20,6 @@ OUTPUT_CPU_SHARE = 0.05  # fraction of one core for processing the output of all
 
 
 class CheckRunner:
-    """Runs the checks of one session."""
-
     def __init__(self) -> None:
         self._slots = asyncio.Semaphore(MAX_CHECKS)
         self._running: set[Program] = set()

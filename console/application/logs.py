@@ -80,7 +80,6 @@ class ProbeLog:
         return self._count <= MAX_PROBES
 
     def format_id(self, number: int) -> str:
-        """Return the ID of the probe with this sequence number."""
         return str(_FIRST_ID + (self._offset + number * _ID_STRIDE) % _ID_COUNT)
 
     def set_result(self, number: int, result: ProbeResult) -> None:

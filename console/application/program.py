@@ -48,7 +48,6 @@ class Program:
         return self._guardian.returncode if self._ending.done() else None
 
     async def wait(self) -> None:
-        """Wait until the program has exited."""
         await asyncio.wait({self._ending})
 
     def call_on_exit(self, callback: Callable[[Program], None]) -> None:

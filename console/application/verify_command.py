@@ -33,15 +33,12 @@ class VerifyAttempt(Struct, frozen=True):
 
 
 class VerifyCommand:
-    """The verify command of one session."""
-
     def __init__(self, settings: ApplicationSettings, logs: ApplicationLogs) -> None:
         self._settings = settings
         self._logs = logs
         self._runner = CheckRunner()
 
     async def run(self, pd_endpoints: Sequence[str], sql_endpoint: str = "") -> VerifyAttempt:
-        """Run the command with its timeout."""
         if not self._logs.probes.is_complete:
             return VerifyAttempt(f"the probe log is limited to {MAX_PROBES:,} probes", could_run=False)
         try:

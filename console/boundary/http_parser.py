@@ -128,7 +128,6 @@ class ResponseParser:
             self._bytes_without_body = 0
 
     def on_body(self, piece: bytes) -> None:
-        """Buffer a body chunk."""
         self._bytes_without_body = 0
         if self.status_code and self._has_body:
             self._pieces.append(piece)

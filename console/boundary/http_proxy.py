@@ -85,8 +85,6 @@ class HttpProxyPool(HttpPool):
 
 
 class SocksPool(HttpPool):
-    """A pool that connects through a SOCKS5 proxy."""
-
     def __init__(self, proxy: str) -> None:
         super().__init__()
         self._proxy = proxy

@@ -19,8 +19,6 @@ CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
 
 class Url(Struct, frozen=True):
-    """The parts of a URL that a request needs."""
-
     scheme: str
     host: str
     port: int

@@ -48,7 +48,6 @@ class EagerTransport(asyncio.Transport):
         self._send()
 
     def pause_reading(self) -> None:
-        """Stop reading from the socket."""
         self._loop.remove_reader(self._descriptor)
 
     def resume_reading(self) -> None:

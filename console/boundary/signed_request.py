@@ -105,7 +105,6 @@ class ForbiddenError(Exception):
 
 
 def lower_header_names(headers: Mapping[str, str]) -> dict[str, str]:
-    """Return the headers with lowercase names."""
     return {name.lower(): value for name, value in headers.items()}
 
 

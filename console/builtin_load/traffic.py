@@ -64,7 +64,6 @@ class Traffic:
 
     @property
     def is_paused(self) -> bool:
-        """Whether sending is paused."""
         return not self._may_send.is_set()
 
     @property

@@ -56,8 +56,6 @@ DEFAULT_TIDB_SERVERS = 2  # The minimum needed for failover.
 
 
 class _TestArgs(Struct, frozen=True, kw_only=True):
-    """The options specific to `app test`."""
-
     only: Sequence[str]
     as_json: bool
 

@@ -26,8 +26,6 @@ _PROBE_OPTIONS = ("--url", "--check")
 
 
 class ApplicationArgs(Struct, frozen=True, kw_only=True):
-    """The application options as given on the command line."""
-
     url: str | None = None
     check: str | None = None
     within: float | None = None

@@ -64,8 +64,6 @@ _Planner = Callable[[RunHarness], Awaitable[ClusterTest]]
 
 
 class _TestArgs(Struct, frozen=True, kw_only=True):
-    """The options specific to `cluster test`."""
-
     only: Sequence[str]
     location: str
     during: str | None

@@ -45,7 +45,6 @@ def _complete_from(names: Callable[[], Iterable[str]], *, or_file: bool = False)
 
 
 def list_demo_scenarios() -> list[str]:
-    """List the scenario names for `demo`."""
     return _list_file_names("demo/scripts")
 
 
@@ -55,7 +54,6 @@ def list_failure_modes() -> list[str]:
 
 
 def list_drills() -> list[str]:
-    """List the drill names for `drill`."""
     return _list_file_names("extras/drills/files")
 
 

@@ -71,8 +71,6 @@ _CODES_THAT_END_SERIES = (ExitCode.REFUSED, ExitCode.ROLLBACK)  # The remaining 
 
 
 class _RunArgs(Struct, frozen=True, kw_only=True):
-    """The options specific to `experiment run`."""
-
     repeat: int
     limit: int | None
     approve: str

@@ -62,7 +62,6 @@ class LabArgs(Struct, frozen=True, kw_only=True):
 
     @property
     def is_given(self) -> bool:
-        """Whether any of the options was given."""
         return self != LabArgs()
 
     def build_request(self, spec: ScratchSpec) -> ScratchRequest:

@@ -47,8 +47,6 @@ _REPEAT_HELP = f"Runs per side (default {MIN_RUNS}). An unclear result adds runs
 
 
 class _TuneArgs(Struct, frozen=True, kw_only=True):
-    """The options specific to `experiment tune`."""
-
     repeat: int
     as_json: bool
     html: Path | None

@@ -57,7 +57,6 @@ def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_verification(cluster: Cluster, obs: Observation) -> Cluster:
-    """Record a result of the verify command."""
     try:
         verification = replace(msgspec.convert(obs.data, Verification), t=obs.t)
     except msgspec.ValidationError:

@@ -259,7 +259,6 @@ def _is_from_non_member(cluster: Cluster, obs: Observation) -> bool:
 
 
 def fold_all(observations: Iterable[Observation], start: Cluster | None = None) -> Cluster:
-    """Fold a sequence of observations."""
     cluster = start or Cluster()
     for obs in observations:
         cluster = fold(cluster, obs)

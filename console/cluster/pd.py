@@ -316,7 +316,6 @@ def fold_health(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_ping(cluster: Cluster, obs: Observation) -> Cluster:
-    """Record the result of a member's ping."""
     cluster, _ = fold_response(cluster, obs, "ping")
     return cluster
 

@@ -36,7 +36,6 @@ def add_probe_response(cluster: Cluster, obs: Observation, endpoint: str, respon
 
 
 def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
-    """Return the probe state updated with a new response."""
     if response.reach is Reach.UNKNOWN:  # no information, so keep the previous state
         return replace(probe, at=t if probe.reach is Reach.UNKNOWN else probe.at, detail=response.detail)
 

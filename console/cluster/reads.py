@@ -51,7 +51,6 @@ def _date_short_stall(cluster: Cluster, latest: ReadRound) -> ReadRound:
 
 
 def fold_pause(cluster: Cluster, obs: Observation) -> Cluster:
-    """Record why the read probes are paused."""
     if not isinstance(obs.data, str):
         return cluster
     return replace(cluster, reads=replace(cluster.reads, pause_reason=obs.data))

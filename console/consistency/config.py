@@ -37,8 +37,6 @@ StateT_co = TypeVar("StateT_co", covariant=True)
 
 
 class CheckConfig(msgspec.Struct, frozen=True):
-    """The configuration passed to a client process."""
-
     run: str  # the run name, which is part of every key
     parts: int  # the number of key ranges
     lab: str  # the lab ID
@@ -167,8 +165,6 @@ def remove_old_histories(database: Path, settings: RecordSettings) -> None:
 
 
 class RemovalResult(NamedTuple):
-    """The result of removing the keys of one run."""
-
     message: str
     may_remain: bool  # the keys may still exist
 

@@ -21,7 +21,6 @@ def count_ranges(instances: Sequence[InstanceFacts]) -> int:
 
 
 def build_preview(consent: WriteConsent, rows: tuple[tuple[str, str], ...]) -> CheckPreview:
-    """Return the preview of a check or a workload."""
     return CheckPreview(rows, consent.refusal, consent.through_sql, consent.cluster_id, consent.sql_address)
 
 

@@ -57,8 +57,6 @@ class OutOfBudgetError(Exception):
 
 
 class StepBudget:
-    """The number of steps that a search has left."""
-
     def __init__(self, steps: int) -> None:
         self.steps = steps
 

@@ -180,7 +180,6 @@ class SqlClient:
         return await self.run(read)
 
     async def put(self, key: bytes, value: bytes) -> RawResult:
-        """Write a key."""
         result = await self.run(partial(self._write, key=key, value=value), commits=not self._profile.autocommit)
         is_unknown = self._profile.autocommit and bool(result.error)
         return replace(result, outcome=OperationOutcome.UNKNOWN) if is_unknown else result
@@ -249,7 +248,6 @@ class SqlClient:
         return RawResult(outcome, host, error=clean_line(f"{host}: {reason}" if host else reason, 200), code=code)
 
     async def close(self) -> None:
-        """Close all connections."""
         self._pool.close()
         self._admin_pool.close()
 

@@ -49,7 +49,6 @@ class Baseline:
 
     @property
     def latest_at(self) -> float:
-        """The time of the latest value."""
         return self._recent[-1][0]
 
     @property

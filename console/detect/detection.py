@@ -146,7 +146,6 @@ class Detection:
 
     @property
     def active_findings(self) -> tuple[Finding, ...]:
-        """The currently active findings."""
         return tuple(self._ledger.active.values())
 
     def feed(self, obs: Observation) -> bool:

@@ -142,7 +142,6 @@ def reject_unrelated(episode: Episode, cause: Cause, _t: float) -> Relation | No
 
 
 def _can_affect(cause: Cause, episode: Episode) -> bool:
-    """Return whether a cause can affect the episode's component."""
     name = episode.finding.component
     if name is None or name in cause.components:  # any cause can affect clients
         return True

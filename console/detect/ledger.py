@@ -204,7 +204,6 @@ class Ledger:
                 self._end_finding(finding, self._t)
 
     def clear_component(self, component: str) -> None:
-        """Clear all findings on a component."""
         for finding in list(self.active.values()):
             if finding.component == component:
                 self._end_finding(finding, self._t)

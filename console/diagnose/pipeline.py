@@ -112,7 +112,6 @@ class DiagnosisPipeline:
 
     @property
     def cluster(self) -> Cluster:
-        """The current cluster snapshot."""
         return self.detection.cluster
 
     @property

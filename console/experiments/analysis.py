@@ -73,7 +73,6 @@ class RunSetting(Struct, frozen=True):
 
 
 def evaluate_run(state: RunState, setting: RunSetting) -> Run:
-    """Build the result of a run from its final state."""
     experiment = state.experiment
     targeted_components, affected_components = find_blast_radius(state)
     unintended_components = tuple(c for c in affected_components if c not in targeted_components)

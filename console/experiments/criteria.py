@@ -38,7 +38,6 @@ TOOL_WAS_DOWN = "the load tool was down"
 
 
 def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Incident], level: str) -> Sample:
-    """Take a sample of the cluster's current metrics."""
     stores = measure_cluster("stores", cluster)
     members = measure_cluster("members", cluster)
     deviating: set[str] = set()

@@ -141,7 +141,6 @@ class _Conditions(NamedTuple):
 
 
 def draft_experiment(text: str) -> ExperimentDraft:
-    """Draft an experiment from the text of a request."""
     text = strip_unprintable(text).replace("\N{NO-BREAK SPACE}", " ")  # Common in text pasted from a terminal or chat.
     request = PromptFields(text)
     full_text = " ".join(text[:_MAX_FULL_TEXT_LENGTH].split())

@@ -30,8 +30,6 @@ _START_TIME = "process_start_time_seconds"
 
 
 class LoadNotMeasuredError(Exception):
-    """A load step could not be measured."""
-
     def __init__(self, reason: str) -> None:
         super().__init__(f"could not be measured: {reason}")
 

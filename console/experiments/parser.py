@@ -205,8 +205,6 @@ def _note_lines(node: Any, path: str, lines: dict[str, int]) -> None:
 
 
 class FileProblem(Struct, frozen=True):
-    """A validation problem in an experiment file, with its location."""
-
     where: str
     field: str
     message: str
@@ -219,7 +217,6 @@ class FileProblem(Struct, frozen=True):
 
 
 def sort_by_line(problems: Sequence[FileProblem]) -> list[FileProblem]:
-    """Sort problems by line number."""
     return sorted(problems, key=lambda p: int(p.where.rpartition(":")[2] or 0))
 
 

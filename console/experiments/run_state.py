@@ -39,16 +39,12 @@ POLL_S = 1.0  # The interval between the samples of a run.
 
 
 class DiagnosisSummary(NamedTuple):
-    """The console's diagnosis of one incident."""
-
     fault: str
     component: str
     confidence: float
 
 
 class CanaryResult(NamedTuple):
-    """The result of verifying the canary records."""
-
     is_intact: bool | None  # None if they were not checked.
     message: str
 

@@ -125,7 +125,6 @@ class _LastStatus:
 
 
 def build_cluster_status(view: View) -> ClusterStatus:
-    """Return the status of the cluster in a view."""
     if _LastStatus.built is not None:
         cached_view, cached_status = _LastStatus.built
         if cached_view is view:

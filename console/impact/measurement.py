@@ -44,8 +44,6 @@ _UNMEASURED_TYPES = (ImpactType.UNKNOWN, ImpactType.NO_TRAFFIC)
 
 
 class Measurement(Struct, frozen=True):
-    """The samples and impact periods of one source."""
-
     source: Source
     samples: Sequence[TrafficSample]  # for charts; for read probes, the rate is the percentage of available regions
     periods: tuple[ImpactPeriod, ...]

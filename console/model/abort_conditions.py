@@ -92,8 +92,6 @@ class TrippedCondition(Struct, frozen=True):
 
 
 class AbortWatch(Struct, frozen=True):
-    """Tracks the abort conditions of one injection."""
-
     conditions: tuple[AbortCondition, ...]
     ops: float | None = None  # baseline ops/s; None if not measured
     since: Mapping[AbortCondition, float] = field(default_factory=dict)

@@ -22,8 +22,6 @@ SIMULATED_SCHEME = "sim:"  # URL scheme of simulated apps
 
 
 class SimulatedKind(StrEnum):
-    """The available simulated apps."""
-
     HEALTHY = "healthy"  # times out each call and retries on another server
     STUCK = "stuck"  # waits for the PD leader without a timeout
     SQL_HEALTHY = "sql-healthy"  # times out each statement and retries on a new connection
@@ -36,8 +34,6 @@ class SimulatedKind(StrEnum):
 
 
 class ApplicationPhase(StrEnum):
-    """The lifecycle phase of an app process."""
-
     STARTING = "starting"  # no probe has passed yet
     RUNNING = "running"
     ENDED = "ended"  # the process exited unexpectedly

@@ -28,8 +28,6 @@ class LoadRequest(Struct, frozen=True):
 
 
 class LoadPhase(StrEnum):
-    """The lifecycle phase of the built-in workload."""
-
     STARTING = "starting"  # writing the initial records
     RUNNING = "running"
     FINISHING = "finishing"  # deleting the records
@@ -61,7 +59,6 @@ class BuiltinLoadState(Struct, frozen=True):
 
     @property
     def is_running(self) -> bool:
-        """Whether the workload process is still running."""
         return self.phase is not LoadPhase.ENDED
 
 

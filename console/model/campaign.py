@@ -15,8 +15,6 @@ Axes = Mapping[str, Any]
 
 
 class ItemState(LabeledEnum):
-    """The progress of one experiment in a campaign."""
-
     PLANNED = "planned"
     RUNNING = "running"
     DONE = "done"  # finished with any result
@@ -25,8 +23,6 @@ class ItemState(LabeledEnum):
 
 
 class CampaignState(LabeledEnum):
-    """The progress of a campaign."""
-
     RUNNING = "running"
     INTERRUPTED = "interrupted"  # can be resumed
     STOPPED = "stopped"  # stopped by the budget or `stop_on`; cannot be resumed
@@ -34,7 +30,6 @@ class CampaignState(LabeledEnum):
 
     @property
     def resumable(self) -> bool:
-        """Whether the campaign can be resumed."""
         return self in (CampaignState.RUNNING, CampaignState.INTERRUPTED)
 
 
@@ -92,8 +87,6 @@ class CampaignSpending(Struct, frozen=True):
 
 
 class CampaignItem(Struct, frozen=True):
-    """One run of a campaign."""
-
     name: str
     axes: Axes  # overrides for values in the experiment file
     experiment: Experiment

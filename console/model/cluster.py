@@ -497,5 +497,4 @@ class Cluster(Struct, frozen=True):
 
     @property
     def traits(self) -> Traits:
-        """The traits of the cluster's platform."""
         return load_traits(self.platform)

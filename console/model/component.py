@@ -92,7 +92,6 @@ class Role(StrEnum):
     OTHER = "other"
 
     def __new__(cls, word: str, traits: RoleTraits | None = None) -> Role:
-        """Create a member from its value and traits."""
         role = str.__new__(cls, word)
         role._value_ = word
         role.traits = traits or RoleTraits()

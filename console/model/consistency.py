@@ -65,8 +65,6 @@ class Operation(Struct, frozen=True, omit_defaults=True):
 
 
 class Verdict(LabeledEnum):
-    """The result of checking a history."""
-
     VALID = "valid"
     VIOLATED = "violated"
     UNKNOWN = "unknown", "inconclusive"  # the checker ran out of budget
@@ -84,8 +82,6 @@ class Analysis(Struct, frozen=True):
 
 
 class CheckPhase(LabeledEnum):
-    """The phases of a check."""
-
     STARTING = "starting"
     RECORDING = "recording"
     FINISHING = "finishing"  # doing the final read of each key, then deleting it
@@ -178,8 +174,6 @@ class CheckState(Struct, frozen=True):
 
 
 class CheckRequest(Struct, frozen=True):
-    """The options for starting a check."""
-
     is_raw: bool = False  # the user confirmed that the cluster holds no transactional data
     # Read from followers, which may return stale data. Use this to make the check fail on a healthy cluster.
     stale_reads: bool = False

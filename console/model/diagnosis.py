@@ -15,8 +15,6 @@ _DELAY_PATTERN = re.compile(r" [+-]\d+\.\d s:")
 
 
 class DiagnosisStatus(StrEnum):
-    """The state of a diagnosis."""
-
     STREAMING = "streaming"
     DONE = "done"
     CANCELLED = "cancelled"
@@ -31,8 +29,6 @@ class SuggestedAction(Struct, frozen=True):
 
 
 class AttachedFile(Struct, frozen=True):
-    """A file attached to a question."""
-
     name: str
     text: str  # the file content; logs are truncated, but `summary` covers the whole log
     summary: str = ""

@@ -41,8 +41,6 @@ PD_ROLLOUT = "Restart one PD member at a time, with all keys changed together."
 
 
 class ElectionSettings(Struct, frozen=True):
-    """The settings that were read from a cluster."""
-
     stores: Mapping[str, RaftSettings] = {}
     pd: PdSettings | None = None
 

@@ -6,8 +6,6 @@ from enum import IntEnum
 
 
 class ExitCode(IntEnum):
-    """The exit status of a command."""
-
     OK = 0  # success, or a confirmed hypothesis
     CHECK_FAILED = 1  # a check failed, a hypothesis was rejected, or the cluster is degraded
     USAGE = 2  # invalid argument, file or setting

@@ -203,7 +203,6 @@ class Step(Struct, frozen=True):
 
     @property
     def summary(self) -> str:
-        """A short description of the activity."""
         if self.injects:
             share = "" if self.percent is None else f", total load at {self.percent:g}% of peak"
             return f"{self.kind} on {self.target}{share}"
@@ -341,8 +340,6 @@ class MeasuredLoad(Struct, frozen=True):
 
 
 class CriterionVerdict(Struct, frozen=True):
-    """The result of one criterion."""
-
     criterion: str
     actual: str
     passed: bool | None  # None if it could not be measured
@@ -367,13 +364,10 @@ class RunMark(Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """The display label of the event."""
         return RunEvent.find_label(self.what)
 
 
 class PlayedActivity(Struct, frozen=True):
-    """The record of one executed activity."""
-
     part: str  # method or rollbacks
     activity: Mapping[str, Any]
     succeeded: bool
@@ -459,7 +453,6 @@ class Run(Struct, frozen=True):
 
     @property
     def exit_code(self) -> ExitCode:
-        """The exit code of the command that ran the experiment."""
         if self.refused and self.rollback is Outcome.COMPLETE:
             return ExitCode.REFUSED
         return choose_exit_code(_CHECK_BY_STATUS[self.status], [self.rollback])

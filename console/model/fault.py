@@ -30,8 +30,6 @@ ANY_SERVER = (*STORE_OR_PD, *PLAIN_ROLES)
 
 
 class Param(Struct, frozen=True):
-    """A fault parameter, with its unit and allowed range."""
-
     name: str
     default: float
     low: float
@@ -236,8 +234,6 @@ class InjectionEvent(Enum):
 
 
 class Outcome(StrEnum):
-    """The result of a revert."""
-
     COMPLETE = "COMPLETE"
     PARTIAL = "PARTIAL"
     FAILED = "FAILED"

@@ -9,8 +9,6 @@ from .impact_periods import ImpactPeriod, ImpactType, Source
 
 
 class ImpactSummary(Struct, frozen=True):
-    """The client impact of one fault."""
-
     source: Source | None = None  # the best source that covers the fault; None if nothing was measured
     periods: tuple[ImpactPeriod, ...] = ()  # the periods assigned to this fault, oldest first
     is_complete: bool = False  # the source covers the whole fault, so having no periods means no impact
@@ -23,11 +21,9 @@ class ImpactSummary(Struct, frozen=True):
     has_tidb: bool = False
 
     def select(self, impact_type: ImpactType) -> list[ImpactPeriod]:
-        """Return the periods of the given type."""
         return [period for period in self.periods if period.type is impact_type]
 
     def find_longest(self, impact_type: ImpactType) -> ImpactPeriod | None:
-        """Return the longest period of the given type."""
         return max(self.select(impact_type), key=lambda period: period.seconds, default=None)
 
     @property

@@ -30,8 +30,6 @@ Settings = Mapping[str, object]
 
 
 class MemoryBudget(Struct, frozen=True):
-    """The memory that is available to a lab."""
-
     store_bytes: int = STORE_LIMIT_BYTES  # the limit of one store with default settings
     host_bytes: int = 0  # of the host or the Docker engine; 0 if unknown
     tidb_bytes: int = TIDB_LIMIT_BYTES  # the limit of one TiDB server

@@ -22,7 +22,6 @@ class LabeledEnum(StrEnum):
     label: str
 
     def __new__(cls, value: str, label: str = "") -> Self:
-        """Create a member from its value and optional label."""
         member = str.__new__(cls, value)
         member._value_ = value
         member.label = label or value

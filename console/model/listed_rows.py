@@ -13,8 +13,6 @@ DEMO_TITLE_PREFIX = "Demo: "
 
 
 class ReportEntry(Struct, frozen=True):
-    """A summary of one stored run."""
-
     id: str
     experiment: str
     status: str
@@ -78,8 +76,6 @@ class FoundIn(LabeledEnum):
 
 
 class SearchResult(Struct, frozen=True):
-    """One full-text search match."""
-
     where: FoundIn
     name: str  # identifies the ticket, run, audit log row, fault type or scenario to open
     title: str
@@ -98,8 +94,6 @@ class AuditEntry(Struct, frozen=True):
 
 
 class KpiResult(LabeledEnum):
-    """Whether a KPI met its target."""
-
     PASS = "PASS"  # noqa: S105 - not a password
     FAIL = "FAIL"
     NO_DATA = "NO DATA"
@@ -119,8 +113,6 @@ _KPI_LABELS = {
 
 
 class Kpi(Struct, frozen=True):
-    """One KPI for a period, with its target."""
-
     name: str
     value: float | None  # None if nothing was measured
     unit: str
@@ -131,7 +123,6 @@ class Kpi(Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """The name to display."""
         return _KPI_LABELS.get(self.name, self.name)
 
     @property
@@ -145,16 +136,12 @@ class Kpi(Struct, frozen=True):
 
 
 class ServiceState(LabeledEnum):
-    """The state of one service."""
-
     UP = "up"
     DOWN = "down"
     ABSENT = "not configured"
 
 
 class ServiceStatus(Struct, frozen=True):
-    """The state of a service that the console depends on."""
-
     name: str
     standing: ServiceState
     since_wall: float | None = None  # when the current state began (Unix seconds)
@@ -164,8 +151,6 @@ class ServiceStatus(Struct, frozen=True):
 
 
 class TrialOutcome(LabeledEnum):
-    """The result of a failure mode trial."""
-
     DEFENDED = "defended"  # detected and correctly diagnosed, with no false alarm
     FAILED = "failed"
     NOT_CHECKABLE = "not checkable"
@@ -173,8 +158,6 @@ class TrialOutcome(LabeledEnum):
 
 
 class TrialEntry(Struct, frozen=True):
-    """A failure mode with its trial results."""
-
     number: int
     id: str
     name: str

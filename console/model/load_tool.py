@@ -23,8 +23,6 @@ class ToolPhase(StrEnum):
 
 
 class ToolFailure(Struct, frozen=True):
-    """Why the load tool exited."""
-
     summary: str  # such as `sysbench exited with signal SIGSEGV`
     output: tuple[str, ...] = ()  # its last lines, without secrets
     cause: str = ""  # the output line that best explains the failure

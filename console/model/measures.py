@@ -172,11 +172,9 @@ class Measure(Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """The display label."""
         return MeasureKey.find_label(self.key)
 
     def read_sample(self, sample: Sample) -> float | None:
-        """Return the value in a sample."""
         value: float | None = getattr(sample, self.field)
         return value
 

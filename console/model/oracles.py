@@ -22,8 +22,6 @@ class Oracle(StrEnum):
 
 
 class OracleResult(Struct, frozen=True):
-    """The result of one oracle."""
-
     oracle: Oracle
     violations: int | None = field(name="breaches")  # None if nothing could be tested
     message: str  # the first violation, what was tested, or why it was skipped

@@ -73,5 +73,4 @@ def merge_advice(advice_by_row: Iterable[tuple[str, Advice]]) -> tuple[Advice, .
 
 
 def build_unmeasured_summary(verdict: str, next_step: str) -> ResultSummary:
-    """Return the summary of a task that has no measurements."""
     return ResultSummary(status=CheckStatus.UNKNOWN, verdict=verdict, next_steps=(next_step,))

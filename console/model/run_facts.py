@@ -9,8 +9,6 @@ PHASES: tuple[Literal["baseline", "fault", "after"], ...] = ("baseline", "fault"
 
 
 class CriterionFacts(TypedDict):
-    """The result of one success criterion."""
-
     criterion: str
     actual: str  # what was measured
     passed: bool | None  # None if it could not be measured

@@ -60,8 +60,6 @@ class MeasureKey(LabeledEnum):
 
 
 class BudgetPart(LabeledEnum):
-    """A part of a campaign budget."""
-
     TIME = "time"
     BLAST_RADIUS = "blast radius"
     ERROR_BUDGET = "error budget"

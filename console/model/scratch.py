@@ -228,7 +228,6 @@ class ScratchSpec(Struct, frozen=True):
         return {key.removeprefix(prefix): str(value) for key, value in values.items() if key.startswith(prefix)}
 
     def format_config(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> str:
-        """Return the config file of one server."""
         defaults = self.list_defaults(server, budget)
         # PD does not support dotted keys, so each table gets a header.
         lines_by_table: dict[str, list[str]] = {"": []}

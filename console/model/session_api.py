@@ -134,29 +134,19 @@ class LookupsApi(Protocol):
         ...
 
     @property
-    def tickets(self) -> TicketsApi:
-        """The incident tickets."""
-        ...
+    def tickets(self) -> TicketsApi: ...
 
     @property
-    def audit(self) -> AuditApi:
-        """The audit log."""
-        ...
+    def audit(self) -> AuditApi: ...
 
     @property
-    def figures(self) -> KpiApi:
-        """The lab's KPIs."""
-        ...
+    def figures(self) -> KpiApi: ...
 
     @property
-    def search(self) -> SearchApi:
-        """The full-text search."""
-        ...
+    def search(self) -> SearchApi: ...
 
     @property
-    def trials(self) -> TrialsApi:
-        """The failure mode trials."""
-        ...
+    def trials(self) -> TrialsApi: ...
 
     async def check_services(self) -> tuple[ServiceStatus, ...]:
         """Check the status of the external services. This can take several seconds."""
@@ -227,14 +217,10 @@ class Live(Protocol):
         """
 
     @property
-    def check(self) -> ConsistencyApi:
-        """The consistency check."""
-        ...
+    def check(self) -> ConsistencyApi: ...
 
     @property
-    def launcher(self) -> TasksApi:
-        """The task launcher."""
-        ...
+    def launcher(self) -> TasksApi: ...
 
     async def toggle_load(self) -> str:
         """Start or stop the workload, and return a one-line message."""

@@ -20,8 +20,6 @@ REPOSITORY_SOURCE = "github"  # source name in the timeline and in alert routes
 
 
 class RepositoryEvent(Struct, frozen=True):
-    """An event in the watched code repository."""
-
     at_wall: float  # Unix seconds
     repository: str
     kind: str  # pull_request, push, release or workflow_run; empty for a receipt
@@ -36,18 +34,14 @@ class RepositoryEvent(Struct, frozen=True):
 
     @property
     def failed(self) -> bool:
-        """Whether the event is a failure."""
         return self.kind == "workflow_run"
 
     @property
     def summary(self) -> str:
-        """The event as one line of text."""
         return f"{self.repository}: {self.text}" + (f" ({self.who})" if self.who else "")
 
 
 class IncidentChange(StrEnum):
-    """The ways in which an incident can change."""
-
     OPENED = "opened"
     UPDATED = "updated"
     OVER = "over"
@@ -70,8 +64,6 @@ class DiagnosisDone(Struct, frozen=True):
 
 
 class Injected(Struct, frozen=True):
-    """A fault was injected."""
-
     t: float
     began: float  # just before the engine call
     injection: Injection
@@ -91,8 +83,6 @@ class Refused(Struct, frozen=True):
 
 
 class RevertBegun(Struct, frozen=True):
-    """A revert of these injections began."""
-
     t: float
     injections: Sequence[Injection]
     reason: str  # why they are being reverted
@@ -109,8 +99,6 @@ class FaultRemoved(Struct, frozen=True):
 
 
 class Reverted(Struct, frozen=True):
-    """A revert ended, with its result."""
-
     t: float
     result: Revert
 

@@ -185,8 +185,6 @@ class StatementHistory(Struct, frozen=True):
 
 
 class RunningStatements(Struct, frozen=True):
-    """The running statements with one digest."""
-
     text: Text  # normalized by TiDB, so it has no literals; empty if the statement has never finished
     user: Text
     count: Count

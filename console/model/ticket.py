@@ -25,8 +25,6 @@ _TICKET_SYMPTOMS = {Symptom.CPU_LIMITED: Symptom.THROTTLED, Symptom.DELAYED: Sym
 
 
 class TicketState(LabeledEnum):
-    """The state of a ticket."""
-
     OPEN = "open"  # not yet reviewed
     DIAGNOSED = "diagnosed"  # diagnosed by a person or a model
     ACKNOWLEDGED = "acknowledged"  # someone is working on it
@@ -46,8 +44,6 @@ class TicketEvent(LabeledEnum):
 
 
 class TicketAct(StrEnum):
-    """A user action on a ticket."""
-
     ACK = "ack"
     HOLD = "hold"
     RESOLVE = "resolve"
@@ -56,8 +52,6 @@ class TicketAct(StrEnum):
 
 
 class TicketEntry(Struct, frozen=True):
-    """One line of a ticket's history."""
-
     at_wall: float  # Unix seconds
     who: str
     what: str  # a `TicketEvent`, `TicketState` or `TicketAct` value
@@ -65,7 +59,6 @@ class TicketEntry(Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """The display label of `what`."""
         if self.what in tuple(TicketState):
             return TicketState.find_label(self.what)
         return TicketEvent.find_label(self.what)

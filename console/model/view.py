@@ -23,8 +23,6 @@ ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # the firs
 
 
 class DrillEntry(Struct, frozen=True):
-    """One entry in the list of available drills."""
-
     name: str
     title: str
     level: str
@@ -71,8 +69,6 @@ class ChartMark(LabeledEnum):
 
 
 class TimelineEvent(Struct, frozen=True):
-    """One line of the timeline."""
-
     t: float
     source: str
     text: str
@@ -83,8 +79,6 @@ class TimelineEvent(Struct, frozen=True):
 
 
 class FaultEntry(Struct, frozen=True):
-    """A fault type and its availability."""
-
     fault: Fault
     availability: Availability
 
@@ -100,8 +94,6 @@ class RevertProgress(Struct, frozen=True):
 
 
 class Playback(Struct, frozen=True):
-    """The playback state of a replay."""
-
     position: float
     duration: float
     speed: float
@@ -122,8 +114,6 @@ class ChapterFocus(StrEnum):
 
 
 class Chapter(Struct, frozen=True):
-    """The current chapter of a guided demo."""
-
     number: int
     total: int
     title: str
@@ -199,7 +189,6 @@ class ExperimentRun(Struct, frozen=True):
 
     @property
     def running(self) -> bool:
-        """Whether the experiment is still running."""
         return not self.status
 
 
@@ -269,7 +258,6 @@ class View(Struct, frozen=True):
 
     @property
     def latest_record(self) -> FaultRecord | None:
-        """The record of the latest fault."""
         return self.fault_records[-1] if self.fault_records else None
 
     @property

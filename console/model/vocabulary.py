@@ -15,8 +15,6 @@ from .labeled_enum import LabeledEnum
 
 
 class ClientErrorKind(LabeledEnum):
-    """The types of errors in client logs."""
-
     REFUSED = "refused"
     RESET = "reset"
     NO_SUCH_HOST = "no-such-host"
@@ -53,7 +51,6 @@ class Symptom(StrEnum):
     side_effect_name: str
 
     def __new__(cls, value: str, traits: Trait = Trait.NONE, side_effect_name: str = "") -> Self:
-        """Create a member."""
         member = str.__new__(cls, value)
         member._value_ = value
         member.traits = traits
@@ -61,7 +58,6 @@ class Symptom(StrEnum):
         return member
 
     def has(self, trait: Trait) -> bool:
-        """Return whether the symptom has a trait."""
         return trait in self.traits
 
     # Platform
@@ -158,7 +154,6 @@ class Symptom(StrEnum):
 
 @cache
 def list_symptoms(trait: Trait) -> tuple[Symptom, ...]:
-    """Return the symptoms that have a trait."""
     return tuple(symptom for symptom in Symptom if symptom.has(trait))
 
 

@@ -36,7 +36,6 @@ class ComponentAddresses:
         return self.pd_urls
 
     def update(self, instances: Iterable[InstanceFacts]) -> None:
-        """Update the addresses from the current instances."""
         for facts in instances:
             self.instances[facts.service] = facts
             if facts.role is Role.LOAD:

@@ -82,7 +82,6 @@ class InstanceFacts(Struct, frozen=True):
 
     @property
     def state_text(self) -> str:
-        """A readable description of the state."""
         if self.paused:
             return "paused"
         if self.running:

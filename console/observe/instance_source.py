@@ -48,9 +48,7 @@ class InstanceReader(Protocol):
         """Return an instance's facts and the platform's full description of it."""
         ...
 
-    async def read_log_tail(self, instance: str, lines: int) -> str:
-        """Return the last lines of an instance's output."""
-        ...
+    async def read_log_tail(self, instance: str, lines: int) -> str: ...
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
         """Return the crash or shutdown message in an exited process's log, or None if there is neither."""

@@ -42,8 +42,6 @@ class PollRate(Enum):
 
 
 class Poll(Enum):
-    """The types of periodic requests."""
-
     PUBLISHED_PORT = auto()  # for a process that is also probed directly; when calm, the two alternate
     ONLY_PORT = auto()  # the published port of a process that cannot be probed directly
     OWN_ADDRESS = auto()
@@ -189,7 +187,6 @@ class Pace:
 
     @property
     def poll_rate(self) -> PollRate:
-        """The current poll rate."""
         is_learning = self._response_count < LEARNING_ANSWERS * min(self._count_processes(), FULL_PACE_PROCESSES)
         if is_learning or self._unchanged_count < CALM_AFTER_ANSWERS:
             return PollRate.FULL

@@ -59,8 +59,6 @@ Reduce = Callable[[Any], Any]
 
 
 class PdPoll(Struct, frozen=True):
-    """The definition of one periodic PD request."""
-
     kind: str  # observation kind
     path: str  # relative to the member's URL
     reduce: Reduce  # reduces the response to the fields that are recorded

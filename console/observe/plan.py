@@ -44,8 +44,6 @@ SQL_LIST_PERIOD_S = 10.0  # a TiDB server's lease lasts 45s
 
 
 class Plan(Struct, frozen=True):
-    """The configuration of what a session observes."""
-
     instances: InstanceReader | None = None  # None if there is no platform
     pd: dict[str, str] = field(default_factory=dict)  # member URLs by name, if no platform lists them
     poll_s: float = 2.0  # interval for endpoints that the PD leader serves

@@ -141,7 +141,6 @@ class FlightRecord:
         return self.header.get("ticks") is True
 
     def iterate_source(self, src: str) -> Iterator[Observation]:
-        """Return the observations of one source."""
         if isinstance(self.observations, PackedObservations):
             return self.observations.iterate_source(src)
         return (observation for observation in self.observations if observation.src == src)

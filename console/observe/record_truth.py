@@ -33,8 +33,6 @@ _TIMES_BY_KIND = {"injected": ("applied",), "revert": ("ended",), "reverted": ("
 
 
 class RecordedInjection(Struct, frozen=True):
-    """One injection, as recorded by its injector."""
-
     fault: str | None
     target: str | None
     began: float  # seconds on the recording's clock

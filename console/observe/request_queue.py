@@ -55,7 +55,6 @@ class RequestQueue:
             self._wake_next()
 
     def wake_all(self) -> None:
-        """Wake every waiting caller."""
         waiters = self._waiting
         self._waiting = []
         for caller in waiters:

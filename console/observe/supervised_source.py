@@ -33,8 +33,6 @@ class SourceError(Exception):
 
 
 class FailureSink(Protocol):
-    """Receives the failures of a supervised source."""
-
     def report_failure(self, why: str) -> None:
         """Report that the source failed, and why."""
 
@@ -52,11 +50,9 @@ class HealthReporter:
         self._at = -HEALTH_REPEAT_S
 
     def report_ok(self) -> None:
-        """Report that the source works."""
         self._report(ok=True, error="")
 
     def report_failure(self, why: str) -> None:
-        """Report that the source failed, and why."""
         self._report(ok=False, error=clean_line(why, 300))
 
     def _report(self, ok: bool, error: str) -> None:
@@ -131,7 +127,6 @@ class Tasks:
         return task is not None and not task.done()
 
     async def wait(self, *names: str) -> None:
-        """Wait for the named tasks to finish."""
         if tasks := [self._tasks[name] for name in names if name in self]:
             await asyncio.wait(tasks)
 

@@ -14,8 +14,6 @@ UNMEASURED_PERIOD_ROUNDS = 5  # retry interval while not measuring; followers lo
 
 
 class TimestampAnswer(Enum):
-    """The outcome of one request."""
-
     GIVEN = auto()
     REFUSED = auto()  # the member is reachable but is not the leader
     MISSING = auto()

@@ -68,8 +68,6 @@ class LogThinner:
 
 
 class LogReader(Protocol):
-    """Streams container logs."""
-
     def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:
         """Yield the lines of a container's output as they are written."""
         ...

@@ -109,7 +109,6 @@ def choose_exit_code(record: CampaignRecord) -> ExitCode:
 
 
 def get_exit_code(run: StoredRun) -> ExitCode:
-    """Return the exit code of a stored run."""
     return ExitCode(run.journal["chaos-console"]["exit_code"])
 
 

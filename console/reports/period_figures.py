@@ -98,7 +98,6 @@ def _list_minutes_to_first_pass(since: float, until: float, attempts: Sequence[A
 
 
 def _build_unrated_kpi(name: str, value: float | None, unit: str, sample: str) -> Kpi:
-    """Build a KPI that has no target."""
     result = KpiResult.NO_DATA if value is None else KpiResult.COUNT
     return Kpi(name=name, value=value, unit=unit, target="-", result=result, n=sample)
 
@@ -185,7 +184,6 @@ class PeriodFigures(Struct, frozen=True):
 
     @property
     def missed_targets(self) -> list[Kpi]:
-        """The KPIs that missed their targets."""
         return [k for k in self.kpis if k.result == "FAIL"]
 
     @property

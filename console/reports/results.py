@@ -74,7 +74,6 @@ class Results(Struct):
 
 
 def list_criteria(run: StoredRun) -> list[RunCheck]:
-    """Return the criteria of a run."""
     return [RunCheck(OwnText(c["criterion"]), c["actual"], c["passed"]) for c in run.facts.get("criteria", ())]
 
 

@@ -43,8 +43,6 @@ _PROGRAM_BY_ROLE: dict[str, str] = {Role.STORE: "TiKV", Role.PD: "PD", Role.TIDB
 
 
 class Metric(Struct, frozen=True):
-    """A metric that can be read from a stored run."""
-
     name: str
     read: Callable[[StoredRun], float | None]
     unit: str = ""
@@ -116,7 +114,6 @@ def build_entry(run: StoredRun) -> ReportEntry:
 
 
 def to_markdown(comparison: Comparison, *, with_details: bool = False) -> str:
-    """Return the comparison as Markdown."""
     first, second = comparison.names
     title = f"# {comparison.first.id} ({first}) and {comparison.second.id} ({second})"
     head = [title, "", escape_markdown_cell(comparison.verdict), ""]
@@ -218,7 +215,6 @@ def _format_counts(counts: Counter[str]) -> str:
 
 
 def list_metrics(run: StoredRun) -> list[Metric]:
-    """Return the metrics to compare for runs of this experiment."""
     metrics = [
         OUTAGE_METRIC,
         WRITE_STALL_METRIC,

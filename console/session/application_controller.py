@@ -182,7 +182,6 @@ class ApplicationController:
         return [] if self.settings is None else await self._logs.save(folder)
 
     def list_last_lines(self) -> tuple[str, ...]:
-        """Return the last lines of the app's output."""
         return () if self._application is None else self._application.list_last_lines()
 
     async def start_anew(self) -> None:

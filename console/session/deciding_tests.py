@@ -39,8 +39,6 @@ ENGINE_PROBES = ("state", "log")  # these query the engine, which data-plane mod
 
 
 class DecidingResult(Struct, frozen=True):
-    """The result of a deciding test."""
-
     finding: str
     summary: str  # the question, the test and the finding on one line
 
@@ -169,7 +167,6 @@ class DecidingTestSchedule(Struct):
         return None
 
     def record_result(self, incident_id: str, result: str) -> None:
-        """Store the result of a test."""
         recent = dict(list(self.results.items())[-MAX_RESULTS:])
         self.results = {**recent, incident_id: result}  # Views hold the old dictionary, so it must not change.
 

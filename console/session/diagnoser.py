@@ -132,7 +132,6 @@ class Diagnoser:
 
     @property
     def streaming(self) -> bool:
-        """Whether an answer is streaming."""
         return self._run is not None and self._run.status is DiagnosisStatus.STREAMING
 
     def answer_by_rules(self, diagnosed: DiagnosedIncident, note: str = "") -> None:

@@ -49,7 +49,6 @@ class Ingestion:
         self._parts.changes.note_change(news=have_regions_moved or self._parts.timeline.events is not earlier_events)
 
     def _report_incidents(self) -> None:
-        """Emit an event for each incident change."""
         for change in self._incidents.find_changes(self._parts.now(), (j.incident for j in self._parts.diagnosed)):
             self._parts.emit(change)
             if change.incident.began_before_session and change.incident.ended is None:

@@ -289,7 +289,6 @@ class Session(SessionParts):
         return self.policy.diagnose_now(incident)
 
     def cancel_diagnosis(self) -> bool:
-        """Cancel the streaming diagnosis."""
         return self.diagnoser.cancel()
 
     # -- capabilities -------------------------------------------------------------------------------------------------
@@ -310,7 +309,6 @@ class Session(SessionParts):
         return self._demo
 
     def set_experiments(self, experiments: Experiments) -> None:
-        """Attach the experiment runner."""
         self.resources.experiments = experiments
 
     async def tune_simulator(self, settings: RaftSettings) -> None:

@@ -16,8 +16,6 @@ SIMULATED_SQL_SERVERS = 2
 
 
 class Options(Struct, frozen=True):
-    """The options from the command line."""
-
     sim: bool | None = None  # None simulates only if no lab is found
     project: str | None = None
     cluster: str = ""  # any component of the cluster to use, if the project has several

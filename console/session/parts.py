@@ -99,7 +99,6 @@ class SessionParts:
 
     @property
     def settings(self) -> Settings:
-        """The settings in effect."""
         return self.resources.settings
 
     @property
@@ -143,7 +142,6 @@ class SessionParts:
 
     @property
     def cluster(self) -> Cluster:
-        """The current cluster snapshot."""
         return self.resources.pipeline.cluster
 
     @property
@@ -152,7 +150,6 @@ class SessionParts:
         return self.resources.pipeline.diagnosed
 
     def emit(self, event: SessionEvent) -> None:
-        """Pass an event to every sink."""
         self.sinks.emit(event)
 
     def list_shown_injections(self) -> tuple[Injection, ...]:

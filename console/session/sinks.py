@@ -43,7 +43,6 @@ class Sinks:
         self._sinks.append(sink)
 
     def emit(self, event: SessionEvent) -> None:
-        """Pass one event to every sink."""
         for sink in self._sinks:
             try:
                 sink.take(event)

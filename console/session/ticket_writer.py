@@ -71,8 +71,6 @@ class _WrittenState(Struct, frozen=True):
 
 
 class _EndedRun(NamedTuple):
-    """An experiment run that has ended."""
-
     id: str
     began_wall: float
     ended_wall: float

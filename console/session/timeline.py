@@ -139,7 +139,6 @@ class Timeline:
         return False
 
     def add_event(self, t: float, source: str, text: str, tone: str = "info") -> None:
-        """Log one line."""
         self._log_event(TimelineEvent(t, source, text, tone))
 
     def _log_event(self, event: TimelineEvent) -> None:

@@ -62,8 +62,6 @@ KUBECONFIG_NAME = "kubeconfig"
 
 
 class SimAddresses(Struct, frozen=True):
-    """The addresses of a simulated cluster."""
-
     docker_host: str
     project: str
     seed: int

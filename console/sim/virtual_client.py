@@ -146,7 +146,6 @@ class VirtualClient:
         self._status_ports: dict[str, StatusPort] = {}
 
     def request_member(self, member: PdMember, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
-        """Send a request to a PD member."""
         port = self._member_ports.setdefault(member.name, PdPort(self.world, self.clock, member))
 
         async def answer() -> WireResponse:

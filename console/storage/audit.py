@@ -65,8 +65,6 @@ def _find_tty() -> str:
 
 
 class AuditRow(Struct, frozen=True):
-    """One row of the log."""
-
     seq: int
     at_wall: float  # Unix seconds
     actor: str
@@ -81,8 +79,6 @@ class AuditRow(Struct, frozen=True):
 
 
 class AuditCheck(Struct, frozen=True):
-    """The result of verifying the audit log."""
-
     rows: int
     fault: str | None  # the problem that was found (not an injected fault), or None if the log is intact
     unsealed: int = 0  # the number of rows that predate the key

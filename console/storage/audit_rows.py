@@ -71,8 +71,6 @@ async def list_login_hours(db: Database, since: float, until: float) -> list[Log
 
 
 class JobResult(Struct, frozen=True):
-    """The result of a scheduled job."""
-
     at_wall: float  # Unix seconds
     exit_code: int
     message: str  # the last line of the command's output

@@ -189,7 +189,6 @@ async def claim_campaign(db: Database, campaign: str, holder: str) -> str:
 
 
 async def release_campaign(db: Database, campaign: str, holder: str) -> None:
-    """Release the campaign's lease."""
     await release_lease(db, _build_lease_room(campaign), LEASE_NAME, holder)
 
 

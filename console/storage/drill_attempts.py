@@ -15,8 +15,6 @@ REPEAT_AFTER_S = 3 * 86400.0  # an attempt this long after a pass counts as a re
 
 
 class Attempt(Struct, frozen=True):
-    """One learner's attempt at a drill, with its score."""
-
     who: str  # the login name
     drill: str
     level: int
@@ -29,7 +27,6 @@ class Attempt(Struct, frozen=True):
 
     @property
     def passed(self) -> bool:
-        """Whether the score is a passing one."""
         return self.points >= PASSING_POINTS
 
 

@@ -31,8 +31,6 @@ _BOOT_ID_BYTES = 64
 
 
 class Holder(Struct, frozen=True):
-    """The holder of a lease."""
-
     name: str
     pid: int
     boot: str
@@ -174,7 +172,6 @@ class ProcessIdentity(Struct, frozen=True):
 
 
 def identify_this_process() -> ProcessIdentity:
-    """Return the identity of the calling process."""
     return ProcessIdentity(os.getpid(), read_process_stat(os.getpid())[1], read_boot_id())
 
 

@@ -47,8 +47,6 @@ Value = int | float | str | bytes | None
 
 
 class SchemaColumn(Struct, frozen=True):
-    """A column of a table."""
-
     type: str
     nullable: bool
     default: Value  # the value for rows that predate the column; None if it has no default

@@ -40,7 +40,6 @@ class TicketError(Exception):
 
 
 def build_no_ticket_error(name: str) -> TicketError:
-    """Return the error for an unknown ticket."""
     return TicketError(f"ticket {clean_line(name, 40)!r} not found; see `chaos-console tickets list --all`")
 
 

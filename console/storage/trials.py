@@ -14,8 +14,6 @@ from .database import Database
 
 
 class TrialResult(Struct, frozen=True):
-    """The result of one failure mode in one trial."""
-
     trial: int
     scenario: str
     at_wall: float  # Unix seconds

@@ -81,8 +81,6 @@ async def list_minutes(db: Database, since: float, until: float, mode: str) -> l
 
 
 class ResponseTime(NamedTuple):
-    """A service's response time for one check."""
-
     at_wall: float  # Unix seconds
     lab: str  # empty if the service does not depend on a cluster
     service: str

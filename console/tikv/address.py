@@ -60,7 +60,6 @@ def split_address(address: str) -> tuple[str, int | None]:
 
 
 def get_host(address: str) -> str:
-    """Return the host part of an address."""
     return split_address(address)[0]
 
 

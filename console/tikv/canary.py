@@ -38,8 +38,6 @@ class CanaryError(Exception):
 
 
 class ClientAccess(Protocol):
-    """Access to the load generator's container."""
-
     async def find_load_client(self) -> LoadClient | None:
         """Return a running load generator, or None. Raises CanaryError."""
         ...

@@ -40,8 +40,6 @@ Members = Callable[[], Awaitable[Mapping[str, str]]]
 
 
 class PdResponse(Struct, frozen=True):
-    """The outcome of one request."""
-
     member: str
     # 0 if there was no response. `error` then holds one of the error names in docs/reference/recording-format.md.
     status: int = 0
@@ -53,7 +51,6 @@ class PdResponse(Struct, frozen=True):
 
     @property
     def ok(self) -> bool:
-        """Whether the request succeeded."""
         return 200 <= self.status < 300 and not self.error
 
     @property
@@ -278,8 +275,6 @@ def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
 
 
 class _ListedMember(NamedTuple):
-    """An entry in PD's member list."""
-
     name: str
     url: str  # its first client URL, or empty if it has none
 

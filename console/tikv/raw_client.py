@@ -75,8 +75,6 @@ class Checksum(NamedTuple):
 
 
 class RawResult(Struct, frozen=True):
-    """The outcome of one request."""
-
     outcome: OperationOutcome
     store: str = ""  # the name of the store that the request was sent to
     # Empty if the request returned no data. Otherwise a 1-tuple, so that None (no such key) can be a result:
@@ -248,7 +246,6 @@ class RawClient:
         return result
 
     async def close(self) -> None:
-        """Close all connections."""
         for task in self._refreshes:
             task.cancel()
         await asyncio.gather(*self._refreshes, return_exceptions=True)

@@ -73,6 +73,5 @@ class TimestampClient:
         return int((timestamp.physical << LOGICAL_BITS) + timestamp.logical)
 
     def close(self) -> None:
-        """Close all connections."""
         while self._channels:
             self._channels.popitem()[1].close()

@@ -241,7 +241,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.push_screen(screen)
 
     def open_search(self, question: str) -> None:
-        """Open the search screen with the results for `question`."""
         from console.ui.screens.search import SearchScreen
 
         self.push_screen(SearchScreen(question))
@@ -372,7 +371,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
     # Exit
 
     def list_drills(self) -> tuple[DrillEntry, ...]:
-        """Return the available drills."""
         return self._read_drills()
 
     def start_drill(self, name: str) -> None:

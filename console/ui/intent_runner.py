@@ -139,7 +139,6 @@ class IntentRunner:
                 await painted_event.wait()
 
     def revert(self, injection: str) -> None:
-        """Revert one injection."""
         if (live := self._find_live(is_revert=True)) is not None:
             self._start_worker(self._revert_one(live, injection), "revert one")
 

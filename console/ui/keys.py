@@ -361,7 +361,6 @@ def list_keys(where: Where) -> tuple[Key, ...]:
 
 
 def build_bindings(where: Where) -> list[Binding | tuple[str, str] | tuple[str, str, str]]:
-    """Return the Textual bindings for a scope."""
     return [
         Binding(
             key.keys,

@@ -12,8 +12,6 @@ from console.model.ticket import TicketAct
 
 @dataclass(eq=False)
 class Notice(Message):
-    """A notice to show in the footer."""
-
     text: str
     tone: str = "info"  # good, warn, bad or info
 
@@ -24,22 +22,16 @@ class Intent(Message):
 
 @dataclass(eq=False)
 class PreviewRequested(Intent):
-    """Preview an injection."""
-
     request: InjectionRequest
 
 
 @dataclass(eq=False)
 class InjectRequested(Intent):
-    """Inject a fault."""
-
     request: InjectionRequest
 
 
 @dataclass(eq=False)
 class RevertRequested(Intent):
-    """Revert one injection."""
-
     injection: str
 
 

@@ -36,7 +36,6 @@ class Shutdown:
 
     @property
     def begun(self) -> bool:
-        """True once the shutdown has begun."""
         return self._closing is not None
 
     @property

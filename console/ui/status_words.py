@@ -130,7 +130,6 @@ def _has_lost_requests(view: View) -> bool:
 
 
 def is_reverting(view: View) -> bool:
-    """Return whether an injection is being reverted."""
     if view.revert is not None and not view.revert.finished:
         return True
     return any(i.state is InjectionState.REVERTING for i in view.injections)

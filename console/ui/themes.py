@@ -98,7 +98,6 @@ def find_style_root() -> Path:
 
 
 def find_style_sheets(*names: str) -> list[str | PurePath]:
-    """Return the paths of style sheets by name, for `CSS_PATH`."""
     root = find_style_root()
     return [root / f"{name}.tcss" for name in names]
 
@@ -172,5 +171,4 @@ def choose_theme(name: str | None) -> str:
 
 
 def find_next_theme(name: str) -> str:
-    """Return the next theme in the cycle."""
     return THEMES[(THEMES.index(name) + 1) % len(THEMES)] if name in THEMES else THEMES[0]

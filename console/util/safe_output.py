@@ -222,7 +222,6 @@ def escape_markdown(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
 
 
 def escape_markdown_cell(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
-    """Escape untrusted text for a Markdown table cell."""
     return escape_markdown(text, limit).replace("|", "\\|")
 
 

@@ -59,6 +59,5 @@ class CompositeChecker:
             return OracleResult(checker.oracle, None, str(error))
 
     async def close(self) -> None:
-        """Close the oracles' connections."""
         self._clients.timestamps.close()
         await self._clients.raw.close()

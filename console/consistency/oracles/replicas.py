@@ -36,8 +36,6 @@ CONFIRMING_READINGS = 3
 
 
 class _Comparison(Struct):
-    """The result of comparing the replicas of all regions."""
-
     equal_count: int = 0
     differences: list[str] = field(default_factory=list)
     left_out_count: int = 0  # regions that were constantly written, did not respond, or were not reached in time

@@ -87,8 +87,6 @@ class Request(Struct, frozen=True):
 
 
 class Response(Struct, frozen=True):
-    """The result of a request."""
-
     result: RawResult
     value: Any = None  # the value returned by a read
     found: tuple[Any, ...] = ()  # see `Operation.found`
@@ -97,8 +95,6 @@ class Response(Struct, frozen=True):
 
 
 class CheckOptions(Struct, frozen=True):
-    """The options for checking one key."""
-
     budget: StepBudget
     may_overdraw: bool = False
 

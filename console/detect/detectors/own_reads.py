@@ -15,8 +15,6 @@ from .clients import LATENCY_TUNING
 
 
 class OwnReadsDetector(Detector):
-    """Evaluates each round of read probes."""
-
     raises = (Symptom.UNSERVED, Symptom.READS_SLOW)
 
     def __init__(self) -> None:

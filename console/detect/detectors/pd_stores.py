@@ -19,8 +19,6 @@ LEAVING_S = 20.0  # a pause this long ends a series of leader departures
 
 
 class PdStoreDetector(Detector):
-    """Detects store problems from PD's store list."""
-
     raises = (Symptom.HEARTBEAT_LATE, Symptom.DISCONNECTED, Symptom.NO_SPACE, Symptom.LEADERS_LEFT)
 
     def __init__(self) -> None:

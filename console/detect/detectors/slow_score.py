@@ -37,8 +37,6 @@ class _Score(Struct, frozen=True):
 
 
 class SlowScoreDetector(Detector):
-    """Detects rising disk and network slow scores."""
-
     raises = (Symptom.SLOW_SCORE, Symptom.NETWORK_SCORE)
     reads = (Symptom.DISK_WAITS,)
 

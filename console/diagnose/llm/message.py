@@ -45,8 +45,6 @@ class TokenUsage(Struct, frozen=True):
 
 
 class ToolCall(Struct, frozen=True):
-    """A tool call made by the model, with its result."""
-
     tool: str
     asked: Mapping[str, object]
     message: str
@@ -172,8 +170,6 @@ def read_error_text(body: bytes) -> str:
 
 
 class Block(Struct):
-    """One content block of a message."""
-
     kind: str
     id: str = ""
     name: str = ""
@@ -224,7 +220,6 @@ class Message:
 
     @property
     def calls(self) -> list[Block]:
-        """The tool call blocks."""
         return [block for block in self.blocks.values() if block.kind == "tool_use"]
 
     @property

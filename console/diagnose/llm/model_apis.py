@@ -160,7 +160,6 @@ class ChatCompletionsApi:
 
 
 def describe_unreachable(base_url: str, error: Exception) -> str:
-    """Describe a failure to connect to the model server."""
     address = clean_line(base_url, 100)
     reason = format_error(error).rstrip(".")
     return f"the model is unreachable at {address} ({reason}); check its server and diagnose.base_url"

@@ -62,8 +62,6 @@ class _Draw:
 
 
 class ExplorationPlan(Struct, frozen=True):
-    """The options for an exploration."""
-
     seed: int
     budget: Budget
     kinds: Sequence[str]  # The fault types to choose from.
@@ -74,8 +72,6 @@ class ExplorationPlan(Struct, frozen=True):
 
 @dataclass
 class ExplorationResult:
-    """The results of an exploration so far."""
-
     rounds: list[Run] = field(default_factory=list)
     shrink_attempts: list[Run] = field(default_factory=list)  # Reruns of subsets of the failed round's faults.
     finding: Run | None = None  # The failed run with the fewest faults.

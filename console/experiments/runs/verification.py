@@ -36,8 +36,6 @@ _PANIC_LINE = re.compile(r"^(panic:|fatal error:|thread '.*' panicked)")
 
 
 class CheckResult(Struct, frozen=True):
-    """The result of one check."""
-
     name: str
     passed: bool | None  # None if the check could not run. `message` gives the reason.
     message: str
@@ -223,5 +221,4 @@ def _shorten_line(line: str) -> str:
 
 
 def to_data(lines: Sequence[CheckResult]) -> list[dict[str, Any]]:
-    """Convert the results to JSON-serializable data."""
     return [{"check": result.name, "passed": result.passed, "said": result.message} for result in lines]

@@ -90,7 +90,6 @@ class FeatureCounts:
         return [(label, scores[label] * factors[label] / factors[ranked_labels[0]]) for label in ranked_labels]
 
     def has_feature(self, label: Label, feature: str) -> bool:
-        """Return whether any example of a label has a feature."""
         return self._by_label[label][feature] > 0
 
     def _weigh_label(self, label: Label, features: Sequence[str], *, has_excluded_example: bool) -> float:
@@ -102,8 +101,6 @@ class FeatureCounts:
 
 
 class Example(Struct, frozen=True):
-    """An example question."""
-
     text: str
     topic: str
     detail: str = ""  # the subtopic, if any
@@ -328,7 +325,6 @@ def load_index() -> ExampleIndex:
 
 
 def _read_examples() -> Iterable[Example]:
-    """Yield the examples from all files."""
     for path in sorted(EXAMPLE_FOLDER.glob("*.toml")):
         for topic, topic_examples in _read_table(path).items():
             details = topic_examples if isinstance(topic_examples, dict) else {"": topic_examples}

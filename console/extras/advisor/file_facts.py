@@ -100,7 +100,6 @@ def _describe_unsupported(file: AttachedFile, error: UnsupportedFileError) -> st
 
 
 def summarize_log_file(request: AdviceRequest) -> list[Fact]:
-    """Summarize the attached file as a log."""
     log = request.material
     if log is None or not (log.summary or log.text.strip()):
         return check_file(request)
@@ -126,8 +125,6 @@ class FileKind(StrEnum):
 
 
 class FileReview(NamedTuple):
-    """The result of checking a file."""
-
     kind: FileKind
     weaknesses: list[Weakness]
     checked_points: str  # what the checks for this type cover, as display text

@@ -87,8 +87,6 @@ class _IndexedSection(NamedTuple):
 
 
 class FoundSection(Struct, frozen=True):
-    """A section that matches a question."""
-
     section: ManualSection
     lines: tuple[str, ...]
     line_scores: tuple[float, ...]

@@ -106,7 +106,6 @@ def build_answer(
     facts_by_section: Sequence[tuple[AnswerSection | None, list[Fact]]],
     request: AdviceRequest,
 ) -> Advice:
-    """Build an answer from the facts."""
     texts = []
     all_facts = []
     omitted_sections = []

@@ -38,8 +38,6 @@ MeasurementFormatter = Callable[[AdviceRequest], Awaitable[str]]
 
 
 class TradeOff(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A design trade-off, as defined in `tensions.toml`."""
-
     title: str  # names the two sides, as in "Speed and security"
     conflict: str  # a sentence on why the two sides compete
     decided: str  # how the console resolves the conflict

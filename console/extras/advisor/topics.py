@@ -41,7 +41,6 @@ class Topic(Struct, frozen=True):
 
 
 async def gather_topic(topic: Topic, request: AdviceRequest) -> list[Fact]:
-    """Return the facts about a topic."""
     if topic.needs_cluster and request.cluster_view is None:
         return []
     facts = topic.gather_facts(request)

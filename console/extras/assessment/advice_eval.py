@@ -32,8 +32,6 @@ MIN_CORRECT_SHARE = 0.95  # minimum fraction of correct answers to pass
 
 
 class ScoredAnswer(Struct, frozen=True):
-    """The result of one question."""
-
     world: str
     asks: str
     mode: str

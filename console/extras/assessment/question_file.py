@@ -47,8 +47,6 @@ class PastTicket(Strict, frozen=True, forbid_unknown_fields=True):
 
 
 class PastRun(Strict, frozen=True, forbid_unknown_fields=True):
-    """A past run of a library experiment."""
-
     experiment: str
     status: str
     days_ago: float

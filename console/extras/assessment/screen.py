@@ -52,8 +52,6 @@ def _build_cells(entry: TrialEntry) -> dict[str, Cell]:
 
 
 class TrialList(Listing):
-    """The failure modes, one line each."""
-
     BINDINGS = build_bindings(Where.TRIAL)
 
     class TryAllRequested(Message):

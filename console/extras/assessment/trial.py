@@ -205,8 +205,6 @@ async def _run_check(scenario: str, seed: int) -> SpecialCheckResult:
 
 
 class TrialVerdict(Struct, frozen=True):
-    """The result of one failure mode."""
-
     id: str
     critical: bool
     result: TrialOutcome

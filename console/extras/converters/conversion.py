@@ -28,8 +28,6 @@ MAX_REPEATS = 20  # maximum repetitions of a kill
 
 
 class ConvertedFault(Struct, frozen=True):
-    """One fault of the experiment."""
-
     name: str
     kind: str
     target: str

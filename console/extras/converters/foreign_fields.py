@@ -298,7 +298,6 @@ class ForeignFields:
         ]
 
     def locate(self, name: str) -> FieldPlace:
-        """Return a field's location in the file."""
         return self._places.get(name) or FieldPlace(self.place.document, f"{self.place.path}/{name}".lstrip("/"))
 
     def ignore(self, *names: str) -> None:

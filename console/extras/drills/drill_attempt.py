@@ -188,7 +188,6 @@ class DrillAttempt:
         return Truth(self._events.correct_components, self.began)
 
     def build_sheet(self) -> DrillSheet:
-        """Return the state of the drill for its screen."""
         drill = self._drill
         score = self.score
         deadline = None
@@ -316,5 +315,4 @@ class DrillAttempt:
         self._show_goal()
 
     async def abort(self) -> None:
-        """Abandon the drill."""
         self._is_abandoned = True

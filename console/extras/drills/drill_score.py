@@ -62,8 +62,6 @@ class DrillAnswerError(ValueError):
 
 
 class DrillAnswer(Struct, frozen=True):
-    """A learner's answer."""
-
     fault: str = ""
     component: str = ""  # empty if the answer names none
     since: float | None = None  # onset in session seconds; None if not given
@@ -136,7 +134,6 @@ class Score(Struct, frozen=True):
 
     @property
     def passed(self) -> bool:
-        """Whether the score is high enough to pass."""
         return self.points >= PASSING_POINTS
 
 

@@ -115,5 +115,4 @@ class LearnerSession:
 
 
 def build_learner_session(session: Session, drill: DrillAttempt) -> SessionApi:
-    """Wrap a session for use by the drill UI."""
     return LearnerSession(session, drill)

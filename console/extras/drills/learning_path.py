@@ -75,8 +75,6 @@ async def find_changes(db: Database, path: Path) -> list[str]:
 
 
 class DrillProgress(Struct, frozen=True):
-    """One person's progress in one drill."""
-
     drill: Drill
     tries: int
     best: int | None  # None if never attempted

@@ -239,8 +239,6 @@ class DrillForm(Listing):
 
 
 class DrillScreen(ConsoleScreen):
-    """The drill screen, opened with `w`."""
-
     CSS_PATH = find_style_sheets("drill")
     BINDINGS = build_bindings(Where.PAIR)
     HAS_FILTER = False

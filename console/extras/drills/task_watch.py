@@ -163,7 +163,6 @@ class TaskWatch:
 
     @property
     def has_started(self) -> bool:
-        """Whether `start` has been called."""
         return self._evaluator is not None
 
     def start(self, view: View) -> None:

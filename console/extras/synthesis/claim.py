@@ -60,7 +60,6 @@ class Statement(Struct, frozen=True):
 
     @property
     def claim(self) -> Claim:
-        """The statement converted to a `Claim`."""
         return Claim(self.source, self.text, self.where)
 
 

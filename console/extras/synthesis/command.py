@@ -70,16 +70,12 @@ class _TextAnalysis(NamedTuple):
 
 
 class _StepResult(Struct, frozen=True):
-    """What a step wrote and found."""
-
     written_files: list[Path]
     contradictions: list[Contradiction]
     notes: list[str]
 
 
 class _StepArgs(Struct, frozen=True, kw_only=True):
-    """Command-line options shared by all steps."""
-
     topic: str | None
     session: str | None
     participants: str
@@ -93,7 +89,6 @@ class _StepArgs(Struct, frozen=True, kw_only=True):
 
 
 def _add_step_options(command: Callback) -> Callback:
-    """Add the shared step options to a command."""
     options = (
         click.option("--topic", metavar="TEXT", type=FREE_TEXT, help="Discussion topic."),
         click.option("--session", metavar="NAME", help="Session name for the files. [default: date and topic]"),

@@ -39,8 +39,6 @@ class Difference(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Decision(msgspec.Struct, forbid_unknown_fields=True):
-    """The decision record of a synthesis session."""
-
     session: str
     topic: str
     written_utc: str
@@ -82,7 +80,6 @@ def find_decisions(statements: Iterable[Statement]) -> list[str]:
 
 
 def build_differences(contradictions: Sequence[Contradiction]) -> list[Difference]:
-    """Convert contradictions to decision record entries."""
     return [_build_difference(contradiction) for contradiction in contradictions]
 
 

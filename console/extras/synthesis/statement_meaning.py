@@ -133,7 +133,6 @@ class Meaning(Struct, frozen=True):
 
 @cache
 def load_lexicon() -> Lexicon:
-    """Load the lexicon from `meanings.toml`."""
 
     def list_terms(line: str) -> list[str]:
         return ["_".join(list_words(phrase)) for phrase in line.split()]

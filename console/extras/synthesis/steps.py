@@ -45,29 +45,23 @@ def check_session_name(text: str) -> str:
 
 
 class SessionFiles(Struct, frozen=True):
-    """The output file paths of a session."""
-
     folder: Path
     session: str  # must be validated with `check_session_name`
 
     @property
     def contradictions(self) -> Path:
-        """Path to the JSON file of contradictions."""
         return self.folder / f"contradictions_{self.session}" / "contradictions.json"
 
     @property
     def decision(self) -> Path:
-        """Path to the decision record."""
         return self.folder / f"dao_record_{self.session}.yaml"
 
     @property
     def checksum_file(self) -> Path:
-        """Path to the checksum file."""
         return self.folder / f"notary_{self.session}" / SUMS_FILE
 
     @property
     def session_graph(self) -> Path:
-        """Path to this session's graph."""
         return self.folder / f"cognitive_update_{self.session}.dot"
 
     @property
@@ -77,17 +71,14 @@ class SessionFiles(Struct, frozen=True):
 
     @property
     def summary(self) -> Path:
-        """Path to the Markdown summary."""
         return self.folder / f"SYNTHESIS_SUMMARY_{self.session}.md"
 
     @property
     def checksummed_files(self) -> tuple[Path, ...]:
-        """The output files that are included in the checksums."""
         return (self.contradictions, self.decision, self.session_graph)
 
     @property
     def existing_files(self) -> list[Path]:
-        """The session files that already exist."""
         return [p for p in (*self.checksummed_files, self.checksum_file, self.summary) if p.exists() or p.is_symlink()]
 
     def write_file(self, path: Path, content: str | bytes) -> Path:
@@ -101,8 +92,6 @@ class SessionFiles(Struct, frozen=True):
 
 
 class SynthesisInput(Struct, frozen=True):
-    """The input to a synthesis session."""
-
     topic: str
     participants: tuple[str, ...] = ()
     texts: Mapping[str, str] | None = None  # keyed by file name

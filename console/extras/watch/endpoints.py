@@ -148,7 +148,6 @@ class Endpoints:
 
     @property
     def routes(self) -> list[web.RouteDef]:
-        """The routes for an aiohttp application."""
         return [web.post(path, self._handle_request) for path in self._handlers]
 
     async def _handle_request(self, request: web.Request) -> web.Response:

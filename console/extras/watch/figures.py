@@ -58,8 +58,6 @@ class EventCounter:
 
 
 class LoopLag:
-    """Measures event loop lag."""
-
     def __init__(self) -> None:
         self._delays_s: deque[float] = deque([0.0], maxlen=MAX_DELAYS)
 

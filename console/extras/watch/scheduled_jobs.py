@@ -31,8 +31,6 @@ SCHEDULE_LEASE = ("", "schedule")  # not tied to a lab, so watches that share a 
 
 
 class ScheduledJob(Struct, frozen=True):
-    """A command that `watch` runs on a schedule."""
-
     name: str
     command: tuple[str, ...]  # arguments to `chaos-console`
     last: JobResult | None

@@ -26,8 +26,6 @@ from .quorum import keeps_pd_quorum
 
 
 class Level(StrEnum):
-    """The overall health level of the cluster."""
-
     GREEN = "GREEN"  # no known problems
     YELLOW = "YELLOW"  # degraded, but quorum holds and clients are served
     ORANGE = "ORANGE"  # client impact, or multiple incidents
@@ -36,8 +34,6 @@ class Level(StrEnum):
 
 
 class UnknownReason(NamedTuple):
-    """Why the console cannot observe the cluster."""
-
     text: str
     brief: str  # for the header and pane frames
 
@@ -55,7 +51,6 @@ LOST_MAJORITY = "lost-majority"
 
 
 def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
-    """Return the health level for a cluster snapshot and its incidents."""
     if is_unobservable(cluster):
         return Level.BLIND
     confirmed_incidents = list_open(incidents)
@@ -104,7 +99,6 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
 
 
 def explain_unknown_state(cluster: Cluster) -> UnknownReason:
-    """Return why the console cannot observe the cluster."""
     if is_console_delayed(cluster):
         return UnknownReason(describe_console_delay(cluster), "host overloaded")
     if _is_majority_only_unheard(cluster):
@@ -116,7 +110,6 @@ def explain_unknown_state(cluster: Cluster) -> UnknownReason:
 
 
 def list_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[str]:
-    """Return the text of each reason from `find_reasons`."""
     return [reason.text for reason in find_reasons(cluster, incidents)]
 
 

@@ -40,8 +40,6 @@ _TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is running, but the TLS set
 
 
 class Condition(LabeledEnum):
-    """The health condition of a component."""
-
     WELL = "well", "healthy"
     ILL = "ill", "unhealthy"  # responds, but another component reports a problem with it
     LOST = "lost", "down"  # exited or paused, or its port refuses connections or times out
@@ -51,8 +49,6 @@ class Condition(LabeledEnum):
 
 
 class ComponentHealth(Struct, frozen=True):
-    """A component's condition, with a short reason."""
-
     name: str
     role: Role
     condition: Condition

@@ -48,7 +48,6 @@ class ComponentStatus(Struct, frozen=True):
         return self.get_link_state(Links.PEERS) in (LinkState.CUT, LinkState.UNUSED)
 
     def get_link_state(self, link: Links) -> LinkState:
-        """Return the state of one of the component's links."""
         return self.link_state if link in self.links else LinkState.WELL
 
 

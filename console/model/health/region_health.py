@@ -73,8 +73,6 @@ class MoveSeries(Struct, frozen=True):
 
 
 class PeerState(LabeledEnum):
-    """The state of a region's replica on one store."""
-
     LEADER = "leader"
     FOLLOWER = "follower"
     LEARNER = "learner"
@@ -110,7 +108,6 @@ class RegionHealth(Struct, frozen=True):
 
 
 def name_store(cluster: Cluster, store_id: int) -> str:
-    """Return the name of the store with this ID."""
     return _map_store_names(cluster).get(store_id, f"store-{store_id}")
 
 

@@ -42,7 +42,6 @@ class StateValue(StrEnum):
     APP_FAILING = "the application fails in part"
 
     def fill_servers(self, role: Role, count: int) -> str:
-        """Return the value for `count` servers of a role."""
         singular, plural = _NOUNS_BY_ROLE.get(role, (role.value, role.value))
         return self.format(servers=f"a {singular}" if count == 1 else f"{count} {plural}")
 

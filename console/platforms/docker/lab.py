@@ -103,7 +103,6 @@ class DockerLab(Lab):
 
     @property
     def engine(self) -> Engine:
-        """The engine of this host."""
         return self.compose.engines[self.host]
 
     async def read_clock_lead(self, host: str) -> float:

@@ -164,7 +164,6 @@ def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:
 
 
 def get_container_name(pod: Mapping[str, Any]) -> str:
-    """Return the name of a pod's main container."""
     labels = read_mapping(read_mapping(pod.get("metadata")).get("labels"))
     containers = read_list(read_mapping(pod.get("spec")).get("containers"))
     _, container = _find_main_container(labels, containers)

@@ -93,7 +93,6 @@ class ServerSpec(Struct, frozen=True):
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """All addresses that refer to this server."""
         return tuple(dict.fromkeys(filter(None, (*self.dialled, *self.aliases, self.status))))
 
     @property

@@ -75,7 +75,6 @@ class _ProcessState:
         return replace(facts, exit_code=self.exit_code)
 
     def close(self) -> None:
-        """Close the file descriptors."""
         self.log.close()
         self.exit_status.close()
 

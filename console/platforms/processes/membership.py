@@ -26,8 +26,6 @@ _NUMBERED_MEMBER_PATTERN = re.compile(r"pd[-_]?(\d{1,9})", re.ASCII | re.IGNOREC
 
 
 class ClusterIdResponse(NamedTuple):
-    """The result of asking a member for its cluster ID."""
-
     cluster_id: str  # empty if the request failed
     failure: str = ""  # the cause of the failure, with a suggested fix
     may_pass: bool = False  # whether the failure may be transient

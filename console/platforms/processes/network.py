@@ -125,8 +125,6 @@ class InternalTraffic(TypedDict):
 
 
 class NetworkUndo(HostUndo):
-    """The revert plan of a network fault."""
-
     senders: list[Sender]
     params: dict[str, float]
     internal: NotRequired[InternalTraffic]

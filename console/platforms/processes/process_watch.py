@@ -52,8 +52,6 @@ def _read_stat_after_name(stat_fd: int, max_bytes: int) -> bytes:
 
 
 class WatchStatus(NamedTuple):
-    """The state of the watched processes."""
-
     has_exit: bool  # whether any of them has exited
     paused_pids: set[int]
 
@@ -87,7 +85,6 @@ class ProcessWatch:
         return WatchStatus(has_exit=None in statuses.values(), paused_pids=paused_pids)
 
     def close(self) -> None:
-        """Stop watching all processes."""
         self.watch(())
 
 
@@ -185,7 +182,6 @@ class ExitStatus:
         return int(status) if mask & _PIDFD_INFO_EXIT else None
 
     def close(self) -> None:
-        """Close the file descriptors."""
         descriptors = (self._pidfd, self._stat_fd)
         self._pidfd = None
         self._stat_fd = None

@@ -35,8 +35,6 @@ _MAKE_FOLDER = 'mkdir -m 700 -- "$1" && printf %s "$2" >"$1/tikv.toml"'
 
 
 class ProcessJoinUndo(JoinUndo):
-    """The revert plan of a scale-out with a local process."""
-
     folder: str  # holds all of the new store's files, next to the target's data directory
     launch: dict[str, Any]  # the new store as a serialized `LocalServer`, used as a launch template
 

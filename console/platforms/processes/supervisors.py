@@ -145,15 +145,12 @@ _ENDLESS_LOOP = re.compile(r"(?:^|[;&|({])\s*(?:while|until)\s.*?\bdo\b(.*?)\bdo
 
 
 class Supervisor(Struct, frozen=True):
-    """The supervisor of one server."""
-
     program: str
     user: User  # the user who controls it; scripts run as this user
     values: dict[str, str]  # the variables passed to its scripts
 
     @property
     def scripts(self) -> SupervisorScripts:
-        """The scripts that control this supervisor."""
         return _SCRIPTS_BY_PROGRAM[self.program]
 
     def format_script(self, script: str, **extra_values: int) -> str:

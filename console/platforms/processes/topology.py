@@ -40,15 +40,11 @@ _COMPONENT_BY_FAMILY = {"ticdc": "cdc"}
 
 
 class _PortField(NamedTuple):
-    """A port field of a server entry."""
-
     name: str
     default: int
 
 
 class _PortFields(NamedTuple):
-    """The port fields of one component."""
-
     main: _PortField  # appears in the unit name
     status: _PortField  # the HTTP status port
     other: _PortField | None = None  # an additional port that other servers connect to

@@ -55,7 +55,6 @@ class User(Struct, frozen=True):
 
 
 def get_own_user() -> User:
-    """Return the user that the console runs as."""
     return User(os.geteuid(), os.getegid(), tuple(os.getgroups()))
 
 

@@ -72,7 +72,6 @@ class FaultTracker:
         return candidates[-1] if candidates else None
 
     def find_record(self, injection: str) -> FaultRecord | None:
-        """Return the record that includes an injection."""
         for record in self.records:
             if any(each.id == injection for each in record.injections):
                 return record

@@ -89,8 +89,6 @@ class WorldLab(Lab):
 
 
 class _WorldControl:
-    """Controls containers through the simulated engine."""
-
     def __init__(self, world: World) -> None:
         self._world = world
 
@@ -161,8 +159,6 @@ class _WorldClient(PdClient):
 
 
 class _StagedUndo(MarkedUndo):
-    """The undo record of a simulated fault."""
-
     params: dict[str, float]
 
 

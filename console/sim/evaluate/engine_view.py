@@ -217,7 +217,6 @@ def read_container_facts(world: World) -> list[InstanceFacts]:
 
 
 def find_load_service(world: World) -> str:
-    """Return the Compose service of the load generator."""
     for container in world.engine.containers.values():
         if container.process is world.load:
             return container.service

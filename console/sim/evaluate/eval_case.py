@@ -96,7 +96,6 @@ def build_case(scenario: Scenario, severity: str, load: str, seed: int, style: S
 
 
 def build_control(number: int, seed: int, style: Style = "session") -> EvalCase:
-    """Build the control case with the given number for a seed."""
     chance = Random(f"control/{seed}/{number}")
     act, target = CONTROL_ACTS[number % len(CONTROL_ACTS)]
     return EvalCase(

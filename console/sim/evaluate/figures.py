@@ -37,8 +37,6 @@ ReliabilityBin = TypedDict(
 
 
 class ModeFigures(TypedDict):
-    """Detection and diagnosis metrics for one mode."""
-
     flights: int  # simulated runs, one per case
     controls: int  # runs that should raise no alarm
     left_out: dict[str, int]  # injected faults that are not counted, by reason
@@ -101,8 +99,6 @@ class SqlOutageScore(TypedDict):
 
 
 class EvalResult(TypedDict):
-    """The complete result of a simulator evaluation."""
-
     version: str
     seeds: list[int]
     simulated_s: float

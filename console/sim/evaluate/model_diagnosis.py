@@ -18,8 +18,6 @@ MODEL_MODE = "data-plane, model"
 
 @dataclass
 class ModelUsage:
-    """Request and token counts for the model's diagnoses."""
-
     requests: int = 0
     failures: int = 0
     tokens_in: int = 0

@@ -112,8 +112,6 @@ class RecordExpectation(Struct, frozen=True):
 
 
 class FaultScore(Struct, frozen=True):
-    """The scored diagnosis for one expected fault."""
-
     expected: ExpectedFault
     diagnosis: str  # fault, component and confidence of the best diagnosis; empty if none
     component_top1: bool  # the top hypothesis has the correct component
@@ -133,8 +131,6 @@ class FaultScore(Struct, frozen=True):
 
 
 class RecordScore(Struct, frozen=True):
-    """The score of one recording."""
-
     name: str
     seconds: float
     fault_scores: tuple[FaultScore, ...]

@@ -77,7 +77,6 @@ class FlightScore(Struct, frozen=True):
 
 
 def score_flight(flight: FlightResult, mode: str) -> FlightScore:
-    """Score one run in one mode."""
     case = flight.case
     result = flight.results_by_mode[mode]
     accepted_faults = _list_accepted_faults(case, mode)

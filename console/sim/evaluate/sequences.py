@@ -83,8 +83,6 @@ class SequenceStep(Struct, frozen=True):
 
 
 class SequenceResult(Struct, frozen=True):
-    """The score of one sequence."""
-
     seed: int
     injected: Counter[FaultClass]
     correct: Counter[FaultClass]  # faults that were diagnosed correctly

@@ -44,7 +44,6 @@ class SimReader:
         self._timestamps = TimestampRounds(lambda: world.pd.members, lambda: None, self._request_timestamp)
 
     def start(self) -> None:
-        """Start sending read probes."""
         self._take_sample()
         self._begin_round()
 

@@ -167,7 +167,6 @@ def fill_disk(world: World, targets: Sequence[SimContainer], severity: float) ->
 
 
 def transfer_pd_leader(world: World, _targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Transfer PD leadership to another member."""
     if not world.pd.elections.transfer_leadership():
         raise UnstageableError("no other PD member can become leader")
     return leave_as_it_is

@@ -89,7 +89,6 @@ class World(Machine):
         self.kernel.timeline.advance(end_time)
 
     def get_next_time(self) -> float | None:
-        """Return the time of the next event."""
         return self.kernel.timeline.get_next_time()
 
     def update_counters(self) -> None:
@@ -130,7 +129,6 @@ class World(Machine):
         process: ContainerProcess,
         kind: str,
     ) -> SimContainer:
-        """Add a container to the engine."""
         container = SimContainer(
             id=self.engine.new_id(),
             name=name,

@@ -50,8 +50,6 @@ class Stage(Struct, frozen=True):
 
 
 class CorrectDiagnosis(Struct, frozen=True):
-    """The diagnoses that count as correct for a scenario."""
-
     faults: tuple[str, ...]  # accepted fault types
     component: str  # `target`, a group, a service, or `none`
     data_plane: tuple[str, ...] = ()  # additional fault types accepted in data-plane mode

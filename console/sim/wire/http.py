@@ -39,7 +39,6 @@ class MetricsPage:
         self._lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
 
     def add_sample(self, name: str, value: float, labels: Mapping[str, str] | None = None) -> None:
-        """Add one series."""
         inner = ",".join(f'{k}="{_escape_label(v)}"' for k, v in (labels or {}).items())
         self._lines.append(f"{name}{{{inner}}} {_format_value(value)}" if inner else f"{name} {_format_value(value)}")
 
@@ -81,7 +80,6 @@ class MetricsPage:
         self._lines.append(text)
 
     def render(self) -> str:
-        """Return the text of the page."""
         return "\n".join(self._lines) + "\n"
 
 

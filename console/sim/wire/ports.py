@@ -230,7 +230,6 @@ class Ports:
         return listener
 
     async def close(self) -> None:
-        """Close every port and connection."""
         self.updater.close()
         for port in self._ports:
             await port.stop_http()

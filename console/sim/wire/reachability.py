@@ -78,7 +78,6 @@ class PortUpdater:
         served_port.listener.set_state(state, linger / self.speed)
 
     def close(self) -> None:
-        """Close all ports and stop updating them."""
         if self.refresh in self.world.kernel.refreshers:
             self.world.kernel.refreshers.remove(self.refresh)
         for served_port in self.served_ports:

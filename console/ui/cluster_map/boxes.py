@@ -42,8 +42,6 @@ _JUNCTIONS = {(False, False): "───", (True, False): "└┴┘", (False, T
 
 
 class _Border(NamedTuple):
-    """The glyphs of a box border."""
-
     top_left: str
     top_right: str
     bottom_left: str
@@ -67,7 +65,6 @@ _HEAVY_BORDER = _Border(*"┏┓┗┛━┃┨┠┯")  # Makes an unhealthy st
 
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
-    """Draw the box layout on the canvas."""
     first_tier = content.nodes[: plan.in_row]
     second_tier = content.nodes[plan.in_row :]
 

@@ -43,7 +43,6 @@ class Canvas:
                 column += 1
 
     def draw_line(self, x: int, y: int, glyphs: str) -> None:
-        """Draw a link segment."""
         self.write(x, y, (glyphs, LINE_STYLE))
 
     def mark_link(self, x: int, y: int, state: LinkState) -> None:
@@ -56,5 +55,4 @@ class Canvas:
         return self._names.get((x, y), "")
 
     def to_lines(self) -> list[Line]:
-        """Return the grid as styled lines."""
         return [merge_spans(row) for row in self._cells]

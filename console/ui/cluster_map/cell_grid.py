@@ -33,8 +33,6 @@ CELL_SIZES = (  # Largest first.
 
 
 class CellGrid(NamedTuple):
-    """The cell layout within a box."""
-
     size: CellSize
     in_row: int
     lines: int  # Number of cell rows.

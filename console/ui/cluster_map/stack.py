@@ -25,7 +25,6 @@ _PEERS_TITLE = "peers"
 
 
 def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
-    """Draw the stacked layout on the canvas."""
     width = min(MAX_WIDTH, canvas.columns)
     left = (canvas.columns - width) // 2
     right = left + width - 1

@@ -21,8 +21,6 @@ BORDER_ROWS = 2
 
 
 class OverlayHost(Protocol):
-    """The interface of a screen that hosts dialogs."""
-
     overlay: Overlay | None
 
     @property
@@ -89,7 +87,6 @@ class Overlay(ErrorBoundary):
 
     @property
     def console(self) -> BaseApp:
-        """The app, typed as `BaseApp`."""
         return cast(BaseApp, self.app)
 
     @property
@@ -114,7 +111,6 @@ class Overlay(ErrorBoundary):
         return ""
 
     def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002
-        """Return the rows of the dialog."""
         return []
 
     def build_footer(self) -> Line:

@@ -77,11 +77,9 @@ class PreviewForm(Overlay):
         self.request_preview()
 
     def request_preview(self) -> None:
-        """Request the preview from the session."""
         self.post_message(PreviewRequested(self.build_request()))
 
     def build_request(self) -> InjectionRequest:
-        """Build the injection request from the field values."""
         params = {k: v for k, v in self.values.items() if k != DURATION_PARAM.name}
         duration_s = self.values[DURATION_PARAM.name] if self._is_duration_chosen else None
         return InjectionRequest(
@@ -104,7 +102,6 @@ class PreviewForm(Overlay):
             self.call_next(self.action_accept)
 
     def show_refusal(self, reason: str) -> None:
-        """Show why the injection was refused."""
         self.injecting = False
         self.refusal = reason
         self.refresh_content()

@@ -18,8 +18,6 @@ OUTCOME_GLYPHS = {Outcome.COMPLETE: ("●", "ok"), Outcome.PARTIAL: ("▲", "war
 
 
 class ArmPrompt(Prompt):
-    """Prompts for the reason to re-arm the console."""
-
     def get_title(self) -> str:
         return "Arm the console"
 
@@ -88,7 +86,6 @@ class RevertOverlay(Overlay):
 
     @property
     def finished(self) -> bool:
-        """Whether the revert has finished."""
         return self.results is not None
 
     @property

@@ -90,7 +90,6 @@ class Pane(Listing):
 
     @property
     def summary_width(self) -> int:
-        """The width available for the summary of a collapsed pane."""
         return self.size.width - NAME_WIDTH - 1
 
     def build_collapsed_name(self) -> Line:

@@ -62,7 +62,6 @@ def _is_awaiting_first_token(run: DiagnosisRun) -> bool:
 
 
 def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
-    """Return the (label, style) for a run's status."""
     return ("reading", "accent") if _is_awaiting_first_token(run) else _STATUS_WORDS[run.status]
 
 
@@ -141,7 +140,6 @@ class DiagnosisView(Pane):
 
     @property
     def streaming(self) -> bool:
-        """Whether a diagnosis is streaming."""
         run = self.view.diagnosis
         return run is not None and run.status is DiagnosisStatus.STREAMING
 

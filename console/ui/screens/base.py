@@ -70,7 +70,6 @@ class ScreenApp(BaseApp, inherit_bindings=False):
 
     @property
     def current(self) -> ConsoleScreen:
-        """The active screen."""
         return cast(ConsoleScreen, self.screen)
 
     def refresh_chrome(self) -> None:
@@ -158,7 +157,6 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     @property
     def console(self) -> ScreenApp:
-        """The app, typed as `ScreenApp`."""
         return cast(ScreenApp, self.app)
 
     # Subclass hooks
@@ -187,7 +185,6 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         return None
 
     def get_filter(self) -> str:
-        """Return the active filter."""
         return self.main_list.filter_text if self.main_list is not None else ""
 
     def set_filter(self, filter_text: str) -> None:

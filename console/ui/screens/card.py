@@ -35,8 +35,6 @@ class CardText(Listing):
 
 
 class CardScreen(PlayableScreen, inherit_bindings=False):
-    """The session summary screen."""
-
     CSS_PATH = find_style_sheets("card")
     HAS_FILTER = False
     HAS_STATUS = True

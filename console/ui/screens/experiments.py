@@ -99,8 +99,6 @@ def _build_cells(entry: ExperimentEntry, run: ExperimentRun | None) -> dict[str,
 
 
 class ExperimentList(Listing):
-    """Lists the experiments by name."""
-
     BINDINGS = build_bindings(Where.EXPERIMENTS)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
@@ -132,8 +130,6 @@ class ExperimentList(Listing):
 
 
 class ExperimentsScreen(ConsoleScreen):
-    """The experiment library screen (`e`)."""
-
     CSS_PATH = find_style_sheets("experiments")
     BINDINGS = build_bindings(Where.PAIR)
     MAIN_LIST = ExperimentList

@@ -51,8 +51,6 @@ class HelpKeys(NamedTuple):
 
 
 class _CommonEntry(NamedTuple):
-    """An entry on the common keys page."""
-
     task: str
     key: Key
     key_text: str
@@ -60,15 +58,12 @@ class _CommonEntry(NamedTuple):
 
 
 class _SectionEntry(NamedTuple):
-    """An entry on the all keys page."""
-
     key_text: str  # The keys, or a command with its arguments.
     help: str
     key_style: str = "key"
 
 
 def build_section(title: str, entries: list[_SectionEntry], columns: int) -> list[Line]:
-    """Return a section heading and its lines."""
     key_width = KEY_WIDTH
     if columns > NARROW_SECTION_WIDTH:
         key_width = max([KEY_WIDTH, *(len(entry.key_text) + 2 for entry in entries)])
@@ -248,8 +243,6 @@ def arrange_in_columns(blocks: list[list[Line]], column_width: int) -> list[Line
 
 
 class HelpScreen(ConsoleScreen):
-    """The help screen (`?`)."""
-
     BINDINGS = build_bindings(Where.HELP)
     HAS_FILTER = False
     MAIN_LIST = HelpList

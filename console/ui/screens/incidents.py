@@ -83,8 +83,6 @@ def build_summary_cell(ticket: Ticket | None) -> Cell:
 
 
 class NotePrompt(Prompt):
-    """Prompts for a note to add to a ticket."""
-
     def __init__(self, ticket: str) -> None:
         super().__init__()
         self.ticket = ticket
@@ -212,7 +210,6 @@ class IncidentList(Listing):
 
     @property
     def earlier_tickets(self) -> tuple[Ticket, ...]:
-        """The tickets that have no incident in this session."""
         session_ids = {i.id for i in self.view.incidents}
         return tuple(t for t in self.tickets if session_ids.isdisjoint(t.incidents))
 
@@ -350,7 +347,6 @@ class IncidentsScreen(LoadedScreen):
         self._show_selected()
 
     def action_diagnose(self) -> None:
-        """Diagnose the selected incident."""
         key = self.query_one(IncidentList).cursor or ""
         is_incident = any(incident.id == key for incident in self.view.incidents)
         self.console.operator.diagnose(key if is_incident else "")

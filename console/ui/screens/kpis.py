@@ -41,8 +41,6 @@ def _build_cells(kpi: Kpi) -> dict[str, Cell]:
 
 
 class KpiList(Listing):
-    """Lists the KPIs, one per line."""
-
     def __init__(self) -> None:
         super().__init__(id="kpis")
         self.days = 7
@@ -79,8 +77,6 @@ class KpiList(Listing):
 
 
 class KpisScreen(LoadedScreen):
-    """The KPI screen (`K`)."""
-
     RELOAD_PERIOD_S = 30.0
     CSS_PATH = find_style_sheets("audit")
     BINDINGS = build_bindings(Where.KPIS)

@@ -43,8 +43,6 @@ def _build_cells(result: SearchResult) -> dict[str, Cell]:
 
 
 class FoundList(Listing):
-    """Lists the search results, one per line."""
-
     BINDINGS = build_bindings(Where.SEARCH)
 
     def __init__(self, question: str) -> None:

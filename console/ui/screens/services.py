@@ -39,8 +39,6 @@ def _build_cells(service: ServiceStatus) -> dict[str, Cell]:
 
 
 class ServiceList(Listing):
-    """Lists the services in a fixed order."""
-
     BINDINGS = build_bindings(Where.SERVICES)
 
     def __init__(self) -> None:

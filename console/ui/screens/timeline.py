@@ -45,8 +45,6 @@ class EventList(LogListing):
 
 
 class TimelineScreen(ConsoleScreen):
-    """The timeline screen (`t`)."""
-
     MAIN_LIST = EventList
     PLACES = (Where.TIMELINE, Where.OVER, Where.SCREEN)
 

@@ -67,7 +67,6 @@ class Board(ErrorBoundary):
 
     @property
     def rows_shown(self) -> tuple[Line, ...]:
-        """The lines currently displayed."""
         return tuple(self._rows)
 
     def paint(self, rows: Sequence[Line], highlight: int | None = None) -> None:
@@ -145,7 +144,6 @@ class Board(ErrorBoundary):
 
     @property
     def shows_focus(self) -> bool:
-        """Whether to draw the widget as focused."""
         return self.has_focus
 
     def _get_line_style(self, name: str, lit: bool) -> Style:

@@ -74,8 +74,6 @@ _CONSOLE_STATE_PRIORITY = 100
 
 
 class Slot(Enum):
-    """Where a field is placed."""
-
     LEFT = auto()
     FILL = auto()  # The free space between the two sides. Only the cluster state uses it.
     RIGHT = auto()  # Right-aligned, next to the kill switch.

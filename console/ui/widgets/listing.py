@@ -185,7 +185,6 @@ class Listing(Board, can_focus=True):
         return []
 
     def list_keys(self) -> list[str]:
-        """Return the keys of all selectable rows."""
         return [r.key for r in self._all_rows if r.key]
 
     def build_heading(self) -> Line:

@@ -146,7 +146,6 @@ class LogListing(Listing):
         self.redraw()
 
     def action_copy(self) -> None:
-        """Copy the selected text."""
         if not cast(BaseApp, self.app).copy_marked():
             self.post_message(Notice("nothing selected: v selects the last line, ↑ and ↓ extend", "warn"))
 

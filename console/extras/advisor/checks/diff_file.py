@@ -91,8 +91,6 @@ _PROSE_PATH = re.compile(r"\.(?:md|rst|txt)$")
 
 
 class ChangedLine(Struct, frozen=True):
-    """One added or removed line of the diff."""
-
     file: str
     line: int  # line number in the new file
     text: str
@@ -101,7 +99,6 @@ class ChangedLine(Struct, frozen=True):
 
 
 def is_diff(text: str) -> bool:
-    """Return whether a text is a diff."""
     return re.search(r"^(diff --git |--- .*\n\+\+\+ )", text, re.MULTILINE) is not None
 
 

@@ -97,8 +97,6 @@ _TIME_KEYS = ("time", "ts", "timestamp", "@timestamp")
 
 
 class ParsedLogLine(NamedTuple):
-    """One line of a log, split into its parts."""
-
     level: str  # empty if the line has no level
     prefix: str  # the text before the level
     message: str  # the text after the level

@@ -23,8 +23,6 @@ _GRACEFUL_SHUTDOWN = re.compile(r"receive[ds]? signal.{0,30}stopping server|[Gg]
 
 
 class _StartCounts(Struct):
-    """Start counts for one program."""
-
     starts: int = 0
     unclean_starts: int = 0
     first_unclean_line: int = 0  # line number of the first start after an unclean shutdown

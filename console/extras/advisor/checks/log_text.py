@@ -66,7 +66,6 @@ class LogSummary:
 
     @classmethod
     def from_text(cls, text: str) -> LogSummary:
-        """Return the summary of a text."""
         summary = cls()
         summary.add_block(text.encode(errors="replace"))
         return summary

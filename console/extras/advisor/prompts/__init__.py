@@ -22,8 +22,6 @@ class ModeError(ValueError):
 
 
 class AnswerSection(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One section of an answer."""
-
     name: str
     asks: str  # instructions for the section's content
     # The section's fact sources, in order. Empty if it requires judgment, which only a model can provide.

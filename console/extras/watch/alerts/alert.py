@@ -26,8 +26,6 @@ INCIDENT_SOURCE = "incidents"  # alert source for detected incidents; the other 
 
 
 class Phase(StrEnum):
-    """The phase of an incident."""
-
     BEGAN = "began"
     CHANGED = "changed"
     OVER = "over"

@@ -58,7 +58,6 @@ class DeliveryTracker:
             return tuple(a for key, a in self._unsent_alerts.items() if not ongoing or key not in self._ended_keys)
 
     def end_incident(self, key: str) -> None:
-        """Record that the incident with this alert key has ended."""
         with self._lock:
             if key in self._unsent_alerts:
                 self._ended_keys.add(key)

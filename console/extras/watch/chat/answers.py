@@ -58,7 +58,6 @@ def describe_capacity(view: View) -> str:
 
 
 async def describe_status(context: ChatContext, _: ChatRequest) -> str:
-    """Summarize the cluster status."""
     view = context.session.view()
     if view.starting:
         return f"{view.project}: waiting for {view.starting}"

@@ -69,8 +69,6 @@ async def _deliver_late(work: asyncio.Task[str], deliver: Callable[[str], Awaita
 
 
 class ChatRequest(Struct, frozen=True):
-    """A command received from a chat platform."""
-
     command: str
     text: str
     who: str  # platform and user ID, such as `discord:123`
@@ -103,5 +101,4 @@ class ChatContext(Struct, frozen=True):
     record_answer_time: Callable[[float], None] = lambda _: None
 
     async def audit(self, request: ChatRequest, *, allowed: bool) -> None:
-        """Write a request to the audit log."""
         await self.record_request(request, allowed)

@@ -38,8 +38,6 @@ MAX_RETRY_WAIT_S = 60.0
 
 
 class Discord:
-    """Handles Discord interactions."""
-
     def __init__(self, settings: Settings, commands: SlashCommands, late_answers: LateAnswers) -> None:
         self._settings = settings
         self._commands = commands

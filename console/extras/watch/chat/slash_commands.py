@@ -68,8 +68,6 @@ async def revert_with_code(context: ChatContext, request: ChatRequest) -> str:
 
 
 class SlashCommand(Struct, frozen=True):
-    """The definition of a chat command."""
-
     name: str
     help: str
     answer: Callable[[ChatContext, ChatRequest], Awaitable[str]]

@@ -38,8 +38,6 @@ COMMENT_MARK = "<!-- chaos-console: review -->"
 
 
 class PullRequest(Struct, frozen=True):
-    """A pull request to review."""
-
     number: int
     head: str  # SHA of the head commit
 

@@ -83,7 +83,6 @@ class Engine:
         return await self._transport.read_version()
 
     async def is_podman(self) -> bool:
-        """Return whether the engine is Podman's Docker-compatible service."""
         if self._transport.is_podman is None:
             await self.read_version()
         return bool(self._transport.is_podman)
@@ -238,11 +237,9 @@ class Engine:
                     raise
 
     async def unpause(self, container: str) -> None:
-        """Resume a frozen container."""
         await self._transport.send_command("unpause", container)
 
     async def disconnect(self, network: str, container: str) -> None:
-        """Disconnect a container from a network."""
         await self._sdk.call(
             f"disconnect {shorten_id(container)}",
             lambda api: api.disconnect_container_from_network(container, network, force=True),
@@ -250,7 +247,6 @@ class Engine:
         )
 
     async def connect(self, network: str, container: str, **endpoint: Unpack[ConnectOptions]) -> None:
-        """Connect a container to a network."""
         await self._sdk.call(
             f"connect {shorten_id(container)}",
             lambda api: api.connect_container_to_network(container, network, **endpoint),

@@ -38,8 +38,6 @@ class ComposeError(Exception):
 
 
 class ComposeService(NamedTuple):
-    """The image and memory limit of a Compose service."""
-
     image: str  # empty if Compose builds it
     memory_bytes: int
 
@@ -69,7 +67,6 @@ async def find_compose_command() -> list[str]:
 
 
 def build_profile_options(profiles: Sequence[str]) -> list[str]:
-    """Return the Compose options that enable these profiles."""
     options = []
     for profile in profiles:
         options += ["--profile", profile]

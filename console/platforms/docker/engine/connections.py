@@ -54,7 +54,6 @@ class EngineConnections:
             yield response
 
     async def close(self) -> None:
-        """Close all connections."""
         if self._pool is not None:
             await self._pool.close()
 

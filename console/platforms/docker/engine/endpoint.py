@@ -36,8 +36,6 @@ _MAX_DEADLINE_DIGITS = 9
 
 
 class EngineTls(Struct, frozen=True):
-    """The TLS certificate files for one engine."""
-
     cert: tuple[str, str] | None = None  # the client's certificate and key
     ca: str | None = None  # None to use the system CAs
     verify: bool = True
@@ -54,8 +52,6 @@ class EngineTls(Struct, frozen=True):
 
 
 class EngineEndpoint(Struct, frozen=True):
-    """The URL and connection settings of one engine."""
-
     url: str
     source: str  # where the URL comes from, for messages, such as "DOCKER_HOST" or "context colima"
     remote: bool = False  # its published ports are on another machine

@@ -181,7 +181,6 @@ class ComposeProject:
         return await self.find_engine(container).inspect(container)
 
     async def close(self) -> None:
-        """Close the connections to all engines."""
         await asyncio.gather(*(e.close() for e in self.engines.values()))
 
 

@@ -52,7 +52,6 @@ class TlsAdapter(HTTPAdapter):
 
 
 def load_ssh_support() -> None:
-    """Load the SDK's SSH adapter."""
     from docker.transport.sshconn import SSHHTTPAdapter
 
     docker.api.client.SSHHTTPAdapter = SSHHTTPAdapter

@@ -44,7 +44,6 @@ class HelperUndo(MarkedUndo):
 
 
 def build_helper_name(injection: str, role: str = "hold") -> str:
-    """Return the name of an injection's helper container."""
     return f"chaos-console-{role}-{injection}"
 
 

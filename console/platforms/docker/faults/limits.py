@@ -40,14 +40,10 @@ class LimitUndo(InstanceUndo):
 
 
 class CpuUndo(LimitUndo):
-    """The revert plan of a CPU quota."""
-
     wanted: dict[str, int]
 
 
 class MemoryUndo(LimitUndo):
-    """The revert plan of a memory limit."""
-
     wanted: int  # bytes
 
 

@@ -38,8 +38,6 @@ class Endpoint(TypedDict):
 
 
 class PartitionUndo(InstanceUndo):
-    """The revert plan of a partition."""
-
     networks: dict[str, Endpoint]  # by network name
 
 

@@ -48,8 +48,6 @@ class StressUndo(HelperUndo):
 
 
 class FillUndo(HelperUndo):
-    """The revert plan of a disk fill."""
-
     volume: str
     megabytes: int
 

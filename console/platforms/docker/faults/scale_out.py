@@ -34,8 +34,6 @@ _PROGRAM_PATTERN = re.compile(r"[\w./-]*tikv-server\b")
 
 
 class ContainerJoinUndo(JoinUndo, second_container.SecondStoreUndo):
-    """The revert plan of a scale-out on Docker."""
-
     published: NotRequired[dict[str, str]]  # host IP by port, if the target publishes its client port
 
 

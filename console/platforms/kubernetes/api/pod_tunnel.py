@@ -63,7 +63,6 @@ class PodTunnel:
 
     @property
     def is_ready(self) -> bool:
-        """Whether the tunnel can accept a request."""
         return self._close_reason is None and self._is_reusable
 
     async def shake_hands(self) -> None:

@@ -109,7 +109,6 @@ class PortBridge:
         return partial(_forward_through_tunnel, pool)
 
     async def close(self) -> None:
-        """Close all ports and tunnels."""
         while self._http_ports:
             _, http_port = self._http_ports.popitem()
             await close_listener(http_port.listener)

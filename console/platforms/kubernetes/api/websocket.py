@@ -37,13 +37,10 @@ class NoUpgradeError(Exception):
                 yield piece
 
     def close(self) -> None:
-        """Close the connection."""
         self._response.close()
 
 
 class WebSockets:
-    """Opens WebSocket connections to one API server."""
-
     def __init__(self, access: KubeAccess, connect_s: float) -> None:
         self._access = access
         self._session = aiohttp.ClientSession(
@@ -75,7 +72,6 @@ class WebSockets:
             raise _translate_error(error) from error.__cause__
 
     async def close(self) -> None:
-        """Close all WebSockets."""
         await self._session.close()
 
 

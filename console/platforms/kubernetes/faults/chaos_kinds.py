@@ -47,8 +47,6 @@ _DATA_WARNING = "Chaos Mesh warns that its disk faults can corrupt data."
 
 
 class ChaosUndo(MarkedUndo):
-    """The revert plan of a Chaos Mesh fault."""
-
     object: dict[str, Any]  # the manifest sent to the API server
     offset: NotRequired[int]  # the clock skew in seconds
     lead: NotRequired[float]  # how many seconds the pod's clock was ahead before the skew
@@ -308,8 +306,6 @@ class PodNetem(ChaosFault):
 
 
 class PodBandwidth(ChaosFault):
-    """Limits the pod's outbound bandwidth."""
-
     spec = FAULTS[FaultType.BANDWIDTH].with_mechanism(
         "Chaos Mesh bandwidth: egress token bucket", about="Limits the pod's egress bandwidth."
     )

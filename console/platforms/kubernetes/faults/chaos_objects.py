@@ -58,12 +58,10 @@ POLL_S = 0.3
 
 
 def get_name(injection: str) -> str:
-    """Return the name of an injection's object."""
     return f"cc-{injection}"
 
 
 def build_object(kind: str, injection: str, spec: Mapping[str, Any], annotations: Mapping[str, str]) -> dict[str, Any]:
-    """Build the manifest of an injection's object."""
     return {
         "apiVersion": "chaos-mesh.org/v1alpha1",
         "kind": kind,
@@ -147,7 +145,6 @@ async def wait_until_tried(pods: KubePods, kind: str, name: str) -> None:
 
 
 def is_injected(chaos: Mapping[str, Any]) -> bool:
-    """Return whether every target of an object has the fault."""
     records = _list_records(chaos)
     return bool(records) and all(str(record.get("phase")) == "Injected" for record in records)
 

@@ -35,8 +35,6 @@ POLL_S = 0.3
 
 
 class PodEndUndo(InstanceUndo):
-    """The revert plan of a pod deletion."""
-
     grace: int  # seconds
 
 

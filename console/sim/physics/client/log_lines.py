@@ -43,7 +43,6 @@ def format_refill(store: int, address: str, error: str) -> str:
 
 
 def format_recreate_failure(address: str, error: str = "") -> str:
-    """Format the log line for a failed attempt to recreate a stream."""
     tail = f'[error="{error}"]' if error else "[]"
     return (
         f'[INFO] [client_batch.go:581] ["batchRecvLoop re-create streaming fail"] [target={address}] '
@@ -52,13 +51,11 @@ def format_recreate_failure(address: str, error: str = "") -> str:
 
 
 def format_recreated(address: str) -> str:
-    """Format the log line for a successfully recreated stream."""
     message = '["batchRecvLoop re-create streaming success"]'
     return f"[INFO] [client_batch.go:573] {message} [target={address}] [forwardedHost=]"
 
 
 def format_no_connections(address: str) -> str:
-    """Format the line for a store whose connections are all broken."""
     return f'[WARN] [client_batch.go:365] ["no available connections"] [target={address}]'
 
 
@@ -76,7 +73,6 @@ def format_exhausted_backoff(region: int) -> str:
 
 
 def format_pd_switch(new_leader: str, old_leader: str) -> str:
-    """Format the log line for switching to a new PD leader."""
     old_url = f"http://{old_leader}:2379" if old_leader else ""
     return (
         f'[INFO] [base_client.go:350] ["[pd] switch leader"] [new-leader=http://{new_leader}:2379] '
@@ -105,7 +101,6 @@ def format_no_cluster_id() -> str:
 
 
 def format_tso_error(name: str) -> str:
-    """Format the line for a broken timestamp stream."""
     return (
         f'[ERROR] [client.go:847] ["[pd] getTS error"] [dc-location=global] [stream-addr=http://{name}:2379] '
         '[error="[PD:client:ErrClientGetTSO]rpc error: code = Unavailable desc = error reading from server: EOF"]'
@@ -113,11 +108,9 @@ def format_tso_error(name: str) -> str:
 
 
 def format_tso_timeout() -> str:
-    """Format the log line for a TSO request timeout."""
     message = '["[pd] tso request is canceled due to timeout"] [dc-location=global]'
     return f'[ERROR] [client.go:593] {message} [error="[PD:client:ErrClientGetTSOTimeout]get TSO timeout"]'
 
 
 def format_slow_tso(seconds: float) -> str:
-    """Format the warning for a slow TSO request."""
     return f'[WARN] [pd.go:152] ["get timestamp too slow"] ["cost time"={seconds:.9f}s]'

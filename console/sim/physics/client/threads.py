@@ -15,8 +15,6 @@ NO_REGION = 0  # placeholder region ID for a blocked operation that waits for no
 
 
 class LoadThread:
-    """One thread of the simulated load generator."""
-
     __slots__ = ("blocked_at", "done", "region", "timer", "write")
 
     def __init__(self) -> None:

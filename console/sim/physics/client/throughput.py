@@ -23,8 +23,6 @@ class StoreLoad(NamedTuple):
 
 
 class Throughput(NamedTuple):
-    """The result of `calculate_throughput`."""
-
     ops_rate: float  # ops/s that the threads could do without a target rate
     latency_scale: float  # multiplier for the base latencies
 

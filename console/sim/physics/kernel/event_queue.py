@@ -55,7 +55,6 @@ class Meters:
         return meter
 
     def reset(self, now: float) -> None:
-        """Set all counters to zero."""
         for meter in self._meters.values():
             meter.reset(now)
 

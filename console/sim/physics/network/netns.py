@@ -103,7 +103,6 @@ class Netns:
         return True
 
     def remove_marked(self, comment: str) -> None:
-        """Remove all rules with this comment."""
         kept_rules = [r for r in self._rules if r.comment != comment]
         if len(kept_rules) < len(self._rules):
             self._rules = kept_rules
@@ -122,7 +121,6 @@ class Netns:
         self._on_change()
 
     def is_dns_blocked(self, resolver: str = "127.0.0.11") -> bool:
-        """Return whether DNS queries to the resolver are blocked."""
         for rule in self._rules:
             blocks_every_packet = rule.action in ("drop", "reject") and rule.probability >= 1
             matches_queries = rule.direction == "out" and rule.port == 53 and rule.peer in (None, resolver)

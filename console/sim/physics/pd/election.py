@@ -197,7 +197,6 @@ class Elections:
             self.lost_at = None
 
     def install_leader(self, member: PdMember) -> None:
-        """Make this member the PD leader."""
         self._lease_timer = _cancel_timer(self._lease_timer)
         with self.kernel.change():
             self._set_etcd_leader(member)

@@ -18,8 +18,6 @@ ORDERLY_EXIT_S = (0.2, 0.5)
 
 
 class MemberPhase(StrEnum):
-    """The lifecycle phase of a PD process."""
-
     DOWN = "down"  # no port is open
     STARTING = "starting"  # responds with HTTP 500
     SERVING = "serving"
@@ -118,7 +116,6 @@ class PdMember:
         """Do nothing. Other members detect the pause through `container.running`."""
 
     def write_log(self, level: str, text: str) -> None:
-        """Write a line to the member's log."""
         self.container.log.write(
             self.kernel.get_wall_time_ns(),
             format_log_line(self.container.read_clock(self.kernel), level, text),

@@ -36,7 +36,6 @@ def apply_placement_rules(pd: PdCluster) -> None:
 
 
 def matches_constraints(meta: StoreMeta, rule: Json) -> bool:
-    """Return whether a store satisfies every label constraint of a rule."""
     for constraint in rule.get("label_constraints") or ():
         if isinstance(constraint, dict) and not _matches_constraint(meta, constraint):
             return False

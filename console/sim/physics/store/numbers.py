@@ -53,8 +53,6 @@ class DurationHistogram:
 
 
 class StoreCounters:
-    """The metrics of one store process."""
-
     def __init__(self) -> None:
         self.get = DurationHistogram(GRPC_BOUNDS)
         self.put = DurationHistogram(GRPC_BOUNDS)

@@ -59,8 +59,6 @@ class RawRequest(Struct, frozen=True):
 
 
 class RawResponse(Struct, frozen=True):
-    """A store's response to a raw request."""
-
     error: RegionError | None = None
     found: dict[bytes, bytes] = field(default_factory=dict)  # the pairs read, or a swap's previous value
     leader: tuple[int, int] | None = None  # (store ID, peer ID), if known

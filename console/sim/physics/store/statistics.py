@@ -35,7 +35,6 @@ class LinkScore:
             self._is_rising = is_late
 
     def get_value(self, now: float) -> int:
-        """Return the score at `now`."""
         if self._is_rising:
             return int(min(MAX_SCORE, self._value * 2 ** min(10, (now - self._updated_at) // SCORE_ROUND_S)))
         return int(max(1, self._value - (now - self._updated_at) / SCORE_FALL_S))

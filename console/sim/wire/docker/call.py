@@ -81,7 +81,6 @@ class ApiPart:
         self.clock = clock
 
     def list_routes(self) -> list[Route]:
-        """Return the routes that this class handles."""
         return []
 
     def find_container(self, call: DockerCall) -> SimContainer:

@@ -26,7 +26,6 @@ class ContainerApi(ApiPart):
         self._output = output
 
     def list_routes(self) -> list[Route]:
-        """Return the container routes."""
         one = r"/containers/([^/]+)"
         return [
             ("GET", r"/containers/json", self.list_containers),

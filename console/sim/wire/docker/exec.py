@@ -21,7 +21,6 @@ class ExecApi(ApiPart):
     """Handles `/containers/x/exec` and `/exec/...`."""
 
     def list_routes(self) -> list[Route]:
-        """Return the exec routes."""
         return [
             ("POST", r"/containers/([^/]+)/exec", self.create_exec),
             ("POST", r"/exec/([^/]+)/start", self.start_exec),

@@ -112,7 +112,6 @@ def _passes_filter(container: SimContainer, key: str, values: list[str]) -> bool
 
 
 def is_event_match(event: SimEngineEvent, filters: Filters) -> bool:
-    """Return whether an event passes the filters."""
     kinds = filters.get("type")
     if kinds and event.kind not in kinds:
         return False

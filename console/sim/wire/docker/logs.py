@@ -20,8 +20,6 @@ LINES_PER_WRITE = 500
 
 
 class LogQuery(Struct, frozen=True):
-    """The parameters of a logs request."""
-
     stdout: bool
     stderr: bool
     follow: bool

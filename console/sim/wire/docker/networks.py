@@ -17,7 +17,6 @@ class NetworkApi(ApiPart):
     """Handles `/networks`, `/images` and `/volumes`."""
 
     def list_routes(self) -> list[Route]:
-        """Return the network, image and volume routes."""
         return [
             ("GET", r"/networks", self.list_networks),
             ("GET", r"/networks/([^/]+)", self.inspect_network),

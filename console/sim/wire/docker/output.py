@@ -27,7 +27,6 @@ class OutputApi(ApiPart):
         self._attach_events: dict[str, list[asyncio.Event]] = {}
 
     def list_routes(self) -> list[Route]:
-        """Return the container output routes."""
         one = r"/containers/([^/]+)"
         return [
             ("GET", one + "/logs", self.send_logs),

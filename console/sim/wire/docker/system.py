@@ -140,7 +140,6 @@ class SystemApi(ApiPart):
     """Handles `/_ping`, `/version`, `/info` and `/events`."""
 
     def list_routes(self) -> list[Route]:
-        """Return the system routes."""
         return [
             ("GET", r"/_ping", self.answer_ping),
             ("HEAD", r"/_ping", self.answer_ping),

@@ -87,7 +87,6 @@ class KubeState:
         return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:32]))
 
     def find_container(self, pod: str) -> SimContainer | None:
-        """Return the container of a pod."""
         return self._containers.get(pod)
 
     def _handle_event(self, event: SimEngineEvent) -> None:

@@ -24,7 +24,6 @@ REGION_CHECKS = {
 
 
 def render_pd_metrics(world: World, member: PdMember) -> str:
-    """Render a member's metrics page."""
     page = MetricsPage()
     _add_process(world, member, page)
     _add_etcd(world, member, page)

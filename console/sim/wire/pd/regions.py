@@ -93,7 +93,6 @@ def build_regions(world: World, regions: Iterable[Region]) -> dict[str, Any]:
 
 
 def find_region(world: World, key: bytes) -> Region | None:
-    """Find the region that contains a key."""
     for region in world.raft.regions.values():
         if region.holds(key):
             return region

@@ -49,7 +49,6 @@ CPU_SHARE_BY_THREAD = (
 
 
 def render_tikv_metrics(world: World, node: StoreNode) -> str:
-    """Render a store's metrics page."""
     page = MetricsPage()
     _add_process(world, node, page)
     _add_config(world, page)
