@@ -83,7 +83,6 @@ class ProbeLog:
         return str(_FIRST_ID + (self._offset + number * _ID_STRIDE) % _ID_COUNT)
 
     def set_result(self, number: int, result: ProbeResult) -> None:
-        """Record a probe's outcome and any error."""
         if number < MAX_PROBES:
             self._outcomes[number] = _OUTCOMES.index(result.outcome)
         if result.error:

@@ -51,7 +51,6 @@ class EagerTransport(asyncio.Transport):
         self._loop.remove_reader(self._descriptor)
 
     def resume_reading(self) -> None:
-        """Resume passing received data to the protocol."""
         self._loop.add_reader(self._descriptor, self._receive)
 
     def abort(self) -> None:

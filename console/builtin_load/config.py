@@ -20,8 +20,6 @@ MAX_THREADS = 128
 
 
 class LoadConfig(CheckConfig, frozen=True):
-    """Extends `CheckConfig` with the settings of the built-in workload."""
-
     workload: str = "a"
     rate: int = 0  # total operations per second; 0 is unlimited
     threads: int = 1

@@ -39,7 +39,6 @@ class Work(Protocol[StateT_co]):
 
 
 def join_errors(earlier_error: str, text: str) -> str:
-    """Append an error message to the existing ones."""
     return "; ".join(filter(None, (earlier_error, clean_line(text, MAX_ERROR_LENGTH))))
 
 

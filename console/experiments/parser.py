@@ -103,8 +103,6 @@ class FileDocument(Struct, frozen=True):
 
 
 class ExperimentDocument(FileDocument, frozen=True):
-    """The content of an experiment or campaign file."""
-
     data: Mapping[str, Any]
 
 

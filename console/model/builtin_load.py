@@ -46,8 +46,6 @@ class LoadTick(Struct, frozen=True):
 
 
 class BuiltinLoadState(Struct, frozen=True):
-    """One status report from the workload process."""
-
     run: str
     phase: LoadPhase = LoadPhase.STARTING
     workload: str = ""

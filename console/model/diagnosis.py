@@ -160,8 +160,6 @@ def remove_delay(evidence: str) -> str:
 
 
 class DiagnosisScore(Struct, frozen=True):
-    """How a diagnosis compares with the fault that was injected."""
-
     kind: str  # injected fault type
     component: str  # injected target
     is_kind_correct: bool

@@ -32,8 +32,6 @@ class UnavailableError(Exception):
 
 
 class ReportsApi(Protocol):
-    """Access to stored experiment runs."""
-
     async def list_runs(self) -> tuple[ReportEntry, ...]:
         """Return the runs, newest first. Raises UnavailableError."""
 
@@ -92,8 +90,6 @@ class AuditApi(Protocol):
 
 
 class KpiApi(Protocol):
-    """Access to the lab's KPIs and their targets."""
-
     async def list_kpis(self, days: int) -> tuple[Kpi, ...]:
         """Return the KPIs for the last `days` days. Raises UnavailableError."""
 

@@ -36,8 +36,6 @@ class Task(StrEnum):
 
 
 class TaskChoice(Struct, frozen=True):
-    """A scenario that the user can select."""
-
     name: str
     description: str
     estimate_s: float = 0.0  # In real time; 0 if unknown.

@@ -23,8 +23,6 @@ T = TypeVar("T")
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """The latest status report of a workload."""
-
     process: ProcessIdentity
     state: BuiltinLoadState
     fault: str = ""  # the ID of the active injection, if any

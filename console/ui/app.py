@@ -254,7 +254,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.push_screen(screen_class(question, self.current.ticket_id))
 
     def show_help(self, places: tuple[Where, ...]) -> None:
-        """Open the help screen for the given key scopes."""
         from console.ui.screens.help import HelpScreen
 
         self.push_screen(HelpScreen(places))

@@ -309,7 +309,6 @@ class IntentRunner:
         self._get_host().post_message(TicketsChanged())
 
     def toggle_load(self) -> None:
-        """Start or stop the workload."""
         if (live := self._find_live()) is not None:
             self._start_worker(self._switch_load(live), "load")
 

@@ -394,7 +394,6 @@ def build_textual_keymap(keymap: Mapping[str, str]) -> dict[str, str]:
 
 
 def list_rebindable_actions() -> tuple[str, ...]:
-    """Return the IDs of all actions that a keymap can rebind."""
     return tuple(dict.fromkeys(key.id for key in KEY_TABLE if key.keys))
 
 

@@ -64,7 +64,6 @@ def line(*parts: Span | str) -> Line:
 
 
 def get_plain_text(spans: Line) -> str:
-    """Return the text of a line without its styles."""
     return "".join(text for text, _ in spans)
 
 

@@ -77,8 +77,6 @@ class Key(Struct, eq=False):
 
 
 class Request(Struct, frozen=True):
-    """One operation that a client is about to send."""
-
     key: Key
     function: str
     value: Any

@@ -166,7 +166,6 @@ def describe_unreachable(base_url: str, error: Exception) -> str:
 
 
 def describe_lost_connection(error: BaseException) -> str:
-    """Describe a connection that failed after the response began."""
     return f"connection lost mid-response ({type(error).__name__})"
 
 

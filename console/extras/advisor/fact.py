@@ -47,8 +47,6 @@ class FactSources(Struct, frozen=True):
 
 
 class AdviceRequest(Struct, frozen=True):
-    """A question with the context needed to answer it."""
-
     question: Question
     sources: FactSources
     cluster_view: View | None

@@ -90,7 +90,6 @@ def parse_period(text: str, now: float) -> Period | None:
 
 
 async def describe_progress(request: AdviceRequest) -> list[Fact]:
-    """Summarize the current user's drill progress."""
     db = request.sources.db
     how_to_start = "`chaos-console drill run` starts the first."
     if db is None:

@@ -43,8 +43,6 @@ _OUTCOME_BY_DEFENCE = {True: TrialOutcome.DEFENDED, False: TrialOutcome.FAILED, 
 
 
 class SpecialCheckResult(Struct, frozen=True):
-    """The result of a dedicated check or attack test."""
-
     defended: bool | None  # None if the check cannot run here
     evidence: str  # one sentence about what was observed
 

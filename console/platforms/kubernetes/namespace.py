@@ -193,7 +193,6 @@ class KubePods:
         return read_mapping(await self.api.request("GET", f"{self.path}/{name}"))
 
     async def read_log_tail(self, uid: str, lines: int) -> str:
-        """Return the last lines of the main container's output."""
         return "\n".join(await self._read_tail(uid, replace(caps.KUBE_OBJECT, most_items=lines), previous=False))
 
     async def read_last_output(self, ended_instance: InstanceFacts, cap: caps.Cap) -> list[str]:

@@ -154,7 +154,6 @@ class Supervisor(Struct, frozen=True):
         return _SCRIPTS_BY_PROGRAM[self.program]
 
     def format_script(self, script: str, **extra_values: int) -> str:
-        """Prefix a script with the variable assignments that it needs."""
         values = {**self.values, **extra_values}
         assignments = "".join(f"{name}={quote(str(value))}\n" for name, value in values.items())
         return f"{assignments}set -e\n{script}"

@@ -16,8 +16,6 @@ class TimeFigures(TypedDict):
 
 
 class VantageFigures(TimeFigures):
-    """Detection times for a single observation source."""
-
     saw: float | None  # fraction of faults that this source detected
 
 
@@ -63,8 +61,6 @@ class ModeFigures(TypedDict):
 
 
 class BaselineFigures(TypedDict):
-    """Detection and diagnosis metrics for one baseline method."""
-
     recall: float | None
     precision: float | None
     fault_top1: float | None

@@ -15,8 +15,6 @@ VERSION = "8.0.11-TiDB-v8.5.5"
 
 
 class TidbStatusPort:
-    """The status port handler for one TiDB server."""
-
     def __init__(self, clock: SimClock, server: TidbServer) -> None:
         self._clock = clock
         self._kernel = clock.world.kernel

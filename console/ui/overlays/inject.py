@@ -175,8 +175,6 @@ class KindPicker(Picker):
 
 
 class TargetPicker(Picker):
-    """Lists the valid targets for a fault type."""
-
     columns = 60
 
     def __init__(self, fault: Fault) -> None:

@@ -66,8 +66,6 @@ class AuditList(Listing):
 
 
 class AuditRowText(Listing):
-    """Shows the full text of the selected entry."""
-
     def __init__(self) -> None:
         super().__init__(id="audit-row")
         self.row_id = ""

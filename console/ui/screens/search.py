@@ -53,7 +53,6 @@ class FoundList(Listing):
 
     @property
     def selected(self) -> SearchResult | None:
-        """The selected result, or None."""
         if not self.cursor:
             return None
         index = int(self.cursor)

@@ -308,8 +308,6 @@ def _align_right(variant: Variant) -> Line:
 
 
 class Header(Board):
-    """The header line shown at the top of every screen."""
-
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
     quiet: reactive[int] = reactive(0, repaint=False, init=False)  # Seconds without observations, or 0.
 

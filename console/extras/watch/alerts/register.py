@@ -57,7 +57,6 @@ class AlertRegister:
         return self._last_alerts.get(key)
 
     def record_alert(self, key: str, alert: LastAlert) -> None:
-        """Save the most recent alert for an incident."""
         with self._lock:
             earlier_alert = self._last_alerts.pop(key, None)
             alert.routes = earlier_alert.routes if earlier_alert is not None else alert.routes

@@ -72,7 +72,6 @@ class DeliveryTracker:
                     del self._deliveries[next(iter(self._deliveries))]
 
     def report_unrouted(self, alert: Alert, reason: str) -> None:
-        """Record that no route accepted an alert."""
         with self._lock:
             if _needs_tracking(alert) and alert.key not in self._deliveries:
                 self._unsent_alerts.setdefault(alert.key, UnsentAlert(alert.title, reason, time.time()))

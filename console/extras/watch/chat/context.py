@@ -87,8 +87,6 @@ class ChatActions(Protocol):
 
 
 class ChatContext(Struct, frozen=True):
-    """The dependencies and state shared by chat command handlers."""
-
     session: SessionApi
     actions: ChatActions
     read_figures: Callable[[], Awaitable[str]]  # returns a table of the past week's KPIs

@@ -30,8 +30,6 @@ COUNTED_STATES = ("Up", "Disconnected", "Down", "Offline")  # the states other t
 
 
 class TwinUndo(second_container.SecondStoreUndo):
-    """The revert plan of a duplicate store."""
-
     store: int  # the original store's ID
     address: str  # advertised by both stores
 

@@ -34,8 +34,6 @@ BYTES_PER_MIB = 1 << 20
 
 
 class LimitUndo(InstanceUndo):
-    """The revert plan of a container limit change."""
-
     before: dict[str, int]  # the original limits, by Engine API name
 
 

@@ -53,8 +53,6 @@ class FillUndo(HelperUndo):
 
 
 class ThrottleUndo(HelperUndo):
-    """The revert plan of a disk write limit."""
-
     volume: str
     rate: int  # bytes per second
     file: str  # the cgroup file that the limit is written to

@@ -38,8 +38,6 @@ class SecondContainerUndo(MarkedUndo):
 
 
 class SecondStoreUndo(SecondContainerUndo):
-    """The revert plan of a fault that runs an additional store."""
-
     memory: int  # the limit in bytes
 
 

@@ -50,8 +50,6 @@ _Needs = tuple[tuple[str, ...], ...]  # `any_of` requirements, all of which must
 
 
 class ShapingUndo(helper.HelperUndo):
-    """The revert plan of a network namespace fault."""
-
     words: list[str]  # the fault arguments of `chx hold`
 
 

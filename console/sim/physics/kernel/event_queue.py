@@ -105,7 +105,6 @@ class SimTimeline:
         return self.call_at(self.now + delay, action)
 
     def get_next_time(self) -> float | None:
-        """Return the time of the next event, or None."""
         while self._heap and not self._heap[0][2].pending:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None

@@ -25,8 +25,6 @@ HOST_ID = "host"  # the host of the engine and the console, which containers see
 
 
 class ConnectionState(StrEnum):
-    """The state of a TCP connection between two endpoints."""
-
     OK = "ok"
     REFUSED = "refused"  # RST: no process is listening, or a rule rejects the connection
     SILENT = "silent"  # connected, but the process is frozen and does not respond

@@ -48,7 +48,6 @@ class PdCluster:
 
     @property
     def serving_leader(self) -> PdMember | None:
-        """The member that serves as leader, or None."""
         return self.elections.serving_leader
 
     def get_leader_uptime(self) -> float | None:

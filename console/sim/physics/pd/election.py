@@ -76,7 +76,6 @@ class Elections:
 
     @property
     def serving_leader(self) -> PdMember | None:
-        """The member that serves as PD leader now, or None."""
         if self.leader is None:
             return None
         member = self.members[self.leader]

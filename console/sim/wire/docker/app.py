@@ -25,8 +25,6 @@ _VERSIONED_PATH = re.compile(r"/v(\d+)\.(\d+)(/.*)")
 
 
 class DockerApi:
-    """The HTTP handler for one simulated Docker engine."""
-
     def __init__(self, world: World, clock: SimClock, profile: EngineProfile = DEFAULT_PROFILE, host: str = "") -> None:
         self.world = world
         self._profile = profile

@@ -32,7 +32,6 @@ def build_json_response(value: Any, status: int = 200) -> web.Response:
 
 
 def build_empty_response(status: int) -> web.Response:
-    """Return a response without a body."""
     return web.Response(status=status, headers=ENGINE_HEADERS)
 
 

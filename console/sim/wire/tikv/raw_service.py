@@ -114,7 +114,6 @@ def check_cluster_id(request: Any, own_id: int) -> None:
 
 
 def parse_request(call: str, request: Any) -> RawRequest:
-    """Convert a gRPC request message to a `RawRequest`."""
     context = request.context
     route = context.region_id, context.region_epoch.version, context.peer.store_id
     fields = _CALLS[call][0](request)
