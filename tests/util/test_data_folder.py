@@ -7,9 +7,12 @@ from pathlib import Path
 import pytest
 
 import console
-from console.trials.cluster.lifecycle import save_page
+from console.model.tasks import Task
+from console.trials.checklist import create_checklist
+from console.trials.cluster.lifecycle import finish_test
 from console.trials.cluster.results import ClusterReport
 from console.util.data_folder import claim_path
+from console.util.structs import replace
 
 # These add a random ID, or create their files exclusively.
 UNIQUE_BY_OTHER_MEANS = {
@@ -30,7 +33,8 @@ def test_taken_name_gets_a_number(tmp_path: Path, is_folder: bool) -> None:
 
 def test_tests_that_start_in_the_same_second_keep_both_reports(tmp_path: Path) -> None:
     reports = [ClusterReport(project=name, mode="SIMULATED", began_wall=1000, rto_s=30) for name in ("east", "west")]
-    east, west = [save_page(report, tmp_path) for report in reports]
+    blank = create_checklist(Task.CLUSTER_TEST, "", "SIMULATED")
+    east, west = [finish_test(replace(blank, project=report.project), report, tmp_path)[1] for report in reports]
     assert "cluster east" in east.read_text()
     assert "cluster west" in west.read_text()
 

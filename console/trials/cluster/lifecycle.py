@@ -12,10 +12,8 @@ from console.model.checklist import Checklist, ChecklistRow
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
-from console.model.tasks import Task
 from console.reports.result_page import build_page
 from console.reports.results import Results
-from console.trials.checklist import create_checklist
 from console.trials.crash_ledger import CrashLedger
 from console.trials.progress import Progress, ProgressListener
 from console.trials.runner import TrialError
@@ -132,12 +130,11 @@ async def prepare_test(
     return test
 
 
-def save_page(report: ClusterReport, home: Path) -> Path:
+def save_page(result: Checklist, home: Path) -> Path:
     """Save the HTML report in the data directory, so that getting it never requires a rerun. Raises OSError."""
-    timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(report.began_wall))
-    blank = replace(create_checklist(Task.CLUSTER_TEST, report.project, report.mode), began_wall=report.began_wall)
+    timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(result.began_wall))
     path = claim_path(make_private_folder(home / REPORTS_FOLDER) / f"{timestamp}.html")
-    path.write_text(build_page(Results("cluster test", document=add_report(blank, report))), encoding="utf-8")
+    path.write_text(build_page(Results("cluster test", document=result)), encoding="utf-8")
     return path
 
 
@@ -145,7 +142,7 @@ def finish_test(checklist: Checklist, report: ClusterReport, home: Path) -> tupl
     """Return the result and the path of its HTML report. If that cannot be saved, the result has a warning."""
     result = add_report(checklist, report)
     try:
-        page = save_page(report, home)
+        page = save_page(result, home)
     except OSError as error:
         report.warnings.append(f"failed to write the HTML report: {error}")
         return add_report(checklist, report), None
