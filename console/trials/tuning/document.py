@@ -41,7 +41,6 @@ def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
     is_improved = report.verdict is TuningVerdict.IMPROVED
     has_plain_reason = is_improved or report.verdict is TuningVerdict.INCONCLUSIVE
     reason = report.reason if has_plain_reason else f"{report.verdict.label}: {report.reason}"
-    reason = reason.replace("longest ", "median ", 1)  # Each figure is the median of the runs' longest values.
     steps = [] if is_improved else [_NEXT_STEP_BY_VERDICT[report.verdict]]
     summary = ResultSummary(
         status=status,

@@ -37,6 +37,8 @@ MIN_RECOVERY_REGRESSION = 1.5  # ratio of the median times to recover
 SUSPICION_LEVEL = 0.1  # a two-sided p-value below this justifies more runs, but no verdict
 REGRESSION_CHECK = "no-regression"
 GAIN_CHECK = "outage-shorter"
+# A gain quotes the median of the runs' longest values.
+_MEDIAN_NAMES = {OUTAGE_METRIC.name: "median outage", WRITE_STALL_METRIC.name: "median write stall"}
 
 
 class TuningVerdict(LabeledEnum):
@@ -220,7 +222,7 @@ def _may_be_worse(metric: Metric, baseline: TuningSide, candidate: TuningSide) -
 def _describe_gain(metric: Metric, baseline: TuningSide, candidate: TuningSide) -> Evaluation:
     before = statistics.median(metric.list_values(baseline.runs))
     after = statistics.median(metric.list_values(candidate.runs))
-    reason = f"{metric.name} fell from {before:.1f}s to {after:.1f}s"
+    reason = f"{_MEDIAN_NAMES.get(metric.name, metric.name)} fell from {before:.1f}s to {after:.1f}s"
     if not after:
         return Evaluation(TuningVerdict.IMPROVED, reason, metric=metric)
     speedup = round(before / after, 1)
