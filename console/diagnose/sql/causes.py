@@ -59,6 +59,8 @@ class _Facts(NamedTuple):
     inspection: SqlInspection
     age_s: float
     waits: Sequence[Wait]
+    saturated_servers: Mapping[str, float]  # cores in use, by TiDB server
+    slow_layer: Layer | None
 
     @property
     def age_at_inspection_s(self) -> float:
@@ -102,6 +104,8 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
     hops = check_hops(cluster, rates)
     if Layer.STORES in hops and hops[Layer.STORES].is_healthy and not have_stores_responded(cluster, incident.began):
         del hops[Layer.STORES]
+    waits = find_waits(cluster)
+    saturated_servers = find_saturated_servers(cluster)
     facts = _Facts(
         cluster=cluster,
         symptoms=frozenset(finding.symptom for finding in incident.findings if finding.is_strong and finding.active),
@@ -109,7 +113,9 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
         hops=hops,
         inspection=inspection if inspection is not None and inspection.t >= incident.began else SqlInspection(),
         age_s=cluster.t - incident.began,
-        waits=find_waits(cluster),
+        waits=waits,
+        saturated_servers=saturated_servers,
+        slow_layer=_find_slow_layer(waits, rates or _NO_RATES, is_tidb_saturated=bool(saturated_servers)),
     )
     unlocated = SqlExplanation(
         None,
@@ -193,9 +199,9 @@ def _explain_blocker(facts: _Facts) -> SqlExplanation | None:
     if facts.top_error and find_error_group(facts.top_error) not in (LOCK_ERRORS, LIMIT_ERRORS):
         return None
     waiters = sum(each.waiters for each in facts.inspection.transactions)  # Waiters can block others in turn.
-    if waiters < MIN_SHARE * facts.rates.in_flight and _find_slow_layer(facts) is not Layer.TRANSACTIONS:
+    if waiters < MIN_SHARE * facts.rates.in_flight and facts.slow_layer is not Layer.TRANSACTIONS:
         return None
-    is_storage_slow = _explain_failed_hop(facts) is not None or _find_slow_layer(facts) in (Layer.STORES, Layer.PD)
+    is_storage_slow = _explain_failed_hop(facts) is not None or facts.slow_layer in (Layer.STORES, Layer.PD)
     waiting = [f"Waiting: {statement}"] if (statement := _describe_statement(facts)) else []
     for blocker in facts.inspection.transactions:
         is_blocking = blocker.waiters and blocker.age_s >= MIN_BLOCKER_AGE_S and blocker.state != "LockWaiting"
@@ -244,7 +250,7 @@ def _explain_failed_logins(facts: _Facts) -> SqlExplanation | None:
 
 def _explain_failed_hop(facts: _Facts) -> SqlExplanation | None:
     for layer in _ACTION_BY_LAYER:  # Each of these depends on the ones before it.
-        is_busy = layer is Layer.TIDB and find_saturated_servers(facts.cluster)
+        is_busy = layer is Layer.TIDB and facts.saturated_servers
         if layer in facts.hops and not facts.hops[layer].is_healthy and not is_busy:
             return _explain_hop(facts, layer)
     return None
@@ -255,27 +261,27 @@ def _explain_hop(facts: _Facts, layer: Layer) -> SqlExplanation:
     return SqlExplanation(layer, SqlCause.UNKNOWN, headline, _ACTION_BY_LAYER[layer])
 
 
-def _find_slow_layer(facts: _Facts) -> Layer | None:
+def _find_slow_layer(waits: Sequence[Wait], rates: SqlRates, *, is_tidb_saturated: bool) -> Layer | None:
     """Return the layer that the extra time points to.
 
     Slow storage also makes transactions hold their locks for longer, and leaves requests unfinished, which count as
     TiDB's own time. So a lower layer needs only a minority of the time.
     """
-    total = sum(wait.seconds for wait in facts.waits)
+    total = sum(wait.seconds for wait in waits)
     if total < MAX_NORMAL_EXTRA:
         return None
-    shares = {layer: sum(wait.seconds for wait in facts.waits if wait.layer is layer) / total for layer in Layer}
-    if find_saturated_servers(facts.cluster) and max(shares[Layer.STORES], shares[Layer.TRANSACTIONS]) < 1 - MIN_SHARE:
+    shares = {layer: sum(wait.seconds for wait in waits if wait.layer is layer) / total for layer in Layer}
+    if is_tidb_saturated and max(shares[Layer.STORES], shares[Layer.TRANSACTIONS]) < 1 - MIN_SHARE:
         return Layer.TIDB
     storage = max((Layer.STORES, Layer.PD), key=shares.__getitem__)
     if shares[Layer.TRANSACTIONS] < MIN_SHARE:
         return storage if shares[storage] >= MIN_SHARE else Layer.TIDB
-    are_commits_slow = shares[storage] and measure_latency(facts.rates, "Commit") >= SLOW_COMMIT_S
+    are_commits_slow = shares[storage] and measure_latency(rates, "Commit") >= SLOW_COMMIT_S
     return storage if are_commits_slow or shares[storage] >= MIN_SHARE / 2 else Layer.TRANSACTIONS
 
 
 def _explain_database_time(facts: _Facts) -> SqlExplanation | None:
-    layer = _find_slow_layer(facts)
+    layer = facts.slow_layer
     is_queued = facts.rates.get(SqlMetric.TOKEN_WAIT_US) >= 1e6
     if layer in (Layer.TIDB, None):  # TiDB is blamed only by elimination.
         are_stores_untested = facts.cluster.stores and Layer.STORES not in facts.hops
@@ -296,7 +302,7 @@ def _explain_database_time(facts: _Facts) -> SqlExplanation | None:
     if is_queued:
         evidence.append("More statements are queued at TiDB's token-limit.")
     waits = facts.waits
-    if layer is Layer.TIDB and (saturated := find_saturated_servers(facts.cluster)):
+    if layer is Layer.TIDB and (saturated := facts.saturated_servers):
         destination = f"TiDB's CPU on {format_names(saturated)}"
         evidence.append(f"TiDB uses {sum(saturated.values()):.1f} cores there.")
         waits = ()
