@@ -118,7 +118,7 @@ def test_helper_reverts_on_exit_unless_killed(
         (("rate", "1000"), 0.2, 0.6),
         (("netem", "delay", "10ms", "2ms"), 0.03, 0.2),
         (("delay", "10", "2", "0"), 0.03, 0.2),
-        (("netem", "delay", "10ms", "reorder", "25%", "50%"), 0.0, 0.2),
+        (("netem", "delay", "10ms", "reorder", "25%"), 0.0, 0.2),
         (("netem", "corrupt", "5%"), 0.1, 0.7),
         (("netem", "duplicate", "5%"), 0.8, 1.01),
     ],

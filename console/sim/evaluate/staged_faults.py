@@ -224,7 +224,7 @@ def _build_graded_act(*, full: str, mild: str) -> Act:
 
 
 def _build_reorder_args(_world: World, _target: SimContainer, severity: float) -> list[str]:
-    return ["netem", "delay", f"{20 * severity:g}ms", "reorder", "25%", "50%"]
+    return ["netem", "delay", f"{20 * severity:g}ms", "reorder", "25%"]
 
 
 def _build_single_peer_drop_args(world: World, target: SimContainer, _severity: float) -> list[str]:

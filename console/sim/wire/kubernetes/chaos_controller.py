@@ -367,7 +367,7 @@ def _parse_rate_kbit(rate: str) -> int:
 def _build_netem_args(spec: dict[str, Any]) -> Sequence[str]:
     if delay := spec.get("delay"):
         if "reorder" in delay:
-            return ["netem", "delay", delay["latency"], "reorder", f"{delay['reorder']['reorder']}%", "50%"]
+            return ["netem", "delay", delay["latency"], "reorder", f"{delay['reorder']['reorder']}%"]
         return ["netem", "delay", delay["latency"], delay.get("jitter", "0ms")]
     if loss := spec.get("loss"):
         return ["loss", "out", loss["loss"]]
