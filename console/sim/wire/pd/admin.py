@@ -18,20 +18,26 @@ NO_OPERATOR = "[PD:operator:ErrOperatorNotFound]operator not found"
 HAS_OPERATOR = "[PD:schedule:ErrAddOperator]failed to add operator, maybe already have one"
 
 
-def parse_body(request: WireRequest) -> dict[str, Any] | WireResponse:
-    """Return the request body as a JSON object, or PD's error response if it is invalid."""
+class PdRefusalError(Exception):
+    """An invalid request, which PD answers with `response`."""
+
+    def __init__(self, message: str, status: int) -> None:
+        super().__init__(message)
+        self.response = build_pretty_response(message, status)
+
+
+def parse_body(request: WireRequest) -> dict[str, Any]:
+    """Return the request body as a JSON object. Raises PdRefusalError if it is invalid."""
     try:
         value = json.loads(request.body or b"")
-    except ValueError:
+    except ValueError as error:
         text = request.body.decode(errors="replace").strip()
         if not text:
-            return build_pretty_response("EOF", 400)
-        return build_pretty_response(f"invalid character '{text[0]}' looking for beginning of value", 400)
+            raise PdRefusalError("EOF", 400) from error
+        raise PdRefusalError(f"invalid character '{text[0]}' looking for beginning of value", 400) from error
     if not isinstance(value, dict):
         kind = name_json_type(value)
-        return build_pretty_response(
-            f"json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}", 400
-        )
+        raise PdRefusalError(f"json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}", 400)
     return value
 
 
@@ -45,8 +51,6 @@ def _is_number(value: object) -> TypeGuard[int | float]:
 def set_config(world: World, request: WireRequest) -> WireResponse:
     """Handle `POST /config`. With `ttlSecond`, the values are temporary."""
     changes = parse_body(request)
-    if isinstance(changes, WireResponse):
-        return changes
     ttl = request.get_parameter("ttlSecond")
     try:
         if ttl:
@@ -71,8 +75,6 @@ def set_config(world: World, request: WireRequest) -> WireResponse:
 def add_scheduler(world: World, request: WireRequest) -> WireResponse:
     """Handle `POST /schedulers`."""
     body = parse_body(request)
-    if isinstance(body, WireResponse):
-        return body
     name = body.get("name")
     if not isinstance(name, str):
         return build_pretty_response("missing scheduler name", 400)
@@ -116,8 +118,6 @@ def set_slow_store_config(world: World, request: WireRequest) -> WireResponse:
     """Handle `POST /scheduler-config/evict-slow-store-scheduler/config`."""
     changes = parse_body(request)
     settings = world.pd.schedule.slow_hold.settings
-    if isinstance(changes, WireResponse):
-        return changes
     if SLOW_STORE_SCHEDULER not in world.pd.schedule.schedulers:
         return build_pretty_response(NO_SCHEDULER, 404)
     known_settings = {name: changes[name] for name in settings if name in changes}
@@ -131,8 +131,6 @@ def set_slow_store_config(world: World, request: WireRequest) -> WireResponse:
 def pause_scheduler(world: World, name: str, request: WireRequest) -> WireResponse:
     """Handle `POST /schedulers/<name>` and `POST /checker/<name>`, which pause for `delay` seconds or resume on 0."""
     body = parse_body(request)
-    if isinstance(body, WireResponse):
-        return body
     seconds = body.get("delay")
     if not _is_number(seconds):
         return build_pretty_response("missing pause time", 400)
@@ -149,8 +147,6 @@ def pause_scheduler(world: World, name: str, request: WireRequest) -> WireRespon
 def add_operator(world: World, request: WireRequest) -> WireResponse:
     """Handle `POST /operators`."""
     body = parse_body(request)
-    if isinstance(body, WireResponse):
-        return body
     name = body.get("name")
     if not isinstance(name, str):
         return build_pretty_response("missing operator name", 400)
@@ -265,20 +261,17 @@ def transfer_leader(world: World, name: str) -> WireResponse:
     return build_pretty_response("The transfer command is submitted.")
 
 
-def remove_store(world: World, store: int, force: bool) -> WireResponse:
+def remove_store(world: World, meta: StoreMeta, force: bool) -> WireResponse:
     """Handle `DELETE /store/<id>`, which sets the store to Offline unless too few stores would remain."""
-    meta = world.pd.stores.metas.get(store)
-    if meta is None:
-        return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {store} not found", 404)
     if meta.state is StoreState.TOMBSTONE:
-        return build_pretty_response(f"[PD:core:StoreTombstone]the store [{store}] is tombstone", 410)
+        return build_pretty_response(f"[PD:core:StoreTombstone]the store [{meta.id}] is tombstone", 410)
     up_count = sum(
         other_store.state is StoreState.UP for other_store in world.pd.stores.metas.values() if other_store is not meta
     )
     replicas = world.pd.config.parts["replication"]["max-replicas"]
     if up_count < replicas:
         text = (
-            f"[PD:cluster:ErrStoresNotEnough]can not remove store {store} since the number of up stores would be "
+            f"[PD:cluster:ErrStoresNotEnough]can not remove store {meta.id} since the number of up stores would be "
             f"{up_count} while need {replicas}"
         )
         return build_pretty_response(text, 400)
@@ -289,18 +282,15 @@ def remove_store(world: World, store: int, force: bool) -> WireResponse:
     return build_pretty_response("The store is set as Offline.")
 
 
-def set_store_state(world: World, store: int, request: WireRequest) -> WireResponse:
+def set_store_state(world: World, meta: StoreMeta, request: WireRequest) -> WireResponse:
     """Handle `POST /store/<id>/state?state=`."""
-    meta = world.pd.stores.metas.get(store)
-    if meta is None:
-        return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {store} not found", 404)
     state = request.get_parameter("state").lower()
     if state == "offline":
-        return remove_store(world, store, force=False)
+        return remove_store(world, meta, force=False)
     if state != "up":
         return build_pretty_response(f"invalid state {request.get_parameter('state')}", 400)
     if meta.state is StoreState.TOMBSTONE:
-        return build_pretty_response(f"[PD:core:StoreTombstone]the store [{store}] is tombstone", 410)
+        return build_pretty_response(f"[PD:core:StoreTombstone]the store [{meta.id}] is tombstone", 410)
     with world.kernel.change():
         meta.state = StoreState.UP
         meta.node_state = NodeState.SERVING
@@ -310,11 +300,7 @@ def set_store_state(world: World, store: int, request: WireRequest) -> WireRespo
 def set_limit(world: World, request: WireRequest) -> WireResponse:
     """Handle `POST /stores/limit` and `POST /store/<id>/limit`, which limit peer changes per minute."""
     chosen_stores = _choose_limited_stores(world, request)
-    if isinstance(chosen_stores, WireResponse):
-        return chosen_stores
     body = parse_body(request)
-    if isinstance(body, WireResponse):
-        return body
     rate = body.get("rate")
     if not _is_number(rate):
         return build_pretty_response("rate unset", 400)
@@ -330,24 +316,22 @@ def set_limit(world: World, request: WireRequest) -> WireResponse:
     return build_pretty_response("Set store limit successfully.")
 
 
-def _choose_limited_stores(world: World, request: WireRequest) -> list[StoreMeta] | WireResponse:
-    """Return the stores that the request's path names, or PD's error response."""
+def _choose_limited_stores(world: World, request: WireRequest) -> list[StoreMeta]:
+    """Return the stores that the request's path names. Raises PdRefusalError."""
     metas = world.pd.stores.metas
     *_, parent, store_id, _ = request.path.rstrip("/").split("/")
     if parent != "store":
         return list(metas.values())
     if not store_id.isdecimal():
-        return build_pretty_response(f'strconv.ParseUint: parsing "{store_id}": invalid syntax', 400)
+        raise PdRefusalError(f'strconv.ParseUint: parsing "{store_id}": invalid syntax', 400)
     if int(store_id) not in metas:
-        return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {int(store_id)} not found", 500)
+        raise PdRefusalError(f"[PD:core:ErrStoreNotFound]store {int(store_id)} not found", 500)
     return [metas[int(store_id)]]
 
 
 def set_rate_limit(world: World, request: WireRequest) -> WireResponse:
     """Handle `POST /service-middleware/config/rate-limit`."""
     body = parse_body(request)
-    if isinstance(body, WireResponse):
-        return body
     label = body.get("label")
     if not isinstance(label, str):
         missing_field = "label" if body.get("type") else "type"

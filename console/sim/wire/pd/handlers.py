@@ -13,12 +13,14 @@ from . import admin, views
 from .views import PdCall, PdRoute
 
 
-def find_store(q: PdCall) -> StoreMeta | WireResponse:
-    """Return the store named in the path, or PD's error response."""
+def find_store(q: PdCall) -> StoreMeta:
+    """Return the store named in the path. Raises PdRefusalError."""
     if not q.path_parts[0].isdecimal():
-        return build_pretty_response(f'strconv.ParseUint: parsing "{q.path_parts[0]}": invalid syntax', 400)
+        raise admin.PdRefusalError(f'strconv.ParseUint: parsing "{q.path_parts[0]}": invalid syntax', 400)
     meta = q.world.pd.stores.metas.get(int(q.path_parts[0]))
-    return meta or build_pretty_response(f"[PD:core:ErrStoreNotFound]store {q.path_parts[0]} not found", 404)
+    if meta is None:
+        raise admin.PdRefusalError(f"[PD:core:ErrStoreNotFound]store {q.path_parts[0]} not found", 404)
+    return meta
 
 
 def answer_stores(q: PdCall) -> WireResponse:
@@ -53,31 +55,25 @@ def answer_stores_check(q: PdCall) -> WireResponse:
 def answer_store(q: PdCall) -> WireResponse:
     """Handle `GET /store/N`."""
     meta = find_store(q)
-    return meta if isinstance(meta, WireResponse) else build_pretty_response(views.build_store(q.world, meta))
+    return build_pretty_response(views.build_store(q.world, meta))
 
 
 def delete_store(q: PdCall) -> WireResponse:
     """Handle `DELETE /store/N`."""
     meta = find_store(q)
-    if isinstance(meta, WireResponse):
-        return meta
-    return admin.remove_store(q.world, meta.id, q.wire_request.get_parameter("force") == "true")
+    return admin.remove_store(q.world, meta, q.wire_request.get_parameter("force") == "true")
 
 
 def set_store_state(q: PdCall) -> WireResponse:
     """Handle `POST /store/N/state`."""
     meta = find_store(q)
-    return meta if isinstance(meta, WireResponse) else admin.set_store_state(q.world, meta.id, q.wire_request)
+    return admin.set_store_state(q.world, meta, q.wire_request)
 
 
 def set_store_weight(q: PdCall) -> WireResponse:
     """Handle `POST /store/N/weight`."""
     meta = find_store(q)
-    if isinstance(meta, WireResponse):
-        return meta
     weights = admin.parse_body(q.wire_request)
-    if isinstance(weights, WireResponse):
-        return weights
     for name in ("leader", "region"):
         if not isinstance(weights.get(name), int | float) or weights[name] < 0:
             return build_pretty_response(f"bad format {name} weight", 400)
@@ -197,8 +193,6 @@ def set_checker(q: PdCall) -> WireResponse:
 def split_regions(q: PdCall) -> WireResponse:
     """Handle `POST /regions/split`. The split keys are hexadecimal."""
     body = admin.parse_body(q.wire_request)
-    if isinstance(body, WireResponse):
-        return body
     keys = body.get("split_keys")
     if not isinstance(keys, list) or not keys:
         return build_pretty_response("split_keys should be provided.", 400)
@@ -216,8 +210,8 @@ def split_regions(q: PdCall) -> WireResponse:
 
 def scatter_regions(q: PdCall) -> WireResponse:
     """Handle `POST /regions/scatter`, which reports success without moving regions."""
-    body = admin.parse_body(q.wire_request)
-    return body if isinstance(body, WireResponse) else build_pretty_response({"processed-percentage": 100})
+    admin.parse_body(q.wire_request)
+    return build_pretty_response({"processed-percentage": 100})
 
 
 def answer_members(q: PdCall) -> WireResponse:

@@ -30,8 +30,6 @@ def answer_rule(q: PdCall) -> WireResponse:
 def set_rule(q: PdCall) -> WireResponse:
     """Handle `POST /config/rule`. A rule that matches no store is rejected."""
     rule = parse_body(q.wire_request)
-    if isinstance(rule, WireResponse):
-        return rule
     group = rule.get("group_id")
     name = rule.get("id")
     count = rule.get("count")
@@ -66,10 +64,6 @@ def set_labels(q: PdCall) -> WireResponse:
     """Handle `POST /store/N/label`. Existing labels are kept unless `force` is set."""
     meta = find_store(q)
     request_body = parse_body(q.wire_request)
-    if isinstance(meta, WireResponse):
-        return meta
-    if isinstance(request_body, WireResponse):
-        return request_body
     if any(not isinstance(value, str) for value in request_body.values()):
         return build_pretty_response("json: cannot unmarshal number into Go value of type string", 400)
     with q.world.kernel.change():
@@ -81,8 +75,6 @@ def set_labels(q: PdCall) -> WireResponse:
 def delete_label(q: PdCall) -> WireResponse:
     """Handle `DELETE /store/N/label`. The body is the label key as a JSON string."""
     meta = find_store(q)
-    if isinstance(meta, WireResponse):
-        return meta
     try:
         key = json.loads(q.wire_request.body or b"")
     except ValueError:

@@ -118,5 +118,8 @@ def answer_as_leader(world: World, member: PdMember, request: WireRequest, path:
             continue
         path_exists = True
         if method == ("GET" if request.method == "HEAD" else request.method):
-            return route(PdCall(world, member, request, match.groups(), chance))
+            try:
+                return route(PdCall(world, member, request, match.groups(), chance))
+            except admin.PdRefusalError as refusal:
+                return refusal.response
     return answer_text(405, "Method Not Allowed") if path_exists else answer_not_found()

@@ -21,7 +21,7 @@ from console.sim.wire.http import (
 )
 from console.sim.wire.listener import PortListener
 
-from .admin import parse_body
+from .admin import PdRefusalError, parse_body
 from .local import API_PREFIX, answer_etcd_range, answer_etcd_status, answer_locally, is_local
 from .metrics import render_pd_metrics
 from .routes import answer_as_leader
@@ -87,10 +87,10 @@ class PdPort:
                 return answer_text(405, "Method Not Allowed")
             return answer_etcd_status(self.world, member)
         if wire_request.path == "/v3/kv/range":
-            body_or_error = parse_body(wire_request)
-            if isinstance(body_or_error, WireResponse):
-                return body_or_error
-            return answer_etcd_range(self.world, body_or_error)
+            try:
+                return answer_etcd_range(self.world, parse_body(wire_request))
+            except PdRefusalError as refusal:
+                return refusal.response
         if wire_request.path.startswith("/pd/api/v2/"):
             return self._answer_v2(wire_request)
         if not wire_request.path.startswith(API_PREFIX + "/"):
