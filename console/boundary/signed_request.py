@@ -135,7 +135,7 @@ def check_ed25519(public_key: str, message: bytes, given: str) -> None:
         raise ForbiddenError("invalid signature") from error
 
 
-def check_time(stamp: str, now: float | None = None) -> None:
+def check_time(stamp: str) -> None:
     """Verify that a signed request is recent. Raises ForbiddenError.
 
     Args:
@@ -143,21 +143,20 @@ def check_time(stamp: str, now: float | None = None) -> None:
     """
     # A malformed timestamp becomes 0, so it is rejected as expired.
     sent_at = int(stamp) if stamp.isascii() and stamp.isdecimal() and len(stamp) < 12 else 0
-    if abs((time.time() if now is None else now) - sent_at) > MAX_REQUEST_AGE_S:
+    if abs(time.time() - sent_at) > MAX_REQUEST_AGE_S:
         raise ForbiddenError("expired request or clock skew")
 
 
 class RequestMemory:
     """A bounded set of recently received requests, used to reject replays."""
 
-    def __init__(self, most: int = MAX_REMEMBERED) -> None:
+    def __init__(self) -> None:
         self._names: OrderedDict[str, None] = OrderedDict()
-        self._most = most
 
     def check_new(self, name: str) -> None:
         """Record a request by its unique `name`. Raises ForbiddenError if it was already received."""
         if not name or name in self._names:
             raise ForbiddenError("replayed request")
         self._names[name] = None
-        if len(self._names) > self._most:
+        if len(self._names) > MAX_REMEMBERED:
             self._names.popitem(last=False)

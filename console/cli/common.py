@@ -464,7 +464,7 @@ def emit_json(value: Any) -> None:
     click.echo(json.dumps(clean_structure(value), indent=2, default=str))
 
 
-def print_table(rows: Iterable[Sequence[object]], head: Sequence[str], gap: str = "  ") -> None:
+def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
     """Print rows as aligned plain-text columns under an uppercase header."""
     table = [list(head)]
     for row in rows:
@@ -473,7 +473,7 @@ def print_table(rows: Iterable[Sequence[object]], head: Sequence[str], gap: str 
     table[0] = [title.upper() for title in head]
     for cells in table:
         padded_cells = [cell.ljust(width) for cell, width in zip(cells, widths, strict=True)]
-        click.echo(gap.join(padded_cells).rstrip())
+        click.echo("  ".join(padded_cells).rstrip())
 
 
 async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:

@@ -83,14 +83,10 @@ class SqlAccess:
             return _RESULT_BY_CODE.get(sql_errors.classify_error(error), ConnectResult.ACCEPTED)
         return ConnectResult.ACCEPTED
 
-    async def probe_endpoint(self, address: str) -> _LoginResult:
-        """Read the greeting, and then log in. TiDB enforces `max_connections` only after the greeting."""
-        result = await self.read_greeting(address)
-        return await self.probe_login(address) if result is ConnectResult.ACCEPTED else (result, "")
-
     async def probe_login(self, address: str) -> _LoginResult:
         """Log in and out. A problem with the credentials is no outage, so it only sets `login_problem`.
 
+        TiDB enforces `max_connections` only after the greeting, so `read_greeting` cannot detect that limit.
         A slow login continues in the background, and the next call waits for it instead of starting another.
         """
         with contextlib.suppress(sql_errors.SqlSetupError):  # This is not timed, because it may wait for PD or Vault.

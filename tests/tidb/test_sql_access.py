@@ -59,7 +59,7 @@ async def test_only_an_overloaded_server_gets_another_login(monkeypatch, code: i
     async with server:
         # Each of the three calls needs a login.
         (first_result, _), (second_result, _), inspection = await asyncio.gather(
-            access.probe_endpoint(address), access.probe_endpoint(address), access.inspect(address)
+            access.probe_login(address), access.probe_login(address), access.inspect(address)
         )
 
     assert log_in.call_count == logins

@@ -30,7 +30,7 @@ from console.cli.option_types import FREE_TEXT, UserPath
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
 from console.extras.drills.drill_score import Score
-from console.extras.drills.learner_session import build_learner_session
+from console.extras.drills.learner_session import LearnerSession
 from console.extras.drills.learning_path import choose_next_drill, list_finished_levels, list_learners, list_progress
 from console.extras.drills.other_terminal import (
     DrillReply,
@@ -89,7 +89,7 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
         session.start_task("drill", attempt.run())
         session.start_task("other terminal", serve_drill(options.home, attempt))
         await asyncio.sleep(0)
-        return build_learner_session(session, attempt)
+        return LearnerSession(session, attempt)
 
     try:
         code: Any = show_console(connect, options.settings, theme=None, no_mouse=False, read_only=False)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.model.observation import DOCKER
-from console.model.session_api import AdvisorApi, Demo, Live, LookupsApi, SessionApi, Transport, TrialsApi
+from console.model.session_api import AdvisorApi, Demo, Live, LookupsApi, Transport, TrialsApi
 from console.model.view import View
 from console.session.game_master import remove_opinion
 from console.session.lookups import AuditReader, Lookups
@@ -112,7 +112,3 @@ class LearnerSession:
         if self._drill.hidden:
             return "in a drill, you diagnose: :answer KIND COMPONENT"
         return self._session.diagnose(incident)
-
-
-def build_learner_session(session: Session, drill: DrillAttempt) -> SessionApi:
-    return LearnerSession(session, drill)

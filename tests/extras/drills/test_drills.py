@@ -30,7 +30,7 @@ from console.extras.drills.drill_score import (
     parse_answer,
 )
 from console.extras.drills.hidden_events import HiddenEvents, RepairError, parse_repair
-from console.extras.drills.learner_session import build_learner_session
+from console.extras.drills.learner_session import LearnerSession
 from console.extras.drills.learning_path import (
     REPEAT_AFTER_S,
     choose_next_drill,
@@ -308,8 +308,8 @@ def test_invalid_drill_file_is_a_one_line_error(tmp_path: Path) -> None:
 async def test_tickets_are_hidden_during_a_drill() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
     session = cast(Session, mock.Mock(lookups=mock.Mock(tickets="tickets", search="search")))
-    during = build_learner_session(session, cast(DrillAttempt, SimpleNamespace(hidden=True)))
-    after = build_learner_session(session, cast(DrillAttempt, SimpleNamespace(hidden=False)))
+    during = LearnerSession(session, cast(DrillAttempt, SimpleNamespace(hidden=True)))
+    after = LearnerSession(session, cast(DrillAttempt, SimpleNamespace(hidden=False)))
 
     with pytest.raises(UnavailableError, match="tickets are hidden until you answer the drill"):
         await during.lookups.tickets.list_tickets()

@@ -16,7 +16,6 @@ RESERVE_SHARE = 0.05
 # docs/facts/tikv.md 2.5: the disk is sampled every 100ms, and a sample of 100ms or more is a timeout. If more than 10%
 # of a 30-sample round (3s) time out, the score doubles, up to 100. Otherwise it drops by 1.
 SCORE_PERIOD_S = 3.0
-INSPECT_HZ = 10.0
 SAMPLE_TIMEOUT_S = 0.1
 # Measured on ext4 with a cgroup v1 I/O throttle: a synced 4 kB write averaged 66ms at 100 kB/s and 8ms at 512 kB/s.
 SYNCED_BYTES = 6_000.0
