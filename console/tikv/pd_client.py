@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -47,7 +46,6 @@ class PdResponse(Struct, frozen=True):
     text: str = ""
     error: str = ""
     message: str = ""
-    rtt_ms: float = 0.0  # round-trip time in real, not simulated, milliseconds
 
     @property
     def ok(self) -> bool:
@@ -166,7 +164,6 @@ class PdClient:
             as_text: Return a successful response as text instead of decoding it as JSON.
             on_lines: Receives a successful response in blocks of lines, which leaves the returned body empty.
         """
-        started_at = time.perf_counter()
         deadline = deadline_s or self.deadline_s
         headers = {**get_health_headers(path), **(headers or {})}
         try:
@@ -198,16 +195,7 @@ class PdClient:
             response = PdResponse(member, error=error.name, message=str(error)[:200])
         except (OSError, ValueError) as error:
             response = PdResponse(member, error=type(error).__name__, message=str(error)[:200])
-        elapsed_ms = round((time.perf_counter() - started_at) * 1000, 1)
-        return PdResponse(
-            member=member,
-            status=response.status,
-            body=response.body,
-            text=response.text,
-            error=response.error,
-            message=response.message,
-            rtt_ms=elapsed_ms,
-        )
+        return response
 
     async def _send_request(
         self,

@@ -130,7 +130,7 @@ _COMMAND_HANDLERS: dict[str, CommandHandler] = {
     "logs": lambda app, command: app.show_details(command.target, only_log=True),
     "regions": lambda app, _: app.show_screen("regions"),
     "stores": lambda app, _: app.show_stores(),
-    "filter": lambda app, command: app.current.post_message(FilterChanged(command.text, done=True)),
+    "filter": lambda app, command: app.current.post_message(FilterChanged(command.text)),
     "search": lambda app, command: app.open_search(command.text),
     "ask": lambda app, command: app.ask_advisor(command.text),
     "cancel": _cancel_diagnosis,

@@ -68,7 +68,6 @@ class CommandEntered(Message):
 
 @dataclass(eq=False)
 class FilterChanged(Message):
-    """Posted as the filter text changes. `done` is set when the filter prompt closes."""
+    """Posted as the filter text changes."""
 
     text: str
-    done: bool = False

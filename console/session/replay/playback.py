@@ -36,7 +36,6 @@ from console.util.safe_output import clean_line
 
 from ..lookups import Lookups
 from .injections import read_histories
-from .json_report import find_truth
 
 FRAME_PERIOD_S = 0.25
 SLICE_S = 0.008  # maximum time that frame building holds the event loop
@@ -116,10 +115,9 @@ class ReplaySession(ShownSession):
         self._last_tick = time.monotonic()
         self._version = 0
         self._tasks: list[asyncio.Task[None]] = []
-        self._lab_observations = tuple(record.iterate_source(LAB))
-        self.truth = find_truth(self._lab_observations)
+        lab_observations = tuple(record.iterate_source(LAB))
         self.started_wall = _read_start_time(record.header)
-        self._histories = read_histories(self._lab_observations, self.started_wall, reveal=reveal)
+        self._histories = read_histories(lab_observations, self.started_wall, reveal=reveal)
         change_times = set[float]()
         for history in self._histories:
             change_times.update(history.times)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from random import Random
 
@@ -65,7 +64,6 @@ class FlightResult(Struct, frozen=True):
     results_by_mode: dict[str, ModeResult]
     baselines: dict[str, BaselineGuess]  # the guesses of the naive detectors, for comparison
     simulated_s: float
-    took_s: float = 0.0
     error: str = ""
     bundle: Bundle | None = None  # data-plane evidence for the model, captured just before the revert
 
@@ -124,8 +122,7 @@ class _Flight:
 
 
 def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> FlightResult:
-    """Run one case. The result is deterministic, except for `took_s`."""
-    started = time.perf_counter()
+    """Run one case. The result is deterministic."""
     flight = _Flight(case, modes)
     flight.advance(flight.rng.uniform(*BEFORE_FAULT_S))
 
@@ -166,7 +163,6 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
         results_by_mode=results_by_mode,
         baselines={name: baseline.get_guess() for name, baseline in flight.baselines.items()},
         simulated_s=flight.observer.t,
-        took_s=time.perf_counter() - started,
         bundle=bundle,
     )
 

@@ -128,11 +128,6 @@ class PortListener:
             task.cancel()
         self._reserving_socket.close()
 
-    @property
-    def connections(self) -> int:
-        """The number of open connections."""
-        return len(self._list_transports())
-
     def note_request(self, transport: asyncio.BaseTransport | None) -> None:
         """Record that a connection has sent a request."""
         if transport is not None:

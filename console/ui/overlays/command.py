@@ -32,7 +32,6 @@ class Prompt(Overlay):
     """A dialog with an input field below its list."""
 
     docked = True
-    prompt = ":"
 
     def __init__(self, value: str = "") -> None:
         super().__init__()
@@ -204,8 +203,8 @@ class FilterPrompt(Prompt):
 
     async def accept(self) -> None:
         self.close()
-        self.host.post_message(FilterChanged(self.input.value, done=True))
+        self.host.post_message(FilterChanged(self.input.value))
 
     async def cancel(self) -> None:
         self.close()
-        self.host.post_message(FilterChanged("", done=True))
+        self.host.post_message(FilterChanged(""))

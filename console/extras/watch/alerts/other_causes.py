@@ -213,7 +213,6 @@ class ProblemAlerts:
 
     def __init__(self, cluster: str, register: AlertRegister) -> None:
         self._cluster = cluster
-        self._register = register
         self._key_prefix = f"{cluster}/trouble/"
         self._open_problems: dict[str, _OpenProblem] = {}  # by alert key
         self._reported_keys = {key for key, _ in register if key.startswith(self._key_prefix)}

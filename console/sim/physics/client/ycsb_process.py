@@ -34,7 +34,6 @@ class LoadProcess:
         self.container: SimContainer
         self.workload: SimWorkload
         self.pd: PdCluster
-        self.wanted = True  # if false, the container is created but not started
         # Incremented on each start and exit. Scheduled callbacks of an earlier generation do nothing.
         self._generation = 0
         self._began = 0.0  # start time of the current run

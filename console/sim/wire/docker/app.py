@@ -26,7 +26,6 @@ _VERSIONED_PATH = re.compile(r"/v(\d+)\.(\d+)(/.*)")
 
 class DockerApi:
     def __init__(self, world: World, clock: SimClock, profile: EngineProfile = DEFAULT_PROFILE, host: str = "") -> None:
-        self.world = world
         self._profile = profile
         self.clock = clock
         output = OutputApi(world, clock)
