@@ -207,6 +207,8 @@ class ScenarioTrial(Trial):
                 return True
             if self._hangs.waits.hung_count and not evidence.has_timely_timeout:
                 return False
+            if self.session.cluster.leader in evidence.servers:
+                return False  # A PD leader with a hung disk can keep its lease, so the outage may still be ahead.
             return self._watch.has_failed_over(began, self._baseline_ops, self._capacity)
 
         try:

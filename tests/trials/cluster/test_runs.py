@@ -132,6 +132,19 @@ def test_tso_probe_judges_a_pd_fault_under_a_rawkv_workload(rto_s, verdict) -> N
     assert "transactions" in result.explanation.lower()
 
 
+@pytest.mark.parametrize("is_replaced", [True, False])
+def test_fault_is_held_until_the_pd_leader_is_replaced(monkeypatch, is_replaced) -> None:
+    """A real PD leader kept its lease and served timestamps for 25s with a hung disk. A small delay imitates that."""
+    if not is_replaced:
+        request = InjectionRequest("latency", "pd-leader", {"delay": 1, "jitter": 0})
+        monkeypatch.setattr("console.trials.cluster.trial.build_requests", lambda *_: [request])
+
+    (result,) = run_test("pd-leader-disk-hang").scenarios
+
+    assert result.verdict == ScenarioVerdict.PASS
+    assert (result.measurement.reverted_s < 59) == is_replaced
+
+
 def interrupt_after(step_name: str, delay_s: float):
     def on_step(step, lab, task) -> None:
         if step == step_name:
