@@ -17,7 +17,7 @@ from console.util.safe_output import clean_line, clean_structure
 
 NO_COUNTERPART = "unsupported and skipped"
 IN_TURN = "the limit is one target at a time, so these run sequentially"
-RUNS_ONCE = "an experiment runs once; Schedules in docs/experiments.md shows how to repeat it"
+RUNS_ONCE = "an experiment runs once; docs/experiments.md shows how to schedule it"
 BY_ROLE = "targets are selected by role; set `target` to select one by name"
 CHOOSE_NAMESPACE = "choose the namespace with `--kube --namespace NAME` when you run the experiment"
 # Why a field has no equivalent. If it is still unhandled at the end, this is the message for its difference.

@@ -179,7 +179,7 @@ def test_a_schedule_runs_once_and_says_how_to_repeat_it(tmp_path: Path) -> None:
 
     assert [step.kind for step in experiment.method] == ["kill"]
     assert [line.partition(":")[2] for line in differences] == [
-        " spec/schedule: '0 3 * * *': an experiment runs once; Schedules in docs/experiments.md shows how to repeat it"
+        " spec/schedule: '0 3 * * *': an experiment runs once; docs/experiments.md shows how to schedule it"
     ]
 
 
