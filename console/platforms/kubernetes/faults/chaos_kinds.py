@@ -41,7 +41,7 @@ BURST_S = 0.016
 QUEUE_S = 0.4
 MIN_BURST_BYTES = 10_000  # large enough for one big packet
 _ONE_WAY_DIRECTIONS = ("from", "to")  # indexed by the `direction` parameter
-_REORDER_GAP = 5  # netem delays 4 packets, and then may send one immediately
+_REORDER_GAP = 1  # With a larger gap, netem reorders fewer packets than requested.
 _LINUX_ENOSPC = 28
 _DATA_WARNING = "Chaos Mesh warns that its disk faults can corrupt data."
 
