@@ -319,9 +319,13 @@ def add_empty_report(cluster: Cluster, now: float) -> Cluster:
     is_overdue = due + MAX_REPORT_DELAY_S < now <= due + period_s + MAX_REPORT_DELAY_S
     if not is_overdue or not _can_report(cluster):
         return cluster
-    empty = _build_empty_interval(due, period_s)
-    load = replace(_set_intervals(load, [*load.intervals, empty]), last_summary=due)
-    return replace(cluster, workload=load)
+    intervals = (*load.intervals, _build_empty_interval(due, period_s))
+    if load.last_line is not None and load.last_line > due:
+        # The pending errors may be newer than this report. They belong to a later one, or to the tool's failure.
+        load = replace(load, intervals=intervals[-MAX_INTERVALS:])
+    else:
+        load = _set_intervals(load, intervals)
+    return replace(cluster, workload=replace(load, last_summary=due))
 
 
 def _can_report(cluster: Cluster) -> bool:

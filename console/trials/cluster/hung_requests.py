@@ -21,7 +21,6 @@ from console.util.structs import replace
 
 _CONNECTION_LOST_CODES = frozenset({"2006", "2013", OTHER_CODE})  # Go drivers report no number.
 _SEGFAULT_EXIT_CODE = 128 + signal.SIGSEGV  # sysbench can crash while it reconnects, without printing the error.
-_FINAL_REPORT_S = 2.0  # The console restarts a tool within this time after it loses a worker.
 
 
 class RequestWaits(Struct, frozen=True, kw_only=True):
@@ -108,18 +107,8 @@ class HangWatch:
 
     def _has_ended_a_wait(self, downtime: ToolDowntime) -> bool:
         """Return whether the tool exited while a request was waiting, and not because its connection was closed."""
-        has_lost_connection = not _CONNECTION_LOST_CODES.isdisjoint(self._list_final_error_codes(downtime))
+        has_lost_connection = not _CONNECTION_LOST_CODES.isdisjoint(dict(downtime.error_codes))
         if has_lost_connection or downtime.failure.exit_code == _SEGFAULT_EXIT_CODE:
             return False
         earlier_waits = [wait_s for t, wait_s in self._sampled_waits if t <= downtime.began]
         return len(earlier_waits) < MIN_HUNG_S / POLL_S or earlier_waits[-1] >= POLL_S
-
-    def _list_final_error_codes(self, downtime: ToolDowntime) -> list[str]:
-        """Return the errors that ended the tool. go-tpc outlives its workers, so its last report may count them."""
-        codes = [code for code, _ in downtime.error_codes]
-        if downtime.failure.is_finished:
-            return codes
-        for interval in self._session.cluster.workload.intervals:
-            if downtime.began - _FINAL_REPORT_S <= interval.t <= downtime.began:
-                codes += [code for code, _ in interval.error_codes]
-        return codes

@@ -22,11 +22,10 @@ class WatchEndedError(Exception):
     """Raised by the fake clock to end the watch's endless loop."""
 
 
-def watch_tool(monkeypatch, downtime: ToolDowntime, *, hangs: bool, reports=()) -> RequestWaits:
+def watch_tool(monkeypatch, downtime: ToolDowntime, *, hangs: bool) -> RequestWaits:
     """Watch a tool for 30s. One of its connections can hang from the injection until the tool exits."""
     tool = LoadToolState("sysbench", ToolPhase.RUNNING, downtimes=(downtime,))
-    cluster = Cluster(load_tool=tool, workload=SimpleNamespace(intervals=reports))
-    session = SimpleNamespace(t=0, load_tool=SimpleNamespace(pid=1), cluster=cluster)
+    session = SimpleNamespace(t=0, load_tool=SimpleNamespace(pid=1), cluster=Cluster(load_tool=tool))
     session.now = lambda: session.t
 
     async def sleep(seconds: float) -> None:
@@ -62,18 +61,6 @@ def test_only_a_closed_connection_counts_as_a_failover(monkeypatch, failure, err
     assert waits.hung_until_s == EXIT_AT
     assert waits.hung_count == 0  # None is still hung at the end.
     assert bool(waits.ended_by) == is_ended_by_restart
-
-
-@pytest.mark.parametrize(
-    ("age_s", "code", "is_finished", "is_ended_by_restart"),
-    [(0.3, "other", False, False), (5, "other", False, True), (0.3, "1062", False, True), (0.3, "other", True, True)],
-    ids=["lost connection", "earlier error", "other SQL error", "time limit"],
-)
-def test_errors_in_the_final_report_count(monkeypatch, age_s, code, is_finished, is_ended_by_restart) -> None:
-    """go-tpc can print a report between losing its connections and being restarted."""
-    report = SimpleNamespace(t=EXIT_AT - age_s, error_codes=((code, 4),))
-    downtime = ToolDowntime(EXIT_AT, ToolFailure("ended", is_finished=is_finished))
-    assert bool(watch_tool(monkeypatch, downtime, hangs=True, reports=[report]).ended_by) == is_ended_by_restart
 
 
 def test_restart_without_a_pending_request_is_harmless(monkeypatch) -> None:
