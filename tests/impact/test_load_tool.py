@@ -314,3 +314,18 @@ def test_error_code_sums_are_bounded_and_keep_total(seed: int) -> None:
 def test_describe_error_codes(code: str, stated_total: int | None, text: str) -> None:
     """The count is omitted if the surrounding text already states it as the total. 4321 has no known meaning."""
     assert describe_error_codes(((code, 2),), stated_total) == text
+
+
+@pytest.mark.parametrize(("delay_s", "is_cause"), [(1, True), (5, False)])
+def test_error_during_a_stall_is_the_cause_of_a_prompt_restart(delay_s: int, is_cause: bool) -> None:
+    """go-tpc's empty reports are backdated, so one can be added between its error and its restart."""
+    tool = MockTool("go-tpc")
+    tool.run_steadily(ops=30, seconds=30)
+    tool.wait(12)
+    tool.feed("line", GO_TPC_ERROR.format("invalid connection"))
+    tool.wait(delay_s)
+    tool.report("restarting")
+
+    (downtime,) = tool.cluster.load_tool.downtimes
+    reported = sum(count_errors(interval.error_codes) for interval in tool.cluster.workload.intervals)
+    assert (count_errors(downtime.error_codes), reported) == ((1, 0) if is_cause else (0, 1))
