@@ -78,19 +78,19 @@ CONTROL_PLANE_FAULTS = (
             (
                 FaultType.SHUFFLE_LEADER,
                 "Shuffle leaders",
-                "constant leader transfers; clients are redirected with little impact",
+                "constant leader transfers; clients are redirected, which raises latency",
                 "PD moves leaders at random.",
             ),
             (
                 FaultType.SHUFFLE_REGION,
                 "Shuffle regions",
-                "replicas move to stores that hold no replica of the region",
+                "replicas move, if there are more stores than replicas",
                 "PD moves replicas at random.",
             ),
             (
                 FaultType.RANDOM_MERGE,
                 "Random merges",
-                "region count drops and stays lower after revert",
+                "region count drops and stays lower after revert; PD skips hot regions",
                 "PD merges adjacent regions at random. They stay merged until they are large enough to split.",
             ),
         )

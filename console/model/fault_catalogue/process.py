@@ -107,7 +107,7 @@ COMPOSITE_FAULTS = (
         kind=FaultType.QUORUM_LOSS,
         family="composite",
         title="PD quorum loss",
-        signature="PD requests that need a leader fail; reads and writes block on the next TSO request",
+        signature="PD requests that need a leader fail; transactions block on their next TSO request; RawKV continues",
         help=(
             "Pauses a majority of PD members. Target: majority. Requires --allow-quorum-loss and a high enough "
             "blast radius limit."

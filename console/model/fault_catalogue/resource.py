@@ -90,7 +90,7 @@ RESOURCE_FAULTS = (
         family="resource",
         title="Disk throttle",
         signature=(
-            "high append and commit latency; slow score doubles every 3s; other stores are healthy; PD still reports Up"
+            "high append and commit latency; slow score doubles every 3s, until PD evicts its leaders; PD reports Up"
         ),
         help="Throttles direct and synchronous writes; the limit is removed on revert or when the helper exits.",
         targets=STORE_OR_PD,

@@ -34,7 +34,7 @@ WORKLOAD_FAULTS = (
         kind=FaultType.HOT_KEYS,
         family="workload",
         title="Hot keys",
-        signature="one store far busier than the rest; PD reports one hot region",
+        signature="one store far busier than the rest; higher latency for other clients",
         help="A second client sends all its requests to one key; revert removes it.",
         targets=(Role.LOAD,),
         params=(Param("threads", default=64, low=1, high=2048, unit="threads", help="extra client threads"),),
