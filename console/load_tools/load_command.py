@@ -26,6 +26,7 @@ _REPORT_FLAGS_BY_TOOL = {
 # The last occurrence of an option wins, also over a config file. sysbench stops after 10s by default.
 _UNLIMITED_TIME_BY_TOOL = {"sysbench": "--time=0", "go-tpc": "--time=8760h"}
 _VARIABLE_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
+_PLACEHOLDER = re.compile(r"\{(\w+)\}")
 
 
 class LoadCommand:
@@ -59,7 +60,8 @@ class LoadCommand:
     @property
     def redacted(self) -> str:
         """The command with recognized secrets redacted. Only the syntax of the load tools is fully known."""
-        return shlex.join(redact_secrets(self.redact(word)) for word in shlex.split(self._passwords.masked_command))
+        words = shlex.split(self._passwords.masked_command)
+        return " ".join(_quote_word(redact_secrets(self.redact(word))) for word in words)
 
     @property
     def summary(self) -> str:
@@ -98,6 +100,12 @@ class LoadCommand:
         lacks_interval = options.isdisjoint({"--report-interval", "--config-file"})
         is_setup = "prepare" in self.words or "cleanup" in self.words
         return is_sysbench and (lacks_interval or is_setup or "--report-interval=0" in self.words)
+
+
+def _quote_word(word: str) -> str:
+    """Quote a word for a shell. A placeholder such as `{sql_host}` needs no quotes."""
+    plain = _PLACEHOLDER.sub(r"\1", word)
+    return word if shlex.quote(plain) == plain else shlex.quote(word)
 
 
 def _find_executable(words: Sequence[str]) -> str:

@@ -149,3 +149,8 @@ def test_leading_assignments_set_environment() -> None:
     parsed = LoadCommand("GOMAXPROCS=2 ./bench run")
     assert parsed.name == "bench"
     assert parsed.words == ["env", "GOMAXPROCS=2", "./bench", "run"]
+
+
+@pytest.mark.parametrize("argument", ["--host={sql_host}", "{pd}", "'{a,b}'", "'{1..3}'", "'{pd} x'", "'{pd};x'", "''"])
+def test_only_words_that_a_shell_would_change_are_quoted(argument: str) -> None:
+    assert LoadCommand(f"./bench {argument}").redacted == f"./bench {argument}"
