@@ -48,7 +48,7 @@ endef
 	@rm -f $@
 	@{ $(BIN)/python $(CHECK_VERSION) && $(INSTALL) --help && $(CHECK_PACKAGES); } >/dev/null 2>&1 || { $(CREATE_VENV); } >&2
 	@echo "Installing dependencies" >&2
-	@$(INSTALL) --require-hashes -r requirements.lock -r requirements-build.lock
+	@$(INSTALL) --use-pep517 --require-hashes -r requirements.lock -r requirements-build.lock
 	@echo "Installing Chaos Console" >&2
 	@$(INSTALL) --no-build-isolation --editable .
 	@$(BIN)/python -m compileall -q console

@@ -64,6 +64,9 @@ async def test_remaining_skew_is_reported_with_its_remedy(session: Session, serv
     assert "the clock of tikv1 is still" in result.detail
     assert "delete pod tikv1" in result.detail
 
+    # Otherwise, closing the session would wait for the same timeout again.
+    server.call(lambda world: setattr(world.find_container("tikv1"), "clock_offset", 0.0))
+
 
 async def test_pd_leader_clock_skew_causes_no_false_store_failure(session: Session) -> None:
     """PD sees every heartbeat as overdue until the next ones arrive, within 10s."""

@@ -156,6 +156,7 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     result = json.loads(output.out)
     assert code == ExitCode.OK, output.err
     assert result["verdict"] == "improved", output.err
+    assert result["reason"].startswith("median ")
     assert result["simulated"] is True
     assert re.findall(r"run \d of 6 +(\w+)", output.err) == ["candidate", "baseline"] * 3
 
