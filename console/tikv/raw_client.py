@@ -9,6 +9,7 @@ when a store rejects it before proposing it to Raft. Only then is the outcome NO
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, NamedTuple
@@ -137,7 +138,12 @@ class RawClient:
         return [store for store in region.peers if store != region.leader]
 
     def set_routes(self, regions: list[RegionRoute]) -> None:
-        """Replace the route cache with regions freshly read from PD."""
+        """Replace the route cache with regions freshly read from PD.
+
+        Their first refresh is not delayed. Otherwise, a split in the next second would look like a stall.
+        """
+        for region in regions:
+            region.read_at = -math.inf
         self._regions = regions
 
     def find_former_leader(self, key: bytes) -> int | None:

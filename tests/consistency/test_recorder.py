@@ -318,3 +318,22 @@ def test_failed_scan_is_not_an_empty_set(monkeypatch: pytest.MonkeyPatch) -> Non
 
     monkeypatch.setattr(WorldRawClient, "_exchange", fail)
     assert run_in_virtual_time(scenario()) is OperationOutcome.NOT_DONE
+
+
+def test_read_probe_follows_a_split_right_after_its_sample() -> None:
+    async def scenario() -> list[OperationOutcome]:
+        async with open_virtual_session(seed=1) as session:
+            client = WorldRawClient(get_world_lab(session))
+            region = await client.find_region(b"key")
+            leader = region.leader
+            region.epoch["version"] -= 1  # as before a split
+            client.set_routes([region])
+            outcomes = []
+            for delay_s in (0, 0, 0.5):  # the attempts of one round
+                await asyncio.sleep(delay_s)
+                outcomes.append((await client.touch(b"key", leader)).outcome)
+            await client.close()
+            return outcomes
+
+    first, _, last = run_in_virtual_time(scenario())
+    assert (first, last) == (OperationOutcome.NOT_DONE, OperationOutcome.DONE)
