@@ -9,7 +9,6 @@ when a store rejects it before proposing it to Raft. Only then is the outcome NO
 from __future__ import annotations
 
 import asyncio
-import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, NamedTuple
@@ -138,12 +137,7 @@ class RawClient:
         return [store for store in region.peers if store != region.leader]
 
     def set_routes(self, regions: list[RegionRoute]) -> None:
-        """Replace the route cache with regions freshly read from PD.
-
-        Their first refresh is not delayed. Otherwise, a split in the next second would look like a stall.
-        """
-        for region in regions:
-            region.read_at = -math.inf
+        """Replace the route cache with regions freshly read from PD."""
         self._regions = regions
 
     def find_former_leader(self, key: bytes) -> int | None:
@@ -267,8 +261,8 @@ class RawClient:
         region = self._get_cached_region(key)
         if region is None:
             return await self.read_region(key)
-        if region.is_doubted and asyncio.get_running_loop().time() - region.read_at >= ROUTE_PERIOD_S:
-            region.read_at = asyncio.get_running_loop().time()
+        if region.is_doubted and asyncio.get_running_loop().time() - region.refreshed_at >= ROUTE_PERIOD_S:
+            region.refreshed_at = asyncio.get_running_loop().time()
             task = asyncio.create_task(self.read_region(key))
             self._refreshes.add(task)
             task.add_done_callback(self._refreshes.discard)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
+import math
 from typing import Any
 from urllib.parse import quote
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
@@ -28,7 +28,7 @@ class RegionRoute(Struct):
     epoch: dict[str, int]
     peers: dict[int, int]  # peer ID by store ID
     leader: int  # the store that the next request is sent to
-    read_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
+    refreshed_at: float = -math.inf  # Delaying the first refresh would make a split look like a stall.
     is_doubted: bool = False
     served_by: int | None = None  # the store that last responded as leader
     former_leader: int | None = None  # the previous leader, until it confirms that it lost leadership
