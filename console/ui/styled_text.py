@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable
 from functools import lru_cache
 from itertools import groupby
+from operator import itemgetter
 
 from rich.cells import cell_len, set_cell_size
 
@@ -211,8 +212,8 @@ def _wrap_paragraph(paragraph: str, size: int) -> tuple[str, ...]:
 def merge_spans(cells: Iterable[Span]) -> Line:
     """Merge adjacent cells with the same style into spans."""
     spans: list[Span] = []
-    for style, group in groupby(cells, key=lambda cell: cell[1]):
-        spans.append(("".join(text for text, _ in group), style))
+    for style, group in groupby(cells, key=itemgetter(1)):
+        spans.append(("".join(map(itemgetter(0), group)), style))
     return tuple(spans)
 
 

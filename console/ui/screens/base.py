@@ -311,7 +311,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     def update_clock(self, now: float) -> None:
         """Update only the clock in the header."""
-        for header in self.query(Header):  # A screen that is still being built has no header.
+        for header in self.query_children(Header):  # A screen that is still being built has no header.
             header.show_clock(now)
 
     def watch_view(self, old: View, new: View) -> None:
