@@ -149,6 +149,7 @@ def test_app_test_tells_the_sql_apps_apart(app: str, results: list[str], exit_co
 def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     """`experiment tune domain-n-1 --sim` compares a store failure under default and faster election settings."""
     (command,) = list_simulator_commands("tuning.md")
+    assert f"`chaos-console {shlex.join(command)}`" in (DOCS.parent / "README.md").read_text()
 
     code = run([*command, "--json", "--html", str(tmp_path / "tune.html")])
 
@@ -172,6 +173,11 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     assert "SIMULATED" in page
     assert "PASS: median" in page
     assert "raft-store-max-leader-lease" in page
+
+    assert run(re.search(r"chaos-console (experiment compare [^<]+)", page)[1].split()) == ExitCode.OK
+    comparison = capsys.readouterr().out
+    assert "The candidate is better in longest outage" in comparison
+    assert "worse" not in comparison
 
 
 @pytest.mark.thorough

@@ -66,6 +66,8 @@ def main() -> int:
     chosen = "thorough and not longest" if arguments else "not thorough and not longest"
     durations = ["--durations=20"] if skip_log else []
     unit_run = [*UNIT_OPTIONS, *durations, "-m", f"not engine and {chosen}"]
+    if arguments:
+        unit_run += ["-n", str(3 * CORES)]  # Many thorough tests wait in real time.
     unit_run += [f"--ignore={path}" for path in list_other_shards(os.environ.pop(SHARD_VARIABLE, "1/1"))]
     runs = [] if "engine" in arguments else [unit_run]
     reason = asyncio.run(find_missing_engine())

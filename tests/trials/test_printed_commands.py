@@ -1,4 +1,7 @@
-"""Runs each task in the README, and then the commands that its result prints."""
+"""Runs each task in the README, and then the commands that its result prints.
+
+Tuning is slow, so it is covered by the run in tests/sim/test_tasks.py.
+"""
 
 import re
 import shlex
@@ -49,10 +52,3 @@ def test_fix_of_the_app_test_passes(follow):
     _, (report, fix) = follow(find_task("app test"), ExitCode.CHECK_FAILED)
     assert "hung until the revert" in follow(report)[0]
     assert "PASS   2 of 2 scenarios" in follow(fix)[0]
-
-
-def test_comparison_agrees_with_tuning(follow):
-    _, (compare,) = follow(find_task("experiment tune"))
-    output, _ = follow(compare)
-    assert "The candidate is better in longest outage" in output
-    assert "worse" not in output
