@@ -100,7 +100,6 @@ class ResponseParser:
         self.headers.clear()
 
     def on_status(self, reason: bytes) -> None:
-        """Store the reason phrase."""
         self.reason += reason
 
     def on_header(self, name: bytes, value: bytes) -> None:

@@ -39,7 +39,6 @@ class EagerTransport(asyncio.Transport):
         return self._socket if name == "socket" else default
 
     def is_closing(self) -> bool:
-        """Return whether the socket is closed."""
         return self._protocol is None
 
     def write(self, data: bytes | bytearray | memoryview) -> None:

@@ -133,7 +133,6 @@ class ConsistencyChapters:
         self._is_ours = True
 
     def is_violated(self) -> bool:
-        """Return whether the latest check has found a violation."""
         return self._state.analysis.verdict is Verdict.VIOLATED
 
     def _are_all_writing(self, since: float) -> bool:

@@ -277,8 +277,6 @@ def _load_script(scenario: str) -> Script:
 
 
 class _LinePrinter:
-    """Prints the chapters and lines of a demo as text."""
-
     def __init__(self) -> None:
         self._chapter = 0
 

@@ -115,7 +115,6 @@ class DetectionChapters:
         return record.pd_noticed is not None or not record.pd_sees
 
     def _list_detecting_sources(self) -> set[str]:
-        """Return the sources that have detected the fault."""
         record = self._session.view().latest_record
         if record is None:
             return set()

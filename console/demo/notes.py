@@ -44,7 +44,6 @@ class NotesFile:
         )
 
     def write_end(self) -> None:
-        """Mark the demo as ended."""
         self._write_file({"began": self._began, "over": time.time()})
 
     def _write_file(self, data: dict[str, object]) -> None:
@@ -97,7 +96,6 @@ def follow_demo(
 
 
 def format_chapter(data: dict[str, object]) -> list[str]:
-    """Format one chapter for the presenter."""
     lines = [
         "",
         f"{_format_elapsed(data)}  {data['number']}/{data['total']}  {data['title']}",

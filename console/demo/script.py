@@ -27,8 +27,6 @@ MAX_READ_S = 600.0  # The maximum time that an automatic run may show a chapter.
 
 
 class ChapterAct(StrEnum):
-    """The action that a chapter performs."""
-
     HEALTH = "health"
     LOAD = "load"
     INJECT = "inject"
@@ -47,8 +45,6 @@ class ChapterAct(StrEnum):
 
 
 class ActDefaults(NamedTuple):
-    """The pane that an action highlights, and its default title and caption."""
-
     focus: ChapterFocus
     title: str
     caption: str
@@ -138,8 +134,6 @@ class ScriptChapter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A complete demo script."""
-
     title: str
     chapter: tuple[ScriptChapter, ...]
     blast_radius: int = 1  # The maximum number of concurrent fault targets.

@@ -94,7 +94,6 @@ class DemoStage:
         self.index -= 1
 
     def show_caption(self, caption: str) -> None:
-        """Set the current chapter's caption."""
         self._caption = caption
         self._describe_state = None
         self._publish_chapter()

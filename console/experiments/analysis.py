@@ -45,7 +45,6 @@ _AUTOMATIC_ROLLBACK_STEP = re.compile(
 
 
 def is_marked_manual(step: str) -> bool:
-    """Return whether a rollback step is marked as manual in the experiment file."""
     return step.lower().startswith(MANUAL_MARK)
 
 

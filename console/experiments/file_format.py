@@ -56,7 +56,6 @@ RESTORE_PHASE = "after_restore"
 
 
 def add_approval(document: ExperimentDocument, approver: str) -> ExperimentDocument:
-    """Return the document with `approver` appended to its `approved_by` field."""
     extensions = document.data.get("extensions")
     if not approver or not isinstance(extensions, list):
         return document

@@ -84,7 +84,6 @@ class RunContext(Protocol):
         """Revert and verify this experiment's injections.
 
         Args:
-            reason: Why they are being reverted.
             kind: If set, revert only this fault type.
         """
 

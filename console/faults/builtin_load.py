@@ -56,8 +56,6 @@ def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any, Any] | None:
 
 
 class BuiltinLoadUndo(Undo):
-    """The revert plan of a built-in workload fault."""
-
     id: str  # the injection ID
     run: str  # the workload's run ID
     folder: str  # the data directory that holds the workload's files

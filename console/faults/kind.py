@@ -48,8 +48,6 @@ class DownTimePlan(TypedDict):
 
 
 class SnapshotCount(TypedDict):
-    """A snapshot counter reported by a store."""
-
     count: int
     started_at: str  # start time of the process that reported the count
 

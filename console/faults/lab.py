@@ -314,7 +314,6 @@ class Lab(SharedRequests, ABC):
         return time.time()
 
     def create_id(self) -> str:
-        """Return a new injection ID."""
         return uuid.uuid4().hex[:8]
 
     # -- closing ------------------------------------------------------------------------------------------------------

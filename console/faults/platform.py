@@ -174,7 +174,6 @@ class Platform(ABC, Generic[LabT]):
 
 @cache
 def load_platform(name: str = DEFAULT_PLATFORM) -> Platform[Any]:
-    """Return a platform by its name."""
     platform: Platform[Any] = import_platform(name).build_platform()
     return platform
 

@@ -93,8 +93,6 @@ class SignalUndo(InstanceUndo, _SignalKeys):
 
 
 class ProcessUndo(SignalUndo):
-    """The revert plan of a process fault."""
-
     params: dict[str, float]
     leaders: NotRequired[int]  # the store's leader count before a rolling restart
     handover: NotRequired[HandoverPlan]  # set for a rolling restart with `evict`

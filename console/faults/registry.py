@@ -67,7 +67,6 @@ class Registry:
             self._starting_ids.discard(injection.id)
 
     def put(self, injection: Injection) -> None:
-        """Add or replace an injection."""
         self._by_id[injection.id] = injection
         for old_injection in list(self._by_id.values())[:-MAX_INJECTIONS]:
             if not old_injection.state.live:

@@ -53,8 +53,6 @@ _NOT_KNOWN_RAW_BY_WRITER = {
 
 
 class WriteConsent(Struct, frozen=True):
-    """The result of a consent request."""
-
     refusal: str  # empty if writing is allowed
     cluster_id: str  # the only cluster that the writer may write to
     through_sql: bool  # the check and the workload must use TiDB

@@ -84,7 +84,6 @@ async def draw_frames(
 
 
 async def draw_svg(frame: View, size: tuple[int, int], theme: str = "chaos") -> str:
-    """Render one view as an SVG image."""
     app = ConsoleApp(FrameSession(frame), theme=theme)
     async with app.run_test(size=size) as pilot:
         await _wait_until_settled(pilot)

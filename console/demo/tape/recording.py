@@ -30,8 +30,6 @@ class SizeError(ValueError):
 
 
 class TapeFormat(Struct, frozen=True):
-    """The output options for an asciicast."""
-
     size: tuple[int, int] = (120, 40)  # (columns, rows)
     version: int = 2  # The asciicast version, 2 or 3.
     theme: str = "chaos"

@@ -33,11 +33,7 @@ ReportSender = Callable[[Run], Sequence[str]]  # A blocking call that returns ti
 
 
 def install_experiments(session: Session, home: Path, send_report: ReportSender | None = None) -> None:
-    """Enable experiments in a session. Does nothing if the session has no database.
-
-    Args:
-        home: The data directory.
-    """
+    """Enable experiments in a session. Does nothing if the session has no database."""
     if session.db is not None:
         session.set_experiments(LibraryExperiments(session, home, session.db, send_report))
 

@@ -58,15 +58,11 @@ class StoreUndo(InstanceUndo):
 
 
 class ScheduleUndo(InstanceUndo):
-    """The revert plan for stopping all scheduling."""
-
     limits: dict[str, int]  # the original values
     seconds: int  # TTL of the temporary values
 
 
 class StoreLimitUndo(StoreUndo):
-    """The revert plan of a store limit."""
-
     before: dict[str, float]  # the original rates of the limit types that the fault lowers
     rate: float
 

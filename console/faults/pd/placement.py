@@ -42,8 +42,6 @@ class RuleUndo(MarkedUndo):
 
 
 class LabelUndo(StoreUndo):
-    """The revert plan for removing a store label."""
-
     label: str
     value: str
 

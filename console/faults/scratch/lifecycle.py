@@ -29,8 +29,6 @@ POLL_S = 0.5
 
 
 class ScratchRequest(Struct, frozen=True):
-    """A request to create a scratch lab."""
-
     spec: ScratchSpec
     platform: str = ""  # empty to use the first platform that has the programs
     programs: str = ""  # the binary directory; empty for the platform's default
@@ -38,7 +36,6 @@ class ScratchRequest(Struct, frozen=True):
 
 
 def get_host(record: ScratchRecord) -> ScratchHost:
-    """Return the `ScratchHost` of the lab's platform."""
     host = load_platform(record.platform).scratch_host
     assert host is not None, "it has made this lab"
     return host

@@ -62,7 +62,6 @@ class ScratchRecord(msgspec.Struct, frozen=True):
     memory: MemoryBudget = DEFAULT_BUDGET
 
     def format_config(self, server: str) -> str:
-        """Return the contents of a server's config file."""
         return self.spec.format_config(server, self.memory)
 
     @property
@@ -93,7 +92,6 @@ def get_lab_folder(name: str) -> Path:
 
 
 def create_name() -> str:
-    """Return a random name for a new scratch lab."""
     return f"scratch-{secrets.token_hex(3)}"
 
 
@@ -161,7 +159,6 @@ def check_records(only: str | None = None) -> None:
 
 
 def list_records() -> list[ScratchRecord]:
-    """Return the records of all scratch labs in the data directory."""
     folders = sorted((get_state_dir() / SCRATCH_FOLDER).glob("scratch-*"))
     records = [read_record(folder.name) for folder in folders]
     return [record for record in records if record is not None]

@@ -27,7 +27,6 @@ _COMMAND = ("haproxy", "-db", "-f", f"{_CONFIG_FOLDER}/haproxy.cfg")
 
 
 def choose_image() -> str:
-    """Return the HAProxy image."""
     return os.environ.get(IMAGE_VARIABLE) or DEFAULT_IMAGE
 
 

@@ -13,7 +13,6 @@ if TYPE_CHECKING:
 
 
 def _is_local_supported() -> bool:
-    """Return whether `--local` is supported on this operating system."""
     return sys.platform == "linux"
 
 

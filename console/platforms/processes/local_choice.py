@@ -24,8 +24,6 @@ from .scratch_lab import ScratchLab, find_scratch_name
 
 
 class _PlacedServer(NamedTuple):
-    """A server and the ID of its cluster."""
-
     cluster_id: str
     server: LocalServer
 

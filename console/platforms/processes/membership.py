@@ -45,7 +45,6 @@ async def _request(pd: PdClient, member: ServerSpec, path: str, post: Any = None
 
 
 async def request_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdResponse:
-    """Ask one member for its cluster ID."""
     response = await _request(pd, member, f"{PD_API}/members")
     cluster_id = read_cluster_id(response.body)
     if cluster_id.isascii() and cluster_id.isdecimal():  # it is used as a file name

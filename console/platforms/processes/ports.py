@@ -144,5 +144,4 @@ async def _is_open(address: str) -> bool:
 
 
 def move_to_host(address: str, host: str) -> str:
-    """Replace the host in an address, keeping the port."""
     return join_address(host, split_address(address)[1])

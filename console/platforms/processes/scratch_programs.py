@@ -133,7 +133,6 @@ def get_data_folder(record: ScratchRecord, server: str) -> Path:
 
 
 def get_config_file(record: ScratchRecord, name: str) -> Path:
-    """Return the config file of a server or the proxy."""
     return record.folder / (f"{name}.cfg" if name == PROXY_NAME else f"{name}.toml")
 
 

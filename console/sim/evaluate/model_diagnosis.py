@@ -30,9 +30,6 @@ async def diagnose_flights(
     """Return the runs with the rule-based ranking replaced by the model's, and the model usage.
 
     A failed request counts as a diagnosis of an unknown fault.
-
-    Args:
-        faults: The fault catalog.
     """
     usage = ModelUsage()
     out = []

@@ -149,7 +149,6 @@ def slow_disk(world: World, targets: Sequence[SimContainer], severity: float) ->
 
 
 def fill_disk(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Fill the volume completely."""
     nodes = _find_stores(world, targets)
     before = [(node, node.disk.filler) for node in nodes]
     for node in nodes:

@@ -51,7 +51,6 @@ class MetricsPage:
                 self.add_sample(name, value, labels)
 
     def add_process(self, cpu_s: float, memory: float, started_wall: float) -> None:
-        """Add the standard metrics of a process."""
         for name, kind, help_text, value in (
             ("cpu_seconds_total", "counter", "Total user and system CPU time spent in seconds.", cpu_s),
             ("resident_memory_bytes", "gauge", "Resident memory size in bytes.", memory),

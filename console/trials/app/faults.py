@@ -20,8 +20,6 @@ _TARGET_BY_SELECTOR = {
 
 
 class ApplicationFault(Struct, frozen=True):
-    """A fault that `app test` runs against the application."""
-
     name: str
     title: str  # Identifies stored runs. model/experiment_titles.py maps former titles.
     kind: FaultType

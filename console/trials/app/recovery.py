@@ -72,8 +72,6 @@ class _Downtime(Struct, frozen=True, kw_only=True):
 
 
 class _Judgment(Struct, frozen=True):
-    """A verdict, with the measurements that it rests on."""
-
     verdict: Survival
     reason: str
     lag_s: float

@@ -19,8 +19,6 @@ _RESULT_BY_CODE: dict[int, str] = {ExitCode.OK: "PASS", ExitCode.CHECK_FAILED: "
 
 
 class ApplicationResult(Struct, frozen=True, kw_only=True):
-    """The complete result of one `app test` invocation."""
-
     application: ApplicationSettings
     trials: Sequence[FaultTrial]
     regions: int | None

@@ -30,7 +30,6 @@ class Survival(LabeledEnum):
 
     @property
     def is_failure(self) -> bool:
-        """Whether this verdict fails the test."""
         return self not in (Survival.SURVIVED, Survival.NOT_JUDGED, Survival.NOT_PLAYED)
 
     @property

@@ -45,14 +45,12 @@ class SqlTargets:
 
     @property
     def key_ranges(self) -> list[KeyRange]:
-        """The key ranges of the app's rows and indexes."""
         ranges: list[KeyRange] = []
         for table in self.tables:
             ranges.extend(encode_table_range(table_id) for table_id in table.ids)
         return ranges
 
     def describe(self) -> str:
-        """Describe the app's tables in one line."""
         if not self.tables:
             remedy = "use a probe that reads or writes a table"
             if not self.has_seen_statements:

@@ -72,7 +72,6 @@ class TrialRecord:
         self._report(event, detail)
 
     def begin_fault(self, t: float, injections: Sequence[Injection]) -> None:
-        """Record the injections and their start time."""
         self.injections = injections
         components = ", ".join(injection.component for injection in injections)
         self.add_mark(RunEvent.INJECTED, f"{self.fault.kind} on {components}", t)

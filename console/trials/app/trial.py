@@ -233,7 +233,6 @@ class ApplicationTrial(Trial):
         )
 
     def _update_probe_evidence(self, trial: FaultTrial) -> None:
-        """Record whether the probe depends on the cluster."""
         state = self._state
         uses_cluster = trial.probe_uses_cluster  # None if this trial shows nothing either way.
         if uses_cluster is True and state.sql is not None and not self._fault.targets_storage:

@@ -22,7 +22,6 @@ MAX_LISTED_LOCATIONS = 12
 
 
 def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
-    """Finish the checklist with the result of the test."""
     rows = tuple(build_row(scenario, report) for scenario in report.scenarios)
     summary = _summarize_report(report, rows)
     is_simulated = report.mode == Mode.SIMULATED

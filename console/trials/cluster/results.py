@@ -42,8 +42,6 @@ STATUS_BY_VERDICT = {verdict: status for status, verdict in VERDICT_BY_STATUS.it
 
 
 class OverallVerdict(LabeledEnum):
-    """The verdict on the cluster."""
-
     PASS = "PASS"  # noqa: S105
     PARTIAL = "PARTIAL", "PASS WITH GAPS"  # every testable scenario passed
     INCONCLUSIVE = "INCONCLUSIVE"
@@ -59,8 +57,6 @@ class DataVerdict(StrEnum):
 
 
 class DataResult(Struct, frozen=True):
-    """The result of the consistency check during one scenario."""
-
     verdict: DataVerdict = DataVerdict.NOT_CHECKED
     detail: str = ""  # the violation, or why nothing was checked
     operations: int = 0
@@ -166,8 +162,6 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
 
 
 class ServerRow(Struct, frozen=True):
-    """One server in the report's topology."""
-
     name: str
     role: str
     zone: str
@@ -205,7 +199,6 @@ class ClusterReport(Struct, kw_only=True):
         return replace(result, next_step=complete(result.next_step), checks=checks)
 
     def list_runs(self, name: str) -> list[ScenarioResult]:
-        """Return all runs of one scenario."""
         return [run for run in self.runs if run.name == name]
 
     def count(self, verdict: ScenarioVerdict) -> int:

@@ -101,7 +101,6 @@ async def list_warnings(harness: RunHarness) -> list[str]:
 
 
 def describe_workload(harness: RunHarness) -> str:
-    """Describe the workload that the test will use."""
     tool = harness.session.load_tool
     if tool is not None:
         return tool.command.without_time_limit().redacted

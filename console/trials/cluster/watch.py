@@ -27,8 +27,6 @@ _HARMLESS_TYPES = (ImpactType.HIGH_LATENCY,)  # A new leader may be permanently 
 
 
 class ClusterWatch:
-    """Observes the servers and the workload of one test."""
-
     def __init__(self, harness: RunHarness, rto_s: float) -> None:
         self._harness = harness
         self._session = harness.session
@@ -108,7 +106,6 @@ class ClusterWatch:
         return recovery_s is not None and measured.seconds >= max(FAILOVER_S, recovery_s + STABLE_S)
 
     def is_tso_probed(self, window: Period) -> bool:
-        """Return whether the TSO probe ran throughout the window."""
         gaps = list_unmeasured(convert_tso_probe(self._session.cluster.reads.rounds), window)
         return all(gap.seconds <= STABLE_S for gap in gaps)
 

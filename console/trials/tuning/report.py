@@ -41,8 +41,6 @@ _COMMENT_BY_KEY = {
 
 
 class TuningReport(Struct, frozen=True):
-    """A comparison of a baseline and a candidate."""
-
     baseline: TuningSide
     candidate: TuningSide
     verdict: TuningVerdict

@@ -42,8 +42,6 @@ _MEDIAN_NAMES = {OUTAGE_METRIC.name: "median outage", WRITE_STALL_METRIC.name: "
 
 
 class TuningVerdict(LabeledEnum):
-    """The conclusion about a candidate."""
-
     IMPROVED = "improved"
     NO_DIFFERENCE = "no-significant-difference", "no significant difference"
     WORSE = "worse"
@@ -82,8 +80,6 @@ class TuningSide(Struct, frozen=True):
 
 
 class Evaluation(Struct, frozen=True):
-    """A verdict with its reason."""
-
     verdict: TuningVerdict
     reason: str
     speedup: float | None = None  # the ratio of the median outages; None unless it is an improvement

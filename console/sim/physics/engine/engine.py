@@ -16,8 +16,6 @@ MAX_PAST_EVENTS = 2_000  # Docker keeps only 256 for `since`; a larger buffer he
 
 
 class SimEngineEvent(Struct, frozen=True):
-    """A container or network event."""
-
     kind: str  # "container" or "network"
     action: str
     actor: str

@@ -74,7 +74,6 @@ class Netns:
 
     @property
     def has_rules(self) -> bool:
-        """Whether the namespace has any packet rule."""
         return bool(self._rules)
 
     def list_matching(self, peer: str, port: int | None) -> list[Rule]:

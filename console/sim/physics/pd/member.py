@@ -49,7 +49,6 @@ class PdMember:
         return self.phase is MemberPhase.SERVING and self.container.running
 
     def set_disk(self, *, hung: bool) -> None:
-        """Set whether the member's disk is hung."""
         with self.kernel.change():
             self.hung_since = self.kernel.now if hung else None
 

@@ -36,7 +36,6 @@ def build_empty_response(status: int) -> web.Response:
 
 
 def answer_refusal(error: EngineRefusalError) -> web.Response:
-    """Convert an engine error to a JSON error response."""
     return build_json_response({"message": error.message}, error.status)
 
 

@@ -43,7 +43,6 @@ class ContainerApi(ApiPart):
         ]
 
     async def list_containers(self, call: DockerCall) -> web.Response:
-        """Handle `GET /containers/json`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
         containers = filter_containers(self.world, filters, call.is_on("all"))
         limit = call.read_number("limit")
@@ -52,17 +51,14 @@ class ContainerApi(ApiPart):
         return build_json_response([build_list_entry(self.world, c) for c in containers if self.serves(c.host)])
 
     async def create_container(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/create`."""
         container = create_container(self.world, call.wire_request.get_parameter("name"), call.wire_request.body)
         container.host = self.host
         return build_json_response({"Id": container.id, "Warnings": []}, 201)
 
     async def inspect_container(self, call: DockerCall) -> web.Response:
-        """Handle `GET /containers/x/json`."""
         return build_json_response(build_inspection(self.world, self.find_container(call)))
 
     async def list_processes(self, call: DockerCall) -> web.Response:
-        """Handle `GET /containers/x/top`."""
         container = self.find_container(call)
         if not container.alive:
             raise EngineRefusalError(409, f"Container {container.id} is not running")
@@ -73,16 +69,13 @@ class ContainerApi(ApiPart):
         )
 
     async def kill(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/x/kill`."""
         number = parse_signal(call.wire_request.get_parameter("signal"))
         return await self.answer_when_done(self.world.calls.kill(self.find_container(call), number))
 
     async def stop(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/x/stop`."""
         return await self.answer_when_done(self.world.calls.stop(self.find_container(call), call.read_number("t")))
 
     async def start(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/x/start`."""
         container = self.find_container(call)
         if not container.alive and (reason := find_start_error(self.world, container)):
             self._record_failed_start(container, reason)
@@ -90,25 +83,20 @@ class ContainerApi(ApiPart):
         return await self.answer_when_done(self.world.calls.start(container))
 
     async def restart(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/x/restart`."""
         return await self.answer_when_done(self.world.calls.restart(self.find_container(call), call.read_number("t")))
 
     async def pause(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/x/pause`."""
         return await self.answer_when_done(self.world.calls.pause(self.find_container(call)))
 
     async def unpause(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/x/unpause`."""
         return await self.answer_when_done(self.world.calls.unpause(self.find_container(call)))
 
     async def update(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/x/update`."""
         changes = bodies.read_limits(bodies.decode_object(call.wire_request.body), "UpdateConfig")
         await self.clock.wait_for(self.world.calls.update(self.find_container(call), changes))
         return build_json_response({"Warnings": None})
 
     async def remove(self, call: DockerCall) -> web.Response:
-        """Handle `DELETE /containers/x`."""
         return await self.answer_when_done(self.world.calls.remove(self.find_container(call), call.is_on("force")))
 
     def _record_failed_start(self, container: SimContainer, reason: EngineRefusalError) -> None:

@@ -33,7 +33,6 @@ class ExecApi(ApiPart):
         return build_empty_response(200)
 
     async def create_exec(self, call: DockerCall) -> web.Response:
-        """Handle `POST /containers/x/exec`."""
         container = self.find_container(call)
         body = bodies.decode_object(call.wire_request.body)
         struct = "ExecConfig"
@@ -78,7 +77,6 @@ class ExecApi(ApiPart):
         return web.StreamResponse()
 
     async def inspect_exec(self, call: DockerCall) -> web.Response:
-        """Handle `GET /exec/x/json`."""
         instance = self.world.execs.find_exec(call.path_parts[0])
         return build_json_response(
             {

@@ -29,18 +29,15 @@ class NetworkApi(ApiPart):
         ]
 
     async def list_networks(self, call: DockerCall) -> web.Response:
-        """Handle `GET /networks`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
         networks = [network for network in self.world.engine.networks.values() if _is_network_match(network, filters)]
         return build_json_response([build_network(self.world, network, detailed=False) for network in networks])
 
     async def inspect_network(self, call: DockerCall) -> web.Response:
-        """Handle `GET /networks/x`."""
         network = self.world.engine.find_network(call.path_parts[0])
         return build_json_response(build_network(self.world, network, detailed=True))
 
     async def connect(self, call: DockerCall) -> web.Response:
-        """Handle `POST /networks/x/connect`."""
         body = bodies.decode_object(call.wire_request.body)
         network = self.world.engine.find_network(call.path_parts[0])
         container = self.world.engine.find_container(bodies.read_text(body, "Container", "NetworkConnect"))
@@ -51,19 +48,16 @@ class NetworkApi(ApiPart):
         return await self.answer_when_done(self.world.network_calls.connect(network, container, aliases, address), 200)
 
     async def disconnect(self, call: DockerCall) -> web.Response:
-        """Handle `POST /networks/x/disconnect`."""
         body = bodies.decode_object(call.wire_request.body)
         network = self.world.engine.find_network(call.path_parts[0])
         container = self.world.engine.find_container(bodies.read_text(body, "Container", "NetworkDisconnect"))
         return await self.answer_when_done(self.world.network_calls.disconnect(network, container), 200)
 
     async def list_images(self, _call: DockerCall) -> web.Response:
-        """Handle `GET /images/json`."""
         images = self.world.engine.images.values()
         return build_json_response([build_image_entry(self.world, image) for image in images])
 
     async def inspect_image(self, call: DockerCall) -> web.Response:
-        """Handle `GET /images/x/json`."""
         try:
             return build_json_response(build_image(self.world, self.world.engine.find_image(call.path_parts[0])))
         except EngineRefusalError as error:

@@ -46,7 +46,6 @@ class OutputApi(ApiPart):
         return build_empty_response(200)
 
     async def send_logs(self, call: DockerCall) -> web.StreamResponse:
-        """Handle `GET /containers/x/logs`."""
         container = self.find_container(call)
         query = parse_log_query(call.wire_request)
         response = web.StreamResponse(headers=ENGINE_HEADERS)

@@ -149,23 +149,19 @@ class SystemApi(ApiPart):
         ]
 
     async def answer_ping(self, call: DockerCall) -> web.Response:
-        """Handle `GET /_ping` and `HEAD /_ping`."""
         headers = {**ENGINE_HEADERS, "Cache-Control": "no-cache, no-store, must-revalidate", "Pragma": "no-cache"}
         return web.Response(text="OK" if call.wire_request.method == "GET" else "", headers=headers)
 
     async def answer_version(self, _call: DockerCall) -> web.Response:
-        """Handle `GET /version`."""
         return build_json_response(build_version())
 
     async def answer_info(self, _call: DockerCall) -> web.Response:
-        """Handle `GET /info`."""
         info = build_info(self.world)
         return build_json_response(
             {**info, "ID": f"{info['ID']}:{self.host}", "Name": self.host} if self.host else info
         )
 
     async def send_events(self, call: DockerCall) -> web.StreamResponse:
-        """Handle `GET /events`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
         since = parse_timestamp_ns(call.wire_request.get_parameter("since"))
         until = parse_timestamp_ns(call.wire_request.get_parameter("until"))

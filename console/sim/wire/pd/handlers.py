@@ -247,10 +247,8 @@ def answer_resolved_timestamp(call: PdCall) -> WireResponse:
 
 
 def build_fixed_route(value: Any) -> PdRoute:
-    """Build a handler that always returns `value`."""
     return lambda _q: build_pretty_response(value)
 
 
 def build_config_route(part: str) -> PdRoute:
-    """Build a handler that returns one config section."""
     return lambda q: build_pretty_response(q.world.pd.config.parts[part])
