@@ -57,7 +57,7 @@ class ToolkitProcess:
     async def list_complaints(self) -> list[tuple[str, str]]:
         """Return chaoslib's validation errors as (field path, message) pairs. Raises RuntimeError on failure."""
         reply = await self._request(
-            START_TIMEOUT_S, op="check", experiment=self._experiment, variables=self._get_variables()
+            START_TIMEOUT_S, op="check", experiment=self._experiment, variables=dict(self._runtime.variables)
         )
         return [(clean_line(path, 200), _format_line(message)) for path, message in reply["complaints"]]
 
@@ -73,7 +73,7 @@ class ToolkitProcess:
                 START_TIMEOUT_S + DEADLINE_S,
                 op="open",
                 experiment=self._experiment,
-                variables=self._get_variables(),
+                variables=dict(self._runtime.variables),
                 dry=self._runtime.dry,
             )
             register_secret(*reply["secrets"])
@@ -141,9 +141,6 @@ class ToolkitProcess:
     @property
     def _alive(self) -> bool:
         return self._process is not None and self._process.returncode is None
-
-    def _get_variables(self) -> Mapping[str, Any]:
-        return dict(self._runtime.variables)
 
     async def _request(self, seconds: float, **fields: Any) -> Mapping[str, Any]:
         with stop_virtual_time(seconds + _TIMEOUT_GRACE_S):

@@ -154,7 +154,6 @@ class SimServer:
         self._ready_future: concurrent.futures.Future[SimAddresses] = concurrent.futures.Future()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop: asyncio.Event | None = None
-        self._world: World | None = None
         self._clock: SimClock | None = None
         self._folder = ""
         self._is_closed = False
@@ -261,7 +260,6 @@ class SimServer:
         self._loop = asyncio.get_running_loop()
         self._stop = asyncio.Event()
         world = World(self._spec)
-        self._world = world
         world.advance(self._warmup)
         if self._began is not None:  # skip the time spent building, so the simulated clock matches real time
             world.advance(self._warmup + time.time() - self._began)

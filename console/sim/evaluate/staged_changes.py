@@ -148,12 +148,11 @@ def slow_disk(world: World, targets: Sequence[SimContainer], severity: float) ->
     return build_disk_act(delay_s=0.15 if severity >= 1 else 0.03)(world, targets, severity)
 
 
-def fill_disk(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
+def fill_disk(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     nodes = _find_stores(world, targets)
     before = [(node, node.disk.filler) for node in nodes]
     for node in nodes:
         node.set_disk(filler=node.disk.filler + node.disk.available)
-    del severity
 
     def undo() -> None:
         for node, filler in before:

@@ -144,9 +144,6 @@ class StoreLink:
         if loss is ConnectionLoss.VANISHED:
             self._call_later(VANISHED_HEALTH_CHECK_S, self._fail_health_check)
 
-    def _get_address(self) -> str:
-        return self.node.address
-
     def _get_ip(self) -> str:
         endpoints = list(self.node.container.endpoints.values())
         return endpoints[0].reserved if endpoints else FALLBACK_STORE_IP
@@ -156,12 +153,12 @@ class StoreLink:
 
     def _log_failed_streams(self, error: str = "") -> None:
         for _ in range(self.kernel.spec.connections):
-            self._write_log(log_lines.format_recreate_failure(self._get_address(), error))
+            self._write_log(log_lines.format_recreate_failure(self.node.address, error))
 
     def _notice_loss(self, loss: ConnectionLoss, connection_state: ConnectionState) -> None:
         self._is_loss_noticed = True
         node = self.node
-        address = self._get_address()
+        address = self.node.address
         if loss is ConnectionLoss.REFUSED:
             self._log_failed_streams()
             if connection_state is ConnectionState.NO_NAME:
@@ -188,15 +185,15 @@ class StoreLink:
     def _log_cache_invalidation(self, template: str) -> None:
         """Log that the client drops the store's regions from its region cache, which client-go calls a "refill"."""
         error = log_lines.format_unavailable(template.format(me=self._draw_client_address(), ip=self._get_ip()))
-        self._write_log(log_lines.format_refill(self.node.id, self._get_address(), error))
+        self._write_log(log_lines.format_refill(self.node.id, self.node.address, error))
 
     def _schedule_no_connections_logs(self) -> None:
         def log_no_connections() -> None:
-            self._write_log(log_lines.format_no_connections(self._get_address()))
+            self._write_log(log_lines.format_no_connections(self.node.address))
 
         def log_with_cache_invalidation() -> None:
             log_no_connections()
-            self._write_log(log_lines.format_refill(self.node.id, self._get_address(), "no available connections"))
+            self._write_log(log_lines.format_refill(self.node.id, self.node.address, "no available connections"))
 
         self._call_later(FIRST_NO_CONNECTIONS_S, log_no_connections)
         self._call_later(SECOND_NO_CONNECTIONS_S, log_with_cache_invalidation)
@@ -227,7 +224,7 @@ class StoreLink:
             error = log_lines.format_refused(self._get_ip())
         else:
             error = log_lines.DEADLINE_EXCEEDED
-        self._write_log(log_lines.format_health_error(self._get_address(), error))
+        self._write_log(log_lines.format_health_error(self.node.address, error))
 
         delay = HEALTH_CHECK_S + self._rng.uniform(*HEALTH_CHECK_JITTER_S)
         self._call_later(delay, self._fail_health_check)
@@ -251,7 +248,7 @@ class StoreLink:
         self._cancel_events()
         self._is_recovering = False
         for _ in range(self.kernel.spec.connections):
-            self._write_log(log_lines.format_recreated(self._get_address()))
+            self._write_log(log_lines.format_recreated(self.node.address))
         self._write_log(log_lines.format_reachable(self.node.id))
         with self.kernel.change():
             self.loss = None

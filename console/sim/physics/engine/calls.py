@@ -116,9 +116,6 @@ class EngineCalls:
     def _call_later(self, limits: tuple[float, float], action: Action) -> None:
         self.kernel.call_later(self._draw_delay(limits), action)
 
-    def _finish_later(self, op: SimOperation, value: int = 0) -> None:
-        self._call_later(RETURN_S, lambda: op.finish(value))
-
     def _call_after_exit(self, container: SimContainer, exit_op: SimOperation, action: Action) -> None:
         """Run `action` once the process has exited and the container has then left its networks."""
 
@@ -149,7 +146,7 @@ class EngineCalls:
             return
         exit_op = self.engine.watch_exit(container)
         self._call_later(DIE_S, lambda: self.engine.end_process(container, SIGKILL_EXIT_CODE))
-        self._call_after_exit(container, exit_op, lambda: self._finish_later(op))
+        self._call_after_exit(container, exit_op, lambda: self._call_later(RETURN_S, op.finish))
 
     # -- stop ------------------------------------------------------------------------------------------------------
 

@@ -30,7 +30,6 @@ class Rule(Struct, frozen=True):
     peer: str | None = None  # an address, or None for all
     network: IPv4Network | None = None  # a CIDR block of peers
     port: int | None = None  # the TCP port of either end, or None for all
-    protocol: Literal["tcp", "udp"] | None = None
     probability: float = 1.0
     delay_s: float = 0.0
     jitter_s: float = 0.0
@@ -39,8 +38,6 @@ class Rule(Struct, frozen=True):
 
     def is_match(self, peer: str, port: int | None) -> bool:
         """Return whether the rule applies to packets to or from this address and port."""
-        if self.protocol == "udp":
-            return False
         if self.peer is not None and self.peer != peer:
             return False
         if self.network is not None and not _is_in_network(peer, self.network):
@@ -88,9 +85,8 @@ class Netns:
         placed_rules = [*self._by_peer.get(None, ()), *self._by_peer.get(peer, ())]
         return [rule for _, rule in sorted(placed_rules, key=itemgetter(0)) if rule.is_match(peer, port)]
 
-    def add(self, rule: Rule, first: bool = False) -> None:
-        """Append a rule, or insert it before all others."""
-        self._rules.insert(0 if first else len(self._rules), rule)
+    def add(self, rule: Rule) -> None:
+        self._rules.append(rule)
         self._report_change()
 
     def remove(self, rule: Rule) -> bool:
