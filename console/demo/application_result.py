@@ -9,7 +9,7 @@ from console.model.vocabulary import FaultType
 from console.trials.app.advice import list_advice
 from console.trials.app.faults import ApplicationFault
 from console.trials.app.recovery import evaluate_trial
-from console.trials.app.result import FaultTrial, Survival
+from console.trials.app.result import FaultTrial
 
 
 def evaluate_application(cluster: Cluster, record: FaultRecord) -> FaultTrial | None:
@@ -22,10 +22,7 @@ def evaluate_application(cluster: Cluster, record: FaultRecord) -> FaultTrial | 
 
 def describe_verdict(trial: FaultTrial) -> str:
     """Return one sentence, such as `FAIL: the app stayed down until the revert, 17s after the cluster recovered.`"""
-    if trial.verdict is Survival.SURVIVED:
-        return f"PASS: {trial.reason}."
-    result = "FAIL" if trial.verdict.is_failure else "INCONCLUSIVE"
-    return f"{result}: {trial.reason}."
+    return f"{trial.verdict.status.label}: {trial.reason}."
 
 
 def describe_advice(trial: FaultTrial) -> str:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from console.experiments.hardening import advise_on_data
 from console.model.application import DataStatus, ProbeErrorKind
 from console.model.result_summary import Advice
+from console.model.sql_activity import SqlDriver
 from console.util.formatting import format_sentence, join_words
 
-from .pool_advice import advise_on_pool
 from .result import FaultTrial, Survival
 
 _IDEMPOTENCY_WARNING = "A commit that failed or timed out may have been applied. Retry only idempotent transactions."
@@ -22,6 +22,19 @@ _CRASH_ADVICE = "the app exited. If its output shows a client error, catch it an
 _FAILOVER_ADVICE = "requests failed until the server returned. Check that the app retries against the other servers."
 _RETRY_ADVICE = (_TIMEOUT_ADVICE, _CRASH_ADVICE, _FAILOVER_ADVICE)
 _PANIC_ADVICE = "the app panicked. If the panic is in the client library, upgrade it or report the bug."
+
+_HANG_FAULTS = ("tidb-pause", "tidb-partition")
+_DISCONNECT_FAULTS = ("cluster-restart", "tidb-kill", "tidb-restart", "rolling-restart")
+_TIMEOUTS = {
+    SqlDriver.GO: "`timeout`, `readTimeout` and `writeTimeout` in the DSN",
+    SqlDriver.CONNECTOR_J: "`connectTimeout` and `socketTimeout` in the JDBC URL",
+    SqlDriver.PYMYSQL: "`connect_timeout`, `read_timeout` and `write_timeout`",
+}
+_VALIDATION = {
+    SqlDriver.GO: "query through `sql.DB`, not a long-lived `sql.Conn`",
+    SqlDriver.CONNECTOR_J: "borrow from a pool such as HikariCP for each request",
+    SqlDriver.PYMYSQL: "use `pool_pre_ping=True` in SQLAlchemy, or `ping(reconnect=True)`",
+}
 
 
 def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
@@ -49,7 +62,7 @@ def build_advice(trial: FaultTrial) -> Advice:
 def list_warnings(trials: Sequence[FaultTrial]) -> list[str]:
     """Return the risk of retrying, if the advice suggests retries."""
     sentences = {sentence for trial in trials for sentence in _advise(trial)}
-    return [_IDEMPOTENCY_WARNING] if sentences & {*_RETRY_ADVICE, *map(advise_on_pool, trials)} else []
+    return [_IDEMPOTENCY_WARNING] if sentences & {*_RETRY_ADVICE, *map(_advise_on_pool, trials)} else []
 
 
 def _advise(trial: FaultTrial) -> Iterator[str]:
@@ -61,7 +74,7 @@ def _advise(trial: FaultTrial) -> Iterator[str]:
         yield _PANIC_ADVICE
     if trial.data.shows_damage:
         return  # Damaged data can explain any outage, so advice on timeouts would be a guess.
-    if pool_advice := advise_on_pool(trial):
+    if pool_advice := _advise_on_pool(trial):
         yield pool_advice
     elif trial.verdict is Survival.AFTER_REVERT:
         yield _TIMEOUT_ADVICE if trial.error_kind is ProbeErrorKind.TIMEOUT else _FAILOVER_ADVICE
@@ -82,3 +95,33 @@ def _advise_on_stuck_app(trial: FaultTrial) -> str:
         "a restart fixed it, so the cause is in-process state. If the errors come from the client library, "
         "recreate the client after repeated failures."
     )
+
+
+def _advise_on_pool(trial: FaultTrial) -> str:
+    """Suggest a connection pool setting for a SQL app, or return an empty string if the evidence points to none."""
+    if trial.driver is None:
+        return ""
+    has_timed_out = bool(trial.hung_s) or trial.error_kind is ProbeErrorKind.TIMEOUT
+    has_hung = trial.fault in _HANG_FAULTS and has_timed_out
+    if has_hung and trial.verdict is Survival.AFTER_REVERT:
+        settings = _name_settings(trial.driver, _TIMEOUTS)
+        return f"requests hung for as long as the TiDB server did. Set network timeouts of a few seconds ({settings})."
+    if has_hung and trial.verdict is Survival.LATE:
+        return (
+            "requests waited too long for the unresponsive TiDB server, possibly once for each pooled connection. "
+            f"Lower the pool's validation timeout and the network timeouts ({_name_settings(trial.driver, _TIMEOUTS)})."
+        )
+    has_errors = bool(trial.error) and trial.error_kind is ProbeErrorKind.OTHER
+    if trial.fault in _DISCONNECT_FAULTS and has_errors and trial.verdict is Survival.NEVER:
+        return (
+            "requests kept failing although new connections worked, so the app does not replace closed connections. "
+            f"Reconnect after an error, or validate before use ({_name_settings(trial.driver, _VALIDATION)})."
+        )
+    return ""
+
+
+def _name_settings(driver: SqlDriver, settings: Mapping[SqlDriver, str]) -> str:
+    """Return the settings for the app's driver. If it is unknown, list those of all known drivers as examples."""
+    if driver in settings:
+        return f"{driver}: {settings[driver]}"
+    return "for example, " + "; ".join(f"{name}: {text}" for name, text in settings.items())

@@ -11,18 +11,20 @@ from console.util.formatting import join_words
 from .plan import PlannedScenario
 from .results import ClusterReport
 from .scenarios import DOMAIN_TYPE_BY_SCOPE, TARGET_ROLE_BY_SCOPE, Scenario, Scope
-from .summary import list_notes, summarize_topology
+from .summary import describe_assumption, summarize_topology
 
 
 def list_facts(report: ClusterReport) -> list[tuple[str, str]]:
     """Return labeled sentences on the cluster, the workload and the pass criteria."""
     name = f"{report.project} (simulated)" if report.mode == Mode.SIMULATED else report.project
-    return [
+    facts = [
         ("Cluster", f"{name}: {summarize_topology(report.servers)}"),
         ("Workload", f"{report.workload}, and a consistency check on its own test data"),
         ("Pass", f"service returns within {report.rto_s:g}s, also on rejoin, and no write is lost"),
-        *list_notes(report),
     ]
+    if assumption := describe_assumption(report):
+        facts.append(("Assumes", assumption))
+    return facts + [("Warning", warning) for warning in report.warnings]
 
 
 def list_cautions(report: ClusterReport, plan: Sequence[PlannedScenario]) -> list[str]:

@@ -91,10 +91,3 @@ def describe_assumption(report: ClusterReport) -> str:
     if report.client_timeout_s is None:
         return "SQL clients have no read timeout (--client-timeout sets one)"
     return f"SQL clients time out after {report.client_timeout_s:g}s (--client-timeout)"
-
-
-def list_notes(report: ClusterReport) -> list[tuple[str, str]]:
-    """Return the labeled assumption and warnings, which both the plan and the result show."""
-    assumption = describe_assumption(report)
-    notes = [("Assumes", assumption)] if assumption else []
-    return notes + [("Warning", warning) for warning in report.warnings]

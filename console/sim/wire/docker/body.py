@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from typing import Any
+from typing import Any, TypeVar
 
 from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.wire.http import name_json_type
 
+T = TypeVar("T")
 LIMIT_FIELDS = {
     "Memory": "memory",
     "MemorySwap": "memory_swap",
@@ -47,34 +48,26 @@ def _build_type_error(value: Any, struct: str, field: str, kind: str) -> EngineR
     )
 
 
-def read_integer(body: dict[str, Any], field: str, struct: str) -> int:
-    """Read an integer field, defaulting to 0."""
-    value = body.get(field)
+def _read_field(body: dict[str, Any], field: str, struct: str, zero: T, go_type: str) -> T:
+    """Read a field that must have the type of `zero`, which is also its default."""
+    value: T | None = body.get(field)
     if value is None:
-        return 0
-    if isinstance(value, bool) or not isinstance(value, int):
-        raise _build_type_error(value, struct, field, "int64")
+        return zero
+    if type(value) is not type(zero):
+        raise _build_type_error(value, struct, field, go_type)
     return value
+
+
+def read_integer(body: dict[str, Any], field: str, struct: str) -> int:
+    return _read_field(body, field, struct, zero=0, go_type="int64")
 
 
 def read_text(body: dict[str, Any], field: str, struct: str) -> str:
-    """Read a string field, defaulting to an empty string."""
-    value = body.get(field)
-    if value is None:
-        return ""
-    if not isinstance(value, str):
-        raise _build_type_error(value, struct, field, "string")
-    return value
+    return _read_field(body, field, struct, zero="", go_type="string")
 
 
 def read_flag(body: dict[str, Any], field: str, struct: str) -> bool:
-    """Read a boolean field, defaulting to False."""
-    value = body.get(field)
-    if value is None:
-        return False
-    if not isinstance(value, bool):
-        raise _build_type_error(value, struct, field, "bool")
-    return value
+    return _read_field(body, field, struct, zero=False, go_type="bool")
 
 
 def read_strings(body: dict[str, Any], field: str, struct: str) -> tuple[str, ...]:
@@ -90,13 +83,7 @@ def read_strings(body: dict[str, Any], field: str, struct: str) -> tuple[str, ..
 
 
 def read_object(body: dict[str, Any], field: str, struct: str) -> dict[str, Any]:
-    """Read an object field, defaulting to an empty dict."""
-    value = body.get(field)
-    if value is None:
-        return {}
-    if not isinstance(value, dict):
-        raise _build_type_error(value, struct, field, "map")
-    return value
+    return _read_field(body, field, struct, zero={}, go_type="map")
 
 
 def read_limits(body: dict[str, Any], struct: str) -> dict[str, int | str]:
