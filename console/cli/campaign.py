@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -55,7 +54,7 @@ from .help_text import CommandGroup, WholeNumber
 from .load_option import add_load_command, load_option
 from .observation import wait_until_observed
 from .option_groups import ClusterArgs
-from .result_output import collect_results, result_options, send_to_run_routes
+from .result_output import pass_results, send_to_run_routes
 from .run_harness import require_harness
 
 if TYPE_CHECKING:
@@ -236,11 +235,10 @@ def _print_plan(planned: Campaign) -> None:
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @click.option("--limit", type=WholeNumber(1, 50), help="Maximum number of concurrent fault targets.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
-@result_options
+@pass_results("file")
 def run_campaign(
     file: str,
-    junit: Path | None,
-    html: Path | None,
+    results: Results,
     yes: bool,
     limit: int | None,
     as_json: bool,
@@ -253,34 +251,6 @@ def run_campaign(
     Exit 0 all confirmed, 1 some rejected or over budget, 3 refused, 4 rollback not COMPLETE, 6 some failed,
     130 interrupted (continue with `resume`).
     """
-    return collect_results(
-        file,
-        junit,
-        html,
-        lambda results: _start_campaign(
-            results,
-            file,
-            cluster_args,
-            application_args,
-            load_command=load_command,
-            yes=yes,
-            limit=limit,
-            as_json=as_json,
-        ),
-    )
-
-
-def _start_campaign(
-    results: Results,
-    file: str,
-    cluster_args: ClusterArgs,
-    application_args: ApplicationArgs,
-    *,
-    load_command: str | None,
-    yes: bool,
-    limit: int | None,
-    as_json: bool,
-) -> int:
     campaign_plan = load_named_campaign(file)
     options = add_application(build_options(cluster_args, reverts_own_only=True), application_args)
     options = add_load_command(options, load_command)
@@ -320,36 +290,16 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
 @application_options
 @click.option("--docker-host", metavar="URL", help="Docker engine address, if it changed since the run.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
-@result_options
+@pass_results("campaign_id")
 def resume_campaign(
     campaign_id: str,
-    junit: Path | None,
-    html: Path | None,
+    results: Results,
     docker_host: str | None,
     as_json: bool,
     load_command: str | None,
     application_args: ApplicationArgs,
 ) -> int:
     """Resume an interrupted campaign: runs without a result are repeated, finished runs are not."""
-    return collect_results(
-        campaign_id,
-        junit,
-        html,
-        lambda results: _continue_campaign(
-            results, campaign_id, application_args, load_command=load_command, docker_host=docker_host, as_json=as_json
-        ),
-    )
-
-
-def _continue_campaign(
-    results: Results,
-    campaign_id: str,
-    application_args: ApplicationArgs,
-    *,
-    load_command: str | None,
-    docker_host: str | None,
-    as_json: bool,
-) -> int:
     record = _find_campaign(campaign_id)
     stored_campaign = record.campaign
     if stored_campaign.state is CampaignState.RUNNING:
@@ -448,17 +398,13 @@ def _build_item_row(record: CampaignRecord, item: StoredItem) -> Sequence[object
 
 @campaign.command("report")
 @click.argument("campaign_id", metavar="ID")
-@result_options
-def print_report(campaign_id: str, junit: Path | None, html: Path | None) -> int:
+@pass_results("campaign_id")
+def print_report(campaign_id: str, results: Results) -> int:
     """Print a campaign report (Markdown): budget, matrix, trend and skipped runs."""
-
-    def print_record(results: Results) -> int:
-        record = _find_campaign(campaign_id)
-        results.add_campaign(record)
-        click.echo(build_report(record), nl=False)
-        return ExitCode.OK
-
-    return collect_results(campaign_id, junit, html, print_record)
+    record = _find_campaign(campaign_id)
+    results.add_campaign(record)
+    click.echo(build_report(record), nl=False)
+    return ExitCode.OK
 
 
 def _find_campaign(campaign_id: str) -> CampaignRecord:

@@ -61,7 +61,7 @@ from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs, group_options
 from .option_types import FREE_TEXT
 from .rehearse import rehearse
-from .result_output import collect_results, print_result, result_options, send_run_report
+from .result_output import pass_results, print_result, send_run_report
 from .run_harness import require_harness
 from .scratch import LabArgs, lab_options, open_own_lab, request_own_lab
 from .tune import tune
@@ -183,13 +183,12 @@ def read_clean_text(path: Path) -> str:
 @lab_options
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list with the journal of each run.")
-@result_options
+@pass_results("name")
 @runtime_options
 @group_options("args", _RunArgs)
 def run_named_experiment(
     name: str,
-    junit: Path | None,
-    html: Path | None,
+    results: Results,
     args: _RunArgs,
     lab_args: LabArgs,
     runtime_args: RuntimeArgs,
@@ -202,33 +201,6 @@ def run_named_experiment(
 
     Exit 0 confirmed, 1 rejected, 6 failed and rolled back, 4 rollback not COMPLETE, 3 refused by a safety rule.
     """
-    return collect_results(
-        name,
-        junit,
-        html,
-        lambda results: _run_and_print(
-            results,
-            name,
-            args,
-            lab_args=lab_args,
-            runtime_args=runtime_args,
-            cluster_args=cluster_args,
-            application_args=application_args,
-        ),
-    )
-
-
-def _run_and_print(
-    results: Results,
-    name: str,
-    args: _RunArgs,
-    *,
-    lab_args: LabArgs,
-    runtime_args: RuntimeArgs,
-    cluster_args: ClusterArgs,
-    application_args: ApplicationArgs,
-) -> int:
-    """Prepare and run the experiment, print the outcome, and return the exit code. Adds each run to `results`."""
     unapproved_experiment = _load_for_run(name, args, runtime_args)
     results.title = unapproved_experiment.title
     options = _build_run_options(args, cluster_args, application_args)
@@ -418,13 +390,9 @@ def _print_spread(name: str, measurements: Sequence[float | None]) -> None:
 @experiment.command("report")
 @click.argument("run_id", metavar="RUN")
 @click.option("--json", "as_json", is_flag=True, help="Print the run journal instead, as Chaos Toolkit JSON.")
-@result_options
-def print_report(run_id: str, as_json: bool, junit: Path | None, html: Path | None) -> int:
+@pass_results("run_id")
+def print_report(run_id: str, as_json: bool, results: Results) -> int:
     """Print the report for a RUN (ID or ID prefix)."""
-    return collect_results(run_id, junit, html, lambda results: _print_stored_report(results, run_id, as_json))
-
-
-def _print_stored_report(results: Results, run_id: str, as_json: bool) -> int:
     stored_run = run_async(query_database(lambda db: find_run(db, run_id)))
     if stored_run is None:
         raise _build_no_report_failure(run_id)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -16,6 +17,7 @@ from console.settings import AlertRoute
 from console.util.secrets import redact_known_secrets
 
 from .common import CommandError, F, build_not_found_failure, load_config_file
+from .option_groups import Callback
 from .option_types import UserPath
 from .standard_streams import get_exit_decision
 
@@ -33,6 +35,20 @@ def result_options(command: F) -> F:
     file = UserPath(dir_okay=False, path_type=Path)
     click.option("--html", type=file, help="Also write an HTML report: verdict, chart, timeline.")(command)
     return click.option("--junit", type=file, help="Also write the result as JUnit XML, for CI.")(command)
+
+
+def pass_results(title_argument: str) -> Callable[[Callable[..., Any]], Callback]:
+    """Add `--junit` and `--html`, and run the whole command in `collect_results`, which passes it `results`."""
+
+    def decorate(command: Callable[..., Any]) -> Callback:
+        @wraps(command)
+        def invoke(junit: Path | None, html: Path | None, **values: object) -> int:
+            title = str(values[title_argument])
+            return collect_results(title, junit, html, lambda results: command(results=results, **values))
+
+        return result_options(invoke)
+
+    return decorate
 
 
 def print_result(result: Checklist) -> None:
