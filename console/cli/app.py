@@ -40,6 +40,7 @@ from .common import (
     cluster_options,
     emit_json,
     parse_name_list,
+    require_platform,
     run_async,
     run_session,
 )
@@ -123,8 +124,7 @@ def _test_and_print(
 ) -> int:
     faults = _choose_faults(args.only)
     options = add_application(build_options(cluster_args, reverts_own_only=True), application_args, is_required=True)
-    if options.pd:
-        raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
+    require_platform(options, "a test")
     if options.read_only:
         raise CommandError(f"READ_ONLY: cannot inject faults: {options.read_only_reason}", ExitCode.REFUSED)
     needs_sql = bool(args.only) and any(fault.needs_sql for fault in faults)

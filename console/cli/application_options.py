@@ -14,7 +14,7 @@ from console.settings import MAX_APP_TIMEOUT_S, MAX_WITHIN_S, MIN_WITHIN_S, Appl
 from console.util.structs import replace
 
 from .common import ClusterCommand, CommandError, Seconds
-from .option_groups import Callback, group_options
+from .option_groups import Callback, add_options, group_options
 from .option_types import FREE_TEXT
 
 if TYPE_CHECKING:
@@ -69,42 +69,39 @@ def application_options(command: Callback) -> Callback:
     """Add the options that describe the user's app. The command receives them as `application_args`."""
     command = group_options("application_args", ApplicationArgs)(command)
     timeout = Seconds(1, MAX_APP_TIMEOUT_S)
-    for option in reversed(
-        (
-            click.option("--url", metavar="URL", help="Probe the app with this URL, which must use the cluster."),
-            click.option(
-                "-X",
-                "--request",
-                metavar="METHOD",
-                type=FREE_TEXT,
-                help="HTTP method (default GET, or POST with --data).",
-            ),
-            click.option(
-                "-d",
-                "--data",
-                multiple=True,
-                metavar="BODY",
-                type=FREE_TEXT,
-                help="Request body, or @FILE. {id} is the probe ID.",
-            ),
-            click.option("-H", "--header", "headers", multiple=True, metavar="'NAME: VALUE'", help="Request header."),
-            click.option("--check", metavar="COMMAND", help="Probe the app with this command's exit code."),
-            click.option(
-                "--verify",
-                metavar="COMMAND",
-                help="Check the app's data with this command before the first fault and after each recovery.",
-            ),
-            click.option("--verify-timeout", type=timeout, help="Time limit for the verify command (default 60s)."),
-            click.option("--startup-timeout", type=timeout, help="Time limit for app startup (default 60s)."),
-            click.option(
-                "--within",
-                type=Seconds(MIN_WITHIN_S, MAX_WITHIN_S),
-                help="Maximum time the app may take to recover after the cluster does (default 10s).",
-            ),
-        )
-    ):
-        command = option(command)
-    return command
+    options = (
+        click.option("--url", metavar="URL", help="Probe the app with this URL, which must use the cluster."),
+        click.option(
+            "-X",
+            "--request",
+            metavar="METHOD",
+            type=FREE_TEXT,
+            help="HTTP method (default GET, or POST with --data).",
+        ),
+        click.option(
+            "-d",
+            "--data",
+            multiple=True,
+            metavar="BODY",
+            type=FREE_TEXT,
+            help="Request body, or @FILE. {id} is the probe ID.",
+        ),
+        click.option("-H", "--header", "headers", multiple=True, metavar="'NAME: VALUE'", help="Request header."),
+        click.option("--check", metavar="COMMAND", help="Probe the app with this command's exit code."),
+        click.option(
+            "--verify",
+            metavar="COMMAND",
+            help="Check the app's data with this command before the first fault and after each recovery.",
+        ),
+        click.option("--verify-timeout", type=timeout, help="Time limit for the verify command (default 60s)."),
+        click.option("--startup-timeout", type=timeout, help="Time limit for app startup (default 60s)."),
+        click.option(
+            "--within",
+            type=Seconds(MIN_WITHIN_S, MAX_WITHIN_S),
+            help="Maximum time the app may take to recover after the cluster does (default 10s).",
+        ),
+    )
+    return add_options(command, options)
 
 
 def add_application(

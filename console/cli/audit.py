@@ -10,7 +10,6 @@ import click
 from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
-from console.storage import Database
 from console.storage import audit as log
 from console.storage.audit import AuditRow, read_rows
 from console.storage.audit_rows import find_related, format_brief, parse_data
@@ -142,7 +141,4 @@ def _to_data(row: AuditRow) -> dict[str, Any]:
 
 
 async def _read_rows(newest: int | None = None) -> list[AuditRow]:
-    async def read_log(db: Database) -> list[AuditRow]:
-        return await read_rows(db, newest)
-
-    return await query_database(read_log)
+    return await query_database(lambda db: read_rows(db, newest))

@@ -46,6 +46,7 @@ from .common import (
     emit_json,
     print_table,
     query_database,
+    require_platform,
     run_async,
     start_session,
 )
@@ -254,10 +255,7 @@ def run_campaign(
     campaign_plan = load_named_campaign(file)
     options = add_application(build_options(cluster_args, reverts_own_only=True), application_args)
     options = add_load_command(options, load_command)
-    if options.pd:
-        raise CommandError(
-            "--pd is observe-only; a campaign requires a platform that can inject faults", ExitCode.USAGE
-        )
+    require_platform(options, "a campaign")
     if limit is not None:
         options.settings.safety.limit = limit
     _check_blast_radius(campaign_plan, options.settings.safety.limit)

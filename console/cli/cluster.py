@@ -40,6 +40,7 @@ from .common import (
     cluster_options,
     emit_json,
     parse_name_list,
+    require_platform,
     run_async,
     run_session,
 )
@@ -138,8 +139,7 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
     if not (args.yes or args.dry_run or sys.stdin.isatty()):
         raise CommandError("confirmation requires a terminal; pass --yes to skip it", ExitCode.USAGE)
     options = build_options(cluster_args, reverts_own_only=True, record=not args.dry_run)
-    if options.pd:
-        raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
+    require_platform(options, "a test")
     options = add_load_command(options, args.load_command)
     options.settings.safety.raw |= args.is_raw
     if args.during is not None:  # The command runs in real time, and must not be measured on a fallback simulator.

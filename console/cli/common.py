@@ -28,7 +28,15 @@ from console.util.virtual_time import run_in_virtual_time
 from .argument_aliases import RenamedOption
 from .help_text import WholeNumber, describe_range
 from .missing_config import mark_config_reported, warn_about_missing_config
-from .option_groups import DEFAULT_CLUSTER, Callback, ClusterArgs, PlatformValue, collect_options, group_options
+from .option_groups import (
+    DEFAULT_CLUSTER,
+    Callback,
+    ClusterArgs,
+    PlatformValue,
+    add_options,
+    collect_options,
+    group_options,
+)
 from .standard_streams import get_exit_decision, set_exit_code
 
 if TYPE_CHECKING:
@@ -164,7 +172,7 @@ def list_platform_options(*platforms: str) -> list[ClusterOption]:
 def platform_options(*platforms: str) -> Callable[[F], F]:
     """Return a decorator that adds the options of these platforms, or of all platforms by default."""
 
-    def add_options(command: F) -> F:
+    def decorate(command: F) -> F:
         for option in reversed(list_platform_options(*platforms)):
             details: dict[str, Any] = {"metavar": option.metavar, "help": option.help, "multiple": option.is_repeatable}
             if option.is_value_optional:
@@ -172,7 +180,7 @@ def platform_options(*platforms: str) -> Callable[[F], F]:
             command = click.option(option.flag, option.name, **details)(command)
         return command
 
-    return add_options
+    return decorate
 
 
 def build_platform_address(**values: PlatformValue | bool) -> str:
@@ -199,57 +207,54 @@ def cluster_options(command: Callback) -> Callback:
     # the platform-specific options into a `platform` dict. The inner one moves that and the rest into `cluster_args`.
     command = group_options("cluster_args", ClusterArgs)(command)
     command = collect_options("platform", [option.name for option in list_platform_options()], dict)(command)
-    for option in reversed(
-        (
-            click.option("--project", metavar="NAME", help="Docker Compose project of the cluster."),
-            click.option(
-                "--pd",
-                "pd",
-                metavar="URL[,URL]",
-                help="Observe through these PD addresses only. Disables fault injection.",
-            ),
-            address_option,
-            platform_options(),
-            click.option("--sql", metavar="HOST:PORT", help="SQL endpoint that clients use, such as a load balancer."),
-            click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or require a live one."),
-            click.option(
-                "--seed",
-                type=WholeNumber(0, 2**31),
-                metavar="N",
-                help="Seed for the simulation and random targets.",
-            ),
-            click.option(
-                "--speed",
-                type=Number(0.1, 100),
-                help="Simulation speed multiplier. Without it, tests run as fast as possible.",
-            ),
-            click.option(
-                "--stores",
-                type=WholeNumber(3, MAX_SIMULATED_STORES),
-                metavar="N",
-                help="Number of stores, for --sim or a new scratch lab.",
-            ),
-            click.option(
-                "--zones",
-                type=WholeNumber(1, MAX_SIMULATED_ZONES),
-                metavar="N",
-                help="Number of zones, for --sim or a new scratch lab.",
-            ),
-            click.option(
-                "--tidb",
-                type=WholeNumber(0, MAX_TIDB_SERVERS),
-                metavar="N",
-                help="Number of TiDB servers, for --sim or a new scratch lab.",
-            ),
-            click.option(
-                "--blind",
-                is_flag=True,
-                help="Diagnose without platform events, except server state and exit codes.",
-            ),
-        )
-    ):
-        command = option(command)
-    return command
+    options = (
+        click.option("--project", metavar="NAME", help="Docker Compose project of the cluster."),
+        click.option(
+            "--pd",
+            "pd",
+            metavar="URL[,URL]",
+            help="Observe through these PD addresses only. Disables fault injection.",
+        ),
+        address_option,
+        platform_options(),
+        click.option("--sql", metavar="HOST:PORT", help="SQL endpoint that clients use, such as a load balancer."),
+        click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or require a live one."),
+        click.option(
+            "--seed",
+            type=WholeNumber(0, 2**31),
+            metavar="N",
+            help="Seed for the simulation and random targets.",
+        ),
+        click.option(
+            "--speed",
+            type=Number(0.1, 100),
+            help="Simulation speed multiplier. Without it, tests run as fast as possible.",
+        ),
+        click.option(
+            "--stores",
+            type=WholeNumber(3, MAX_SIMULATED_STORES),
+            metavar="N",
+            help="Number of stores, for --sim or a new scratch lab.",
+        ),
+        click.option(
+            "--zones",
+            type=WholeNumber(1, MAX_SIMULATED_ZONES),
+            metavar="N",
+            help="Number of zones, for --sim or a new scratch lab.",
+        ),
+        click.option(
+            "--tidb",
+            type=WholeNumber(0, MAX_TIDB_SERVERS),
+            metavar="N",
+            help="Number of TiDB servers, for --sim or a new scratch lab.",
+        ),
+        click.option(
+            "--blind",
+            is_flag=True,
+            help="Diagnose without platform events, except server state and exit codes.",
+        ),
+    )
+    return add_options(command, options)
 
 
 def read_simulated_size(
@@ -330,6 +335,12 @@ def build_options(
         record=record,
         brief=brief,
     )
+
+
+def require_platform(options: Options, activity: str) -> None:
+    if options.pd:
+        message = f"--pd is observe-only; {activity} requires a platform that can inject faults"
+        raise CommandError(message, ExitCode.USAGE)
 
 
 def load_config_file(*, is_required: bool = False) -> Settings:

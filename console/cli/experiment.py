@@ -47,6 +47,7 @@ from .common import (
     print_table,
     query_database,
     read_only_option,
+    require_platform,
     run_async,
     start_session,
 )
@@ -251,10 +252,7 @@ def _build_run_options(args: _RunArgs, cluster_args: ClusterArgs, application_ar
     options = add_application(options, application_args)
     options = add_load_command(options, args.load_command)
     options.settings.safety.raw |= args.is_raw
-    if options.pd:
-        raise CommandError(
-            "--pd is observe-only; an experiment requires a platform that can inject faults", ExitCode.USAGE
-        )
+    require_platform(options, "an experiment")
     return options
 
 

@@ -16,7 +16,7 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import DRY_RUNS, HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES
 
 from .common import CommandError, Seconds
-from .option_groups import Callback, group_options
+from .option_groups import Callback, add_options, group_options
 from .option_types import UserPath
 
 
@@ -53,33 +53,30 @@ def variable_options(command: Callback) -> Callback:
 
 def runtime_options(command: Callback) -> Callback:
     """Add the options for strategies and dry runs, named as in `chaos run`."""
-    for option in reversed(
-        (
-            click.option(
-                "--dry",
-                type=click.Choice(DRY_RUNS),
-                help="Skip these activities, like `chaos run --dry`. Console faults count as actions.",
-            ),
-            click.option(
-                "--hypothesis-strategy",
-                type=click.Choice(HYPOTHESIS_STRATEGIES),
-                help="When to check the hypothesis.",
-            ),
-            click.option(
-                "--hypothesis-frequency",
-                type=Seconds(0.1, 600),
-                help="Seconds between hypothesis checks.",
-            ),
-            click.option("--fail-fast", is_flag=True, help="Stop the method at the first failed hypothesis check."),
-            click.option(
-                "--rollback-strategy",
-                type=click.Choice(ROLLBACK_STRATEGIES),
-                help="When to run the file's rollbacks; console faults are always reverted.",
-            ),
-        )
-    ):
-        command = option(command)
-    return variable_options(command)
+    options = (
+        click.option(
+            "--dry",
+            type=click.Choice(DRY_RUNS),
+            help="Skip these activities, like `chaos run --dry`. Console faults count as actions.",
+        ),
+        click.option(
+            "--hypothesis-strategy",
+            type=click.Choice(HYPOTHESIS_STRATEGIES),
+            help="When to check the hypothesis.",
+        ),
+        click.option(
+            "--hypothesis-frequency",
+            type=Seconds(0.1, 600),
+            help="Seconds between hypothesis checks.",
+        ),
+        click.option("--fail-fast", is_flag=True, help="Stop the method at the first failed hypothesis check."),
+        click.option(
+            "--rollback-strategy",
+            type=click.Choice(ROLLBACK_STRATEGIES),
+            help="When to run the file's rollbacks; console faults are always reverted.",
+        ),
+    )
+    return variable_options(add_options(command, options))
 
 
 def build_runtime_fields(args: RuntimeArgs) -> dict[str, Any]:

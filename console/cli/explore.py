@@ -34,6 +34,7 @@ from .common import (
     cluster_options,
     emit_json,
     read_only_option,
+    require_platform,
     run_async,
     run_session,
 )
@@ -125,10 +126,7 @@ def explore(
         shrinks=not no_shrink,
     )
     options = build_options(replace(cluster_args, seed=seed), read_only=read_only, reverts_own_only=True)
-    if options.pd:
-        raise CommandError(
-            "--pd is observe-only; exploration requires a platform that can inject faults", ExitCode.USAGE
-        )
+    require_platform(options, "exploration")
     options.settings.safety.raw |= is_raw
 
     result = run_async(_run_rounds(options, plan, as_json))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import wraps
 
 from msgspec import Struct
@@ -35,6 +35,13 @@ class ClusterArgs(Struct, frozen=True, kw_only=True):
 
 
 DEFAULT_CLUSTER = ClusterArgs()
+
+
+def add_options(command: Callback, options: Sequence[Callable[[Callback], Callback]]) -> Callback:
+    """Apply option decorators so that `--help` lists the options in the given order."""
+    for option in reversed(options):
+        command = option(command)
+    return command
 
 
 def group_options(parameter: str, group: type[Struct]) -> Callable[[Callback], Callback]:

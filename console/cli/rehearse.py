@@ -24,6 +24,7 @@ from .common import (
     cluster_options,
     emit_json,
     print_table,
+    require_platform,
     run_async,
     run_session,
 )
@@ -71,10 +72,7 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
     """
     # A detached session takes no lease and does not revert other sessions' faults.
     options = build_options(cluster_args, reverts_own_only=True, detached=dry)
-    if options.pd:
-        raise CommandError(
-            "--pd is observe-only; a rehearsal requires a platform that can inject faults", ExitCode.USAGE
-        )
+    require_platform(options, "a rehearsal")
     if limit is not None:
         options.settings.safety.limit = limit
     experiment = load_experiment(name)

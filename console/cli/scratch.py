@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from functools import wraps
 from pathlib import Path
 from typing import Any
@@ -40,7 +40,7 @@ from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .common import CommandError
-from .option_groups import Callback
+from .option_groups import Callback, add_options
 from .option_types import UserPath
 
 PROCESS_PLATFORM = "processes"
@@ -142,18 +142,12 @@ def lab_options(command: Callback) -> Callback:
         given = {name: values.pop(name) for name in LabArgs.__struct_fields__ if name not in simulator_names}
         return command(*arguments, lab_args=LabArgs(**given), **values)
 
-    return _add_options(invoke, _LAB_OPTIONS)
+    return add_options(invoke, _LAB_OPTIONS)
 
 
 def lab_size_options(command: Callback) -> Callback:
     """Declare the size options for a command that has `lab_options`, but no `cluster_options`."""
-    return _add_options(command, _SIZE_OPTIONS)
-
-
-def _add_options(command: Callback, options: Sequence[Callable[[Callback], Callback]]) -> Callback:
-    for option in reversed(options):
-        command = option(command)
-    return command
+    return add_options(command, _SIZE_OPTIONS)
 
 
 def read_config_file(path: Path, kind: str) -> list[str]:

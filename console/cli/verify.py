@@ -23,7 +23,14 @@ from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
 from console.util.safe_output import clean_line
 
-from .common import CommandError, build_options, close_session, emit_json, query_database, run_async, start_session
+from .common import (
+    CommandError,
+    build_options,
+    emit_json,
+    query_database,
+    run_async,
+    run_session,
+)
 from .observation import wait_until_observed
 from .option_groups import ClusterArgs
 
@@ -97,13 +104,9 @@ async def _check_cluster(
     lab = begun.place.lab if begun is not None else ""
 
     address = docker_host or await find_engine_url(db, lab, project)
-    session = await start_session(
-        build_options(ClusterArgs(project=project, docker_host=address, sim=False), read_only=True, record=False)
-    )
-    try:
+    options = build_options(ClusterArgs(project=project, docker_host=address, sim=False), read_only=True, record=False)
+    async with run_session(options, "a run was verified") as session:
         return await _check_session(db, session, run, begun)
-    finally:
-        await close_session(session, "a run was verified")
 
 
 async def _check_session(

@@ -12,7 +12,7 @@ from msgspec import Struct
 from console.boundary import caps, text_file
 from console.cli.common import CommandError, emit_json, query_database, run_async
 from console.cli.help_text import CommandGroup
-from console.cli.option_groups import Callback, group_options
+from console.cli.option_groups import Callback, add_options, group_options
 from console.cli.option_types import FREE_TEXT, UserPath
 from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
@@ -119,9 +119,7 @@ def _add_step_options(command: Callback) -> Callback:
         click.option("--json", "as_json", is_flag=True, help="Print the result as JSON."),
     )
     command = group_options("options", _StepArgs)(command)
-    for option in reversed(options):  # decorators apply from the bottom up
-        command = option(command)
-    return command
+    return add_options(command, options)
 
 
 @click.group(cls=CommandGroup, invoke_without_command=True)
