@@ -44,10 +44,7 @@ def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
 
     An invalid report is ignored, which leaves a gap in the measurements.
     """
-    try:
-        report = msgspec.convert(obs.data, ApplicationReport)
-    except msgspec.ValidationError:
-        return cluster
+    report = msgspec.convert(obs.data, ApplicationReport)
     if not _is_valid_report(report):
         return cluster
     application = _add_report(cluster.application, report, obs.t)
@@ -57,10 +54,7 @@ def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_verification(cluster: Cluster, obs: Observation) -> Cluster:
-    try:
-        verification = replace(msgspec.convert(obs.data, Verification), t=obs.t)
-    except msgspec.ValidationError:
-        return cluster
+    verification = replace(msgspec.convert(obs.data, Verification), t=obs.t)
     if cluster.application is None:
         return cluster
     verifications = (*cluster.application.verifications, verification)[-MAX_VERIFICATIONS:]
@@ -71,10 +65,7 @@ def fold_verification(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_sql_round(cluster: Cluster, obs: Observation) -> Cluster:
     """Record a SQL probe round, with TiDB's rate of lock waits at the time."""
-    try:
-        sql_round = msgspec.convert(obs.data, SqlRound)
-    except msgspec.ValidationError:
-        return cluster
+    sql_round = msgspec.convert(obs.data, SqlRound)
     if cluster.application is None or not 0 <= sql_round.seconds < math.inf:
         return cluster
     lock_waits = _sum_lock_waits(cluster, obs.t)

@@ -29,10 +29,7 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
 
     The report is ignored if the cluster already has a load generator instance.
     """
-    try:
-        state = msgspec.convert(obs.data, BuiltinLoadState)
-    except msgspec.ValidationError:
-        return cluster
+    state = msgspec.convert(obs.data, BuiltinLoadState)
     other_instances = {name: instance for name, instance in cluster.instances.items() if not is_load_run(instance.id)}
     has_generator = any(instance.role is Role.LOAD for instance in other_instances.values())
     if has_generator or LOAD_COMPONENT in other_instances or not is_load_run(state.run):

@@ -235,10 +235,7 @@ def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
     if data.get("shutdown") is True:
         instance = replace(instance, shut_down_at=ended_at)
         return replace(cluster, instances={**cluster.instances, instance.service: instance})
-    try:
-        crash = Crash(instance.service, ended_at, msgspec.convert(data, CrashLog))
-    except msgspec.ValidationError:
-        return cluster
+    crash = Crash(instance.service, ended_at, msgspec.convert(data, CrashLog))
     return replace(cluster, crashes=(*cluster.crashes, crash)[-MAX_EVENTS:])
 
 

@@ -129,10 +129,7 @@ def _fold_source(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
-    try:
-        state = msgspec.convert(obs.data, CheckState)
-    except msgspec.ValidationError:
-        return cluster
+    state = msgspec.convert(obs.data, CheckState)
     before = cluster.consistency
     earlier_checks = cluster.earlier_checks
     if before is not None and before.run != state.run:
@@ -242,7 +239,10 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
     # While the user's load tool is configured, output from the other load generators is ignored.
     is_replaced_by_tool = obs.src in (YCSB, BUILTIN_LOAD) and cluster.load_tool is not None
     if handler is not None and not is_replaced_by_tool and not _is_from_non_member(cluster, obs):
-        folded = handler(cluster, obs)
+        try:
+            folded = handler(cluster, obs)
+        except msgspec.ValidationError:  # The data does not have the type that the handler converts it to.
+            folded = cluster
         cluster = folded if obs.src == APPLICATION else application.keep_application_count(cluster, folded)
 
     if cluster.workload.skips_empty_reports:

@@ -20,10 +20,7 @@ MAX_DOWNTIMES = 200
 
 def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
     """Apply a status report from the load tool's supervisor."""
-    try:
-        report = msgspec.convert(obs.data, ToolReport)
-    except msgspec.ValidationError:
-        return cluster
+    report = msgspec.convert(obs.data, ToolReport)
     load = cluster.workload
     if cluster.load_tool is None and load.counted_by == "client":
         load = replace(switch_source(load, ThroughputSource.CLIENT), properties={})  # drop the old client's data

@@ -22,10 +22,7 @@ def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
 
     An invalid round is ignored, which leaves a gap in the measurements.
     """
-    try:
-        latest = replace(msgspec.convert(obs.data, ReadRound), t=obs.t)
-    except msgspec.ValidationError:
-        return cluster
+    latest = replace(msgspec.convert(obs.data, ReadRound), t=obs.t)
     if not _is_possible(latest):
         return cluster
     latest = _date_short_stall(cluster, latest)

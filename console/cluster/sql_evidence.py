@@ -62,18 +62,12 @@ def _is_retained(sample: SqlSample, now: float) -> bool:
 
 
 def fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
-    try:
-        latest = replace(msgspec.convert(obs.data, SqlProbeRound), t=obs.t)
-    except msgspec.ValidationError:
-        return cluster
+    latest = replace(msgspec.convert(obs.data, SqlProbeRound), t=obs.t)
     return replace(cluster, sql=replace(cluster.sql, rounds=(*cluster.sql.rounds, latest)[-MAX_ROUNDS:]))
 
 
 def fold_inspection(cluster: Cluster, obs: Observation) -> Cluster:
-    try:
-        inspection = replace(msgspec.convert(obs.data, SqlInspection), t=obs.t)
-    except msgspec.ValidationError:
-        return cluster
+    inspection = replace(msgspec.convert(obs.data, SqlInspection), t=obs.t)
     return replace(cluster, sql=replace(cluster.sql, inspection=inspection))
 
 
