@@ -53,6 +53,7 @@ def _build_cells(entry: TrialEntry) -> dict[str, Cell]:
 
 class TrialList(Listing):
     BINDINGS = build_bindings(Where.TRIAL)
+    title = "Failure modes"
 
     class TryAllRequested(Message):
         """Posted to test all failure modes."""
@@ -64,10 +65,6 @@ class TrialList(Listing):
 
     def action_try_all(self) -> None:
         self.post_message(self.TryAllRequested())
-
-    def build_heading(self) -> Line:
-        filter_label = f" /{self.filter_text}" if self.filter_text else ""
-        return line(("Failure modes", "title-focus"), (filter_label, "accent"))
 
     def build_status(self) -> Line:
         counts = Counter(entry.result for entry in self.entries)

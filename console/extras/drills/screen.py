@@ -9,13 +9,11 @@ from dataclasses import dataclass
 from textual import events, on
 from textual.app import ComposeResult
 from textual.message import Message
-from textual.reactive import reactive
 
 from console.model.component import natural_sort_key
-from console.model.view import DrillEntry, View
+from console.model.view import DrillEntry
 from console.model.vocabulary import FaultType
 from console.ui.formatting import format_clock
-from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.overlays.command import Prompt
@@ -23,7 +21,7 @@ from console.ui.screens.base import ConsoleScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Column, fit_grid
 from console.ui.themes import find_style_sheets
-from console.ui.widgets.listing import Listing, Row
+from console.ui.widgets.listing import Listing, Row, ViewListing
 from console.util.formatting import pluralize
 
 
@@ -103,16 +101,11 @@ FIELD_HINTS = {
 }
 
 
-class DrillQuestion(Listing):
+class DrillQuestion(ViewListing):
     """Displays the drill's question, reading material, hints and result."""
-
-    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
     def __init__(self) -> None:
         super().__init__(id="drill")
-
-    def watch_view(self) -> None:
-        self.rebuild()
 
     def build_heading(self) -> Line:
         drill = self.view.drill
@@ -158,11 +151,10 @@ class DrillQuestion(Listing):
         return [Row(r) for r in rows]
 
 
-class DrillForm(Listing):
+class DrillForm(ViewListing):
     """The answer form, or the list of available drills if none is running."""
 
     BINDINGS = build_bindings(Where.DRILL)
-    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
     def __init__(self) -> None:
         super().__init__(id="drill-form")

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-from textual.reactive import reactive
-
 from console.model.health.cluster_level import explain_unknown_state
 from console.model.view import ChapterFocus, View
 from console.ui.formatting import format_age
-from console.ui.host import BLANK_VIEW
 from console.ui.last_known import StaleView
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
-from console.ui.widgets.listing import Listing, Row, dim_line
+from console.ui.widgets.listing import Row, ViewListing, dim_line
 
 NAME_WIDTH = 16  # Aligns the summaries of collapsed panes.
 # IDs of the panes that show cluster state. The others show faults, timers and client data.
 _CLUSTER_STATE_PANES = (ChapterFocus.TOPOLOGY, ChapterFocus.DIAGNOSIS)
 
 
-class Pane(Listing):
+class Pane(ViewListing):
     """Base class for dashboard panes. A pane renders only from its `view`.
 
     Subclasses implement `build_rows` for the expanded pane and `build_summary` for the collapsed one-line form.
@@ -25,9 +22,7 @@ class Pane(Listing):
     """
 
     number = 0  # The pane's number key. Shown only when collapsed, where panes appear in numeric order.
-    title = ""
     short_title = ""  # The title when collapsed.
-    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
     _drawn_height = 0  # The height at the last draw.
     _stale_note = EMPTY_LINE
@@ -115,9 +110,6 @@ class Pane(Listing):
         if action in ("home", "end", "hold") and self.view.playback is not None:
             return False
         return not (action == "hold" and self.view.chapter is not None)
-
-    def watch_view(self) -> None:
-        self.rebuild()
 
 
 def build_empty_state(columns: int, *texts: str) -> list[Row]:

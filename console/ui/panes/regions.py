@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 
-from textual.reactive import reactive
-
 from console.impact.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.cluster import Cluster, PdRegion
 from console.model.component import natural_sort_key
@@ -40,7 +38,7 @@ from console.ui.styled_text import (
 )
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.vantage_words import choose_glyph, describe_pd_state
-from console.ui.widgets.listing import Listing, Row, is_match
+from console.ui.widgets.listing import Listing, Row, ViewListing, is_match
 from console.util.formatting import pluralize
 
 MAX_STORE_ROWS = 8
@@ -65,11 +63,11 @@ _STORE_COLUMNS = (
 )
 
 
-class RegionTable(Listing):
+class RegionTable(ViewListing):
     """Shows a region-by-store matrix. With many regions or stores, shows a store summary and a region list instead."""
 
     BINDINGS = build_bindings(Where.REGIONS)
-    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+    title = "Regions"
 
     def __init__(self) -> None:
         super().__init__(id="regions")
@@ -83,9 +81,6 @@ class RegionTable(Listing):
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
         """Disable `home` and `end` during a replay, where they control playback."""
         return not (action in ("home", "end") and self.view.playback is not None)
-
-    def build_heading(self) -> Line:
-        return line(("Regions", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
         cluster = self.view.cluster

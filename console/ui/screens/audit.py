@@ -41,6 +41,7 @@ class AuditList(Listing):
     """Lists audit log entries, newest first."""
 
     BINDINGS = build_bindings(Where.AUDIT)
+    title = "Audit log"
 
     def __init__(self) -> None:
         super().__init__(id="audit")
@@ -48,9 +49,6 @@ class AuditList(Listing):
         self.problem = "loading…"
         self.chain_message = ""
         self.chain_intact = True
-
-    def build_heading(self) -> Line:
-        return line(("Audit log", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
         return line((self.chain_message or pluralize(len(self.entries), "row"), "dim" if self.chain_intact else "bad"))

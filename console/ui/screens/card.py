@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 from textual.app import ComposeResult
-from textual.reactive import reactive
 
 from console.model.view import ChapterFocus, View
 from console.ui.closing_card import ClosingCard
-from console.ui.host import BLANK_VIEW
 from console.ui.keys import Key, Where, build_bindings
 from console.ui.result_lines import draw_result
 from console.ui.screen_copies import save_card
 from console.ui.styled_text import Line, line
 from console.ui.themes import find_style_sheets
-from console.ui.widgets.listing import Listing, Row
+from console.ui.widgets.listing import Row, ViewListing
 
 from .base import ConsoleScreen
 from .kinds import PlayableScreen
 
 
-class CardText(Listing):
+class CardText(ViewListing):
     """Shows the session summary. The chart fills the remaining rows."""
-
-    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
-
-    def watch_view(self) -> None:
-        self.rebuild()
 
     def build_heading(self) -> Line:
         return line((ClosingCard(self.view).title, "title-focus"))

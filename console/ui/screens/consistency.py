@@ -5,17 +5,15 @@ from __future__ import annotations
 from itertools import groupby
 
 from textual.app import ComposeResult
-from textual.reactive import reactive
 
 from console.model.consistency import CheckState, Operation, OperationOutcome, format_counts
 from console.model.view import ChartMark, View
-from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.check_line import DONE_LOOK, LOOK_BY_CELL
 from console.ui.panes.throughput import ThroughputChart
 from console.ui.styled_text import EMPTY_LINE, Line, clip, join_parts, line, pad, wrap
 from console.ui.themes import find_style_sheets
-from console.ui.widgets.listing import Listing, Row
+from console.ui.widgets.listing import Row, ViewListing
 from console.util.private_text import hide_private
 
 from .base import ConsoleScreen
@@ -137,10 +135,9 @@ def _describe_operation(op: Operation) -> str:
     return f"{description}{outcome}, {op.began:.3f} to {op.ended:.3f}s"
 
 
-class Lanes(Listing):
+class Lanes(ViewListing):
     """Shows the client lanes, followed by the evidence for any violation."""
 
-    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
     _chosen_zoom: int | None = None  # An index into `SECONDS_PER_CELL`.
 
     @property
@@ -161,9 +158,6 @@ class Lanes(Listing):
     def change_zoom(self, steps: int) -> None:
         """Zoom out by `steps` levels, or in if `steps` is negative."""
         self._chosen_zoom = min(max(self.zoom + steps, 0), len(SECONDS_PER_CELL) - 1)
-        self.rebuild()
-
-    def watch_view(self) -> None:
         self.rebuild()
 
     def build_heading(self) -> Line:

@@ -215,14 +215,8 @@ class LogTail(LogListing):
 
     def __init__(self, component: str) -> None:
         super().__init__(id="log")
-        self._component = component
+        self.title = f"Log: {component}"
         self.details: ComponentDetails | None = None
-
-    def build_heading(self) -> Line:
-        return line(
-            (f"Log: {self._component}", "title-focus"),
-            (f" /{self.filter_text}" if self.filter_text else "", "accent"),
-        )
 
     def build_status(self) -> Line:
         return line(("following", "dim")) if self.follow else line(("paused", "warn"))

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 from textual import on
 from textual.app import ComposeResult
-from textual.reactive import reactive
 
 from console.model.session_api import RefusedError
 from console.model.view import ExperimentEntry, ExperimentRun, View
-from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.run_progress import STATUS_TONES, RunProgress
 from console.ui.panes.throughput import ThroughputChart
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
-from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.ui.widgets.listing import Listing, Row, ViewListing, filter_rows
 from console.util.formatting import pluralize
 
 from .base import ConsoleScreen
@@ -98,20 +96,14 @@ def _build_cells(entry: ExperimentEntry, run: ExperimentRun | None) -> dict[str,
     }
 
 
-class ExperimentList(Listing):
+class ExperimentList(ViewListing):
     BINDINGS = build_bindings(Where.EXPERIMENTS)
-    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+    title = "Experiments"
 
     def __init__(self) -> None:
         super().__init__(id="experiments")
         self.shown_count = 0  # Number of rows that match the filter.
         self.entries: tuple[ExperimentEntry, ...] = ()
-
-    def watch_view(self) -> None:
-        self.rebuild()
-
-    def build_heading(self) -> Line:
-        return line(("Experiments", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
         count_text = f"{self.shown_count} of " if self.filter_text else ""

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from textual import on
 from textual.app import ComposeResult
 from textual.message import Message
-from textual.reactive import reactive
 
 from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import Diagnosis
@@ -20,13 +19,12 @@ from console.model.incident import Incident, Vantage
 from console.model.ticket import Ticket, TicketAct, TicketState
 from console.model.view import View
 from console.ui.formatting import format_clock, format_seconds
-from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice, TicketActRequested, TicketsChanged
 from console.ui.styled_text import EMPTY_LINE, Line, Span, get_plain_text, line, wrap
 from console.ui.table import MINOR_COLUMN, Cell, Column, Grid, fit_column, fit_grid, normalize_cell
 from console.ui.themes import find_style_sheets
-from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.ui.widgets.listing import Listing, Row, ViewListing, filter_rows
 from console.util.formatting import format_utc_minute, pluralize
 
 from ..overlays.command import Prompt
@@ -186,11 +184,11 @@ def build_transient_cells(transients: Sequence[Incident]) -> dict[str, Cell]:
     }
 
 
-class IncidentList(Listing):
+class IncidentList(ViewListing):
     """Lists this session's incidents, newest first, followed by tickets from earlier sessions."""
 
     BINDINGS = build_bindings(Where.INCIDENTS)
-    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+    title = "Incidents"
 
     @dataclass(eq=False)
     class ActRequested(Message):
@@ -204,9 +202,6 @@ class IncidentList(Listing):
         self.tickets: tuple[Ticket, ...] = ()
         self.problem = ""  # Why the tickets could not be loaded.
         self._shows_detection_times = False
-
-    def watch_view(self) -> None:
-        self.rebuild()
 
     @property
     def earlier_tickets(self) -> tuple[Ticket, ...]:
@@ -222,9 +217,6 @@ class IncidentList(Listing):
 
     def build_footer(self) -> Line:
         return line(("seconds from BEGAN to detection", "dim")) if self._shows_detection_times else EMPTY_LINE
-
-    def build_heading(self) -> Line:
-        return line(("Incidents", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
         confirmed = [i for i in self.view.incidents if not i.is_transient]

@@ -117,6 +117,7 @@ class ReportList(Listing):
     """Lists the runs, newest first."""
 
     BINDINGS = build_bindings(Where.REPORTS)
+    title = "Reports"
 
     class MarkRequested(Notice):
         """Posted when the operator marks a run with `m`."""
@@ -128,9 +129,6 @@ class ReportList(Listing):
         self.tests: dict[str, Checklist] = {}  # The entries that are tests, by ID.
         self.marked: tuple[str, ...] = ()
         self.problem = ""
-
-    def build_heading(self) -> Line:
-        return line(("Reports", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
         count_text = f"{self.shown_count} of " if self.filter_text else ""

@@ -40,14 +40,12 @@ def _build_cells(service: ServiceStatus) -> dict[str, Cell]:
 
 class ServiceList(Listing):
     BINDINGS = build_bindings(Where.SERVICES)
+    title = "Services"
 
     def __init__(self) -> None:
         super().__init__(id="services")
         self.services: tuple[ServiceStatus, ...] = ()
         self.awaiting_answer = True
-
-    def build_heading(self) -> Line:
-        return line(("Services", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
         down_count = sum(s.standing is ServiceState.DOWN for s in self.services)

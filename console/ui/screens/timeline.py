@@ -20,6 +20,7 @@ class EventList(LogListing):
     """Lists all events, oldest first."""
 
     BINDINGS = build_bindings(Where.TIMELINE)
+    title = "Timeline"
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
     def __init__(self) -> None:
@@ -28,9 +29,6 @@ class EventList(LogListing):
     def watch_view(self, old: View, new: View) -> None:
         if old.timeline is not new.timeline:
             self.rebuild()
-
-    def build_heading(self) -> Line:
-        return line(("Timeline", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
         return line((pluralize(len(filter_events(self.view.timeline, self.filter_text)), "event"), "dim"))

@@ -10,7 +10,10 @@ from typing import NamedTuple
 from msgspec import Struct
 from textual import events
 from textual.message import Message
+from textual.reactive import reactive
 
+from console.model.view import View
+from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, Span, get_plain_text, line, measure_width, pad
 from console.ui.themes import BORDERS_BY_THEME, Border
@@ -151,6 +154,7 @@ class Listing(Board, can_focus=True):
     """
 
     BINDINGS = build_bindings(Where.LIST)
+    title = ""
     follows_end = False  # Whether the list auto-scrolls to new rows, starting in follow mode.
 
     @dataclass(eq=False)
@@ -188,8 +192,8 @@ class Listing(Board, can_focus=True):
         return [r.key for r in self._all_rows if r.key]
 
     def build_heading(self) -> Line:
-        """Return the title for the top border."""
-        return EMPTY_LINE
+        """Return the heading for the top border: by default, the title and the active filter."""
+        return line((self.title, "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
         """Return the text for the right end of the top border."""
@@ -441,3 +445,12 @@ class Listing(Board, can_focus=True):
             self.post_message(self.Chosen(self, self.cursor))
         else:
             self.post_message(self.Moved(self, self.cursor))
+
+
+class ViewListing(Listing):
+    """A list that is rebuilt whenever the view that its screen binds to it changes."""
+
+    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+
+    def watch_view(self) -> None:
+        self.rebuild()
