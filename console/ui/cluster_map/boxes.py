@@ -180,10 +180,7 @@ def _draw_application(canvas: Canvas, content: MapContent, plan: BoxPlan, middle
     transaction_lines = wrap(get_plain_text(content.transactions), max(1, room))
     for y, part in enumerate(transaction_lines[:APPLICATION_ROWS], top):
         canvas.write(left + APPLICATION_WIDTH + 1, y, (part, "bad"))
-    x = plan.left + 1
-    for name, label in content.fit_servers(room):
-        canvas.write(x, top + 1, *label, name=name)
-        x += measure_width(label)
+    canvas.write_labels(plan.left + 1, top + 1, content.fit_servers(room))
 
 
 def _draw_tier(
@@ -245,9 +242,7 @@ def _draw_double_ring(canvas: Canvas, content: MapContent, plan: BoxPlan) -> Non
 
 def _write_centred(canvas: Canvas, middle: int, y: int, pieces: Sequence[tuple[str, Line]]) -> None:
     x = max(0, middle - sum(measure_width(text) for _, text in pieces) // 2)
-    for name, text in pieces:
-        canvas.write(x, y, *text, name=name)
-        x += measure_width(text)
+    canvas.write_labels(x, y, pieces)
 
 
 def _draw_bus(canvas: Canvas, y: int, centres: Sequence[int], middle: int, *, is_above: bool) -> None:

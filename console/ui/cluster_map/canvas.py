@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from console.model.health.component_status import LinkState
-from console.ui.styled_text import Line, Span, count_cells, merge_spans
+from console.ui.styled_text import Line, Span, count_cells, measure_width, merge_spans
 
 LINE_STYLE = "faint"
 # The marker and legend label for each unhealthy link state.
@@ -41,6 +43,12 @@ class Canvas:
                     if name:
                         self._names[column, y] = name
                 column += 1
+
+    def write_labels(self, x: int, y: int, labels: Iterable[tuple[str, Line]]) -> None:
+        """Write (component name, text) pairs from left to right."""
+        for name, text in labels:
+            self.write(x, y, *text, name=name)
+            x += measure_width(text)
 
     def draw_line(self, x: int, y: int, glyphs: str) -> None:
         self.write(x, y, (glyphs, LINE_STYLE))

@@ -33,9 +33,7 @@ def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
     top = max(0, (rows - height - 1) // 2)
     x = left + measure_width(content.pd_title)
     canvas.write(left, top, *content.pd_title)
-    for name, text in join_labels(content.members, right - x - len(_PEERS_TITLE) - 1, (" ", "t")):
-        canvas.write(x, top, *text, name=name)
-        x += measure_width(text)
+    canvas.write_labels(x, top, join_labels(content.members, right - x - len(_PEERS_TITLE) - 1, (" ", "t")))
     canvas.write(right - len(_PEERS_TITLE), top, (_PEERS_TITLE, "dim"))
     title_width = min(MAX_TITLE_WIDTH, max((len(node.title) + 2 for node in content.nodes), default=0))
     for y in range(top + 1, top + height):
@@ -62,10 +60,7 @@ def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
     y = top + height
     clients = content.fit_clients(width - 2)
     canvas.write(right - 1 - measure_width(clients), y, *clients, (" ┘", LINE_STYLE))
-    x = left
-    for name, text in content.fit_servers(width - measure_width(clients) - 3):
-        canvas.write(x, y, *text, name=name)
-        x += measure_width(text)
+    canvas.write_labels(left, y, content.fit_servers(width - measure_width(clients) - 3))
 
 
 def _draw_box(canvas: Canvas, node: Node, left: int, y: int, width: int, title_width: int) -> None:

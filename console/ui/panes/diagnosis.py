@@ -24,7 +24,17 @@ from console.ui.formatting import format_count, format_seconds
 from console.ui.keys import Where, apply_keymap, build_bindings, find_key
 from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.status_words import choose_impact_tone
-from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
+from console.ui.styled_text import (
+    EMPTY_LINE,
+    Line,
+    Span,
+    draw_bar,
+    join_parts,
+    line,
+    measure_width,
+    pad,
+    wrap_after,
+)
 from console.ui.widgets.listing import Row, dim_line
 from console.util.formatting import format_sentence
 from console.util.safe_output import clean_block
@@ -67,12 +77,7 @@ def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
 
 def _wrap_paragraph(text: str, columns: int, style: str = "t", label: Line = EMPTY_LINE, indent: int = 0) -> list[Line]:
     """Wrap text, with an optional label before the first line."""
-    prefix = pad(label, indent) if indent else label
-    lines = []
-    for row in wrap(clean_block(text), columns - indent):
-        lines.append(line(*prefix, (row, style)))
-        prefix = line(" " * indent)
-    return lines
+    return wrap_after(pad(label, indent), clean_block(text), columns - indent, style)
 
 
 class _RunState(NamedTuple):

@@ -33,13 +33,14 @@ from console.ui.styled_text import (
     join_parts,
     line,
     pad,
-    wrap,
     wrap_after,
 )
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.vantage_words import choose_glyph, describe_pd_state
 from console.ui.widgets.listing import Listing, Row, ViewListing, is_match
 from console.util.formatting import pluralize
+
+from .base import build_empty_state
 
 MAX_STORE_ROWS = 8
 BAR_WIDTH = 20
@@ -125,7 +126,7 @@ class RegionTable(ViewListing):
         region_list = self.view.cluster.region_list
         self._needs_legend = False
         if not _has_list(view):
-            return [*_build_store_rows(view, columns), *_build_note(_explain_missing_list(view), columns)]
+            return [*_build_store_rows(view, columns), *build_empty_state(columns, _explain_missing_list(view))]
 
         shown_regions = [health for health in self.evaluated if is_match(self.filter_text, _build_search_text(health))]
         stores = self._list_matrix_stores()
@@ -140,9 +141,9 @@ class RegionTable(ViewListing):
             rows = [*_build_store_rows(view, columns), *_build_list(shown_regions, view, columns)]
 
         if not shown_regions and self.filter_text:
-            rows += _build_note("no row matches the filter", columns)
+            rows += build_empty_state(columns, "no row matches the filter")
         elif not shown_regions and not region_list.is_whole:
-            rows += _build_note("Unhealthy, hot and moving regions appear here.", columns)
+            rows += build_empty_state(columns, "Unhealthy, hot and moving regions appear here.")
         return rows
 
     def _list_matrix_stores(self) -> list[str]:
@@ -203,10 +204,6 @@ def _explain_missing_list(view: View) -> str:
     if view.playback is not None:
         return "The recording has no region list at this point. Older recordings rarely include one."
     return "PD returned no region list." if view.cluster.region_list.error else "Loading regions from PD…"
-
-
-def _build_note(text: str, columns: int) -> list[Row]:
-    return [Row(), *(Row(line((part, "dim"))) for part in wrap(text, columns))]
 
 
 def _build_search_text(health: RegionHealth) -> str:

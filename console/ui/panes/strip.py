@@ -10,7 +10,7 @@ from console.model.view import SIMULATED_SOURCE, TimelineEvent, View
 from console.ui.formatting import format_clock
 from console.ui.host import BLANK_VIEW
 from console.ui.status_words import TONE_GLYPHS
-from console.ui.styled_text import Line, clean_text, clip, line, measure_width, pad, wrap
+from console.ui.styled_text import Line, clean_text, clip, line, measure_width, pad, wrap_after
 from console.ui.widgets.listing import Listing, Row, is_match
 
 SOURCE_WIDTH = 10
@@ -31,8 +31,7 @@ def _wrap_event(event_line: Line, columns: int) -> list[Line]:
     indent = measure_width(tuple(head))
     if measure_width(event_line) <= columns:
         return [event_line]
-    first, *rest = wrap(text, columns - indent)
-    return [(*head, (first, style)), *(line(" " * indent, (row, style)) for row in rest)]
+    return wrap_after(tuple(head), text, columns - indent, style)
 
 
 def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[TimelineEvent]:

@@ -16,7 +16,7 @@ from console.ui.formatting import format_age, format_bytes, format_milliseconds,
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice
-from console.ui.styled_text import EMPTY_LINE, Line, Span, fit_words, line, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, Span, fit_words, line, pad, wrap, wrap_after
 from console.ui.table import Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.vantage_words import (
@@ -103,10 +103,8 @@ def build_vantage_rows(view: View, component: str, columns: int) -> list[Line]:
     for report in reports:
         since = "" if report.since_s is None else format_age(report.since_s)
         head = table.build_row({"who": (report.vantage, "dim"), "says": report.state, "since": (since, "dim")})
-        parts = wrap(report.details, room) if room >= MIN_DETAILS_WIDTH else [""]
-        for part in parts:
-            rows.append(line(*head, "  ", (part, "dim")))
-            head = pad(EMPTY_LINE, table.width)  # Continuation lines are only indented.
+        details = report.details if room >= MIN_DETAILS_WIDTH else ""
+        rows += wrap_after(line(*head, "  "), details, room, "dim")
     return rows
 
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from textual.app import ComposeResult
 
 from console.ui.keys import Key, Where, apply_keymap, build_bindings, list_command_keys, list_keys
-from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap, wrap_after
 from console.ui.widgets.listing import Listing, Row
 
 from .base import ConsoleScreen
@@ -71,9 +71,7 @@ def build_section(title: str, entries: list[_SectionEntry], columns: int) -> lis
     lines = [line((title, "accent"))]
     for entry in entries:
         head = line("  ", (entry.key_text, entry.key_style))
-        for row in wrap(entry.help, columns - key_width - 2):
-            lines.append(line(*pad(head, key_width + 2), row))
-            head = line("  ")  # Only the first line shows the keys.
+        lines += wrap_after(pad(head, key_width + 2), entry.help, columns - key_width - 2)
     return [*lines, EMPTY_LINE]
 
 
