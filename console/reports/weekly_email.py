@@ -114,7 +114,7 @@ def _describe_trials(results: Sequence[TrialResult]) -> str:
 
 def build_subject(figures: PeriodFigures) -> str:
     """Return the subject line. An unmonitored week is reported as such, not as having no incidents."""
-    day = datetime.datetime.fromtimestamp(figures.until - 1, datetime.UTC).strftime("%Y-%m-%d")
+    day = format_utc_date(figures.until - 1)
     missed_count = len(figures.missed_targets)
     is_evaluated = any(k.result == "PASS" for k in figures.kpis)
     if missed_count:
@@ -159,20 +159,14 @@ def build_text(
 
 def build_email(
     figures: PeriodFigures,
-    sender: str = "",
-    to: str = "",
     earlier: Sequence[UnplannedOutage] | None = None,
     context: WeekContext | None = None,
 ) -> EmailMessage:
-    """Build the email. The sender and recipient can be left empty for a mail client to fill in."""
+    """Build the email. The sender and recipient are left empty for a mail client to fill in."""
     from markdown_it import MarkdownIt
 
     message = EmailMessage(policy=SMTP)
     message["Subject"] = build_subject(figures)
-    if sender:
-        message["From"] = sender
-    if to:
-        message["To"] = to
     message["Date"] = format_datetime(datetime.datetime.fromtimestamp(figures.until, datetime.UTC))
     message["Message-ID"] = make_msgid("chaos-console", domain="localhost")
     message["X-Unsent"] = "1"  # makes mail clients open it as a draft

@@ -104,7 +104,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         copied_file: Path | None = None,
         on_theme: Callable[[str], None] | None = None,
         keymap: Mapping[str, str] | None = None,
-        placeholder: View | None = None,
         close_deadline_s: float = 30.0,
         revert_by_process: Callable[[], None] = lambda: None,
         fps: float = 1 / CHECK_PERIOD_S,
@@ -114,7 +113,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         read_drills: Callable[[], tuple[DrillEntry, ...]] = tuple,
     ) -> None:
         super().__init__(
-            placeholder or build_blank_view("the cluster"),
+            build_blank_view("the cluster"),
             Shutdown(close_deadline_s),
             read_only=read_only,
             revert_by_process=revert_by_process,

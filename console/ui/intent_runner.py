@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from console.model.builtin_load import parse_load_request
 from console.model.consistency import CheckRequest
@@ -32,7 +32,6 @@ from .messages import (
 )
 from .overlays.base import OverlayHost
 
-Result = TypeVar("Result")
 PAINT_DEADLINE_S = 0.25
 NOT_CONNECTED = "not connected yet; this console injected no faults"
 
@@ -65,7 +64,7 @@ class IntentRunner:
             return self.session.live
         return None
 
-    def _start_worker(self, work: Coroutine[Any, Any, None], name: str) -> None:
+    def _start_worker(self, work: Coroutine[Any, Any, object], name: str) -> None:
         self._app.run_worker(work, name=name, group="operator", description=name, exit_on_error=True)
 
     def run_intent(self, intent: Intent) -> None:
@@ -266,7 +265,7 @@ class IntentRunner:
         if word in ("stop", "fresh") and not is_running:
             self._app.show_notice("no consistency check is running", "warn")
         elif word == "stop":
-            self._start_worker(self._stop_check(live), "stop check")
+            self._start_worker(live.check.stop(), "stop check")
         elif word in ("stale", "fresh") and is_running:
             live.check.set_stale_reads(word == "stale")
         else:
@@ -290,9 +289,6 @@ class IntentRunner:
             await live.check.start(request)
         except RefusedError as refusal:
             self._app.show_notice(f"refused: {refusal}", "warn")
-
-    async def _stop_check(self, live: Live) -> None:
-        await live.check.stop()
 
     # Tickets, workload, diagnosis and demo
 

@@ -29,7 +29,7 @@ def build_week() -> PeriodFigures:
 
 
 def test_email_has_text_html_and_its_plot() -> None:
-    message = email.message_from_bytes(build_email(build_week(), to="b@example.org").as_bytes(), policy=default)
+    message = email.message_from_bytes(build_email(build_week()).as_bytes(), policy=default)
     assert message["Subject"] == "Resilience, week to 1970-01-07: 1 incident, 1 target missed"
     text, html = message.get_body(("plain",)), message.get_body(("html",))
     assert text is not None

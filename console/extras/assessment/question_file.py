@@ -18,7 +18,6 @@ EVERYDAY_GROUP = "everyday"
 HELD_OUT_GROUP = "held-out"
 # The default group was written together with the advisor's answers. The other two use real user phrasing and predate
 # the answers. Never tune the advisor on the held-out group.
-QUESTION_GROUPS = ("", EVERYDAY_GROUP, HELD_OUT_GROUP)
 Strict = msgspec.Struct
 
 
@@ -96,7 +95,7 @@ def load_worlds(group: str = "") -> tuple[AskedWorld, ...]:
     Raises `QuestionFileError` if a file is unreadable or invalid.
 
     Args:
-        group: One of `QUESTION_GROUPS`, which is a subdirectory of `QUESTION_FOLDER`. The default group is the files
+        group: A subdirectory of `QUESTION_FOLDER`, such as `HELD_OUT_GROUP`. The default group is the files
             in that directory itself.
     """
     return tuple(map(_read_world, sorted((QUESTION_FOLDER / group).glob("*.toml"))))

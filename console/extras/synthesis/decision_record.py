@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Literal
 
 import msgspec
@@ -79,11 +79,7 @@ def find_decisions(statements: Iterable[Statement]) -> list[str]:
     return decisions[:MAX_DECISIONS]
 
 
-def build_differences(contradictions: Sequence[Contradiction]) -> list[Difference]:
-    return [_build_difference(contradiction) for contradiction in contradictions]
-
-
-def _build_difference(contradiction: Contradiction) -> Difference:
+def build_difference(contradiction: Contradiction) -> Difference:
     claims = (contradiction.first, contradiction.second)
     return Difference(
         about=clean_line(contradiction.about, 200),

@@ -29,7 +29,7 @@ from console.util.secrets import redact_secrets
 from . import checksums, decision_graph, run_claims, text_claims
 from .checksums import DIGEST_LENGTH, NAME_OFFSET, SUMS_FILE
 from .claim import Contradiction, Statement, split_statements
-from .decision_record import NONE_STATED, Decision, build_differences, find_decisions, read_run_decision, to_yaml
+from .decision_record import NONE_STATED, Decision, build_difference, find_decisions, read_run_decision, to_yaml
 
 _NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 MAX_ABSTRACT_LENGTH = 1000  # characters
@@ -154,7 +154,7 @@ def write_decision(files: SessionFiles, material: SynthesisInput, contradictions
         status="decided" if decisions else "open",
         decision=[clean_line(s, 1000) for s in decisions] or [NONE_STATED],
         grounds=[clean_line(g, 500) for g in grounds],
-        contradictions=build_differences(contradictions),
+        contradictions=[build_difference(each) for each in contradictions],
         open_questions=[clean_line(question, 500) for question in open_questions],
         inputs=[clean_line(str(p), 500) for p in material.input_paths],
     )

@@ -23,8 +23,8 @@ WORD_WIDTH = 26
 class LineInput(Input, ErrorBoundary):
     """An input field whose cursor does not blink, so that an idle prompt writes nothing to the terminal."""
 
-    def __init__(self, value: str = "", placeholder: str = "") -> None:
-        super().__init__(value, placeholder=placeholder, select_on_focus=False, compact=True)
+    def __init__(self, value: str = "") -> None:
+        super().__init__(value, select_on_focus=False, compact=True)
         self.cursor_blink = False
 
 

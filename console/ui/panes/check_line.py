@@ -27,11 +27,9 @@ _MEANING_BY_CELL = {consistency.FAILED_CELL: "request failed", consistency.UNKNO
 WARM_UP_S = 1.0
 
 
-def draw_check_line(check: CheckState, axis: TimeAxis, earlier: Sequence[CheckState] = ()) -> Line:
-    """Merge the results of all clients of `check` and any `earlier` checks into one line."""
-    lanes: list[str] = []
-    for each in (*earlier, check):
-        lanes += _skip_warm_up(each).draw_lanes(axis.began, axis.step_s, axis.columns)
+def draw_check_line(check: CheckState, axis: TimeAxis) -> Line:
+    """Merge the results of all clients into one line."""
+    lanes = _skip_warm_up(check).draw_lanes(axis.began, axis.step_s, axis.columns)
     columns = zip(*lanes, strict=True)
     return (("data".ljust(AXIS_WIDTH), "dim"), *merge_spans(map(_merge_cells, columns)))
 

@@ -275,11 +275,6 @@ class TopologyTable(Pane):
             rows.append(Row(line((f"  and {len(problems) - MAX_PROBLEMS} more", "dim"))))
         return rows
 
-    @property
-    def _platform_source(self) -> str:
-        """The name of the platform source that reports instances."""
-        return self.view.cluster.traits.source
-
     def _retitle_platform_column(self, columns: Iterable[Column]) -> Iterator[Column]:
         """Title the `docker` column after the platform in use."""
         title = name_vantage("docker", self.view.cluster).upper()
@@ -400,9 +395,9 @@ class TopologyTable(Pane):
         }
 
     def _build_platform_state(self, instance: Instance | None) -> Span:
-        return self._fade_if_stale(
-            describe_instance(instance, engine_asked=bool(self.view.cluster.instances)), self._platform_source
-        )
+        cluster = self.view.cluster
+        state = describe_instance(instance, engine_asked=bool(cluster.instances))
+        return self._fade_if_stale(state, cluster.traits.source)
 
     def _fade_if_stale(self, word: Span, source: str) -> Span:
         """Gray out a value if its source is stale."""

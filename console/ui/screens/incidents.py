@@ -264,16 +264,16 @@ class IncidentList(ViewListing):
         ]
 
     def action_acknowledge(self) -> None:
-        self._request_act(TicketAct.ACK)
+        self.post_message(self.ActRequested(TicketAct.ACK))
 
     def action_hold_ticket(self) -> None:
-        self._request_act(TicketAct.HOLD)
+        self.post_message(self.ActRequested(TicketAct.HOLD))
 
     def action_resolve(self) -> None:
-        self._request_act(TicketAct.RESOLVE)
+        self.post_message(self.ActRequested(TicketAct.RESOLVE))
 
     def action_postmortem(self) -> None:
-        self._request_act(TicketAct.POSTMORTEM)
+        self.post_message(self.ActRequested(TicketAct.POSTMORTEM))
 
     async def action_note_ticket(self) -> None:
         """Open the note prompt directly, so that it is ready before the next key arrives."""
@@ -281,10 +281,7 @@ class IncidentList(ViewListing):
         if ticket is not None and isinstance(self.screen, ConsoleScreen):
             await self.screen.open_overlay(NotePrompt(ticket.id))
         else:
-            self._request_act(TicketAct.NOTE)
-
-    def _request_act(self, act: TicketAct) -> None:
-        self.post_message(self.ActRequested(act))
+            self.post_message(self.ActRequested(TicketAct.NOTE))
 
 
 class IncidentsScreen(LoadedScreen):

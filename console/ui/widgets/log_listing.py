@@ -90,7 +90,7 @@ class LogListing(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         entries = self.build_entries()
         if self.text_selection is not None and entries[: len(self._entries)] != self._entries:
-            self.unmark()  # The selected rows now hold different entries.
+            self.screen.clear_selection()  # The selected rows now hold different entries.
         self._entries = entries
         self._origins = []
         rows: list[Row] = []
@@ -114,7 +114,7 @@ class LogListing(Listing):
     def action_mark(self) -> None:
         """Select the newest visible entry, or clear the selection if there is one."""
         if self.text_selection is not None:
-            self.unmark()
+            self.screen.clear_selection()
         elif self._entries:
             last_row = min(len(self._origins), self.first_row + self.body_height) - 1
             self._anchor = self._moving_end = self._origins[last_row].entry
@@ -128,10 +128,6 @@ class LogListing(Listing):
         rows = [n for n, origin in enumerate(self._origins) if first <= origin.entry <= last]
         last_row_length = len(get_plain_text(self._all_rows[rows[-1]].line))
         self.screen.selections = {self: Selection(Offset(0, rows[0]), Offset(last_row_length, rows[-1]))}
-
-    def unmark(self) -> None:
-        """Clear the text selection."""
-        self.screen.clear_selection()
 
     def move_cursor(self, rows: int) -> None:
         """Extend the keyboard selection, or scroll if there is none."""
