@@ -14,6 +14,7 @@ import zlib
 from array import array
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from itertools import pairwise
 from pathlib import Path
 from typing import IO, Any, overload
@@ -129,6 +130,14 @@ class FlightRecord:
     def duration(self) -> float:
         """The time of the last observation, in seconds."""
         return self.observations[-1].t if self.observations else 0.0
+
+    @property
+    def started_wall(self) -> float | None:
+        """The start time in Unix seconds, or None if the header has no valid one."""
+        try:
+            return datetime.fromisoformat(str(self.header.get("started_at"))).timestamp()
+        except (ValueError, OverflowError, OSError):
+            return None
 
     @property
     def sparse(self) -> bool:

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from console.model.campaign import CampaignSpending, CampaignState, ItemState
 from console.model.exit_codes import ExitCode
-from console.model.experiment import label_status
+from console.model.experiment import Status, label_status
 from console.model.run_values import BudgetPart
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
@@ -19,9 +19,6 @@ from console.storage.runs import StoredRun
 from console.util.formatting import format_quantity, format_table_head, format_utc
 from console.util.safe_output import escape_markdown, escape_markdown_cell
 
-CONFIRMED_STATUS = "HYPOTHESIS_CONFIRMED"
-REJECTED_STATUS = "HYPOTHESIS_REJECTED"
-FAILED_STATUS = "EXPERIMENT_FAILED"
 SAME_SHARE = 0.1  # medians are equal if they differ by less than this fraction, or by less than SAME_S
 SAME_S = 0.5
 
@@ -242,8 +239,8 @@ def _describe_statuses(record: CampaignRecord) -> str:
     statuses = [run.status for run in _list_runs(record, record.latest)]
     total = len(record.latest)
     return (
-        f"{statuses.count(CONFIRMED_STATUS)} confirmed, {statuses.count(REJECTED_STATUS)} rejected, "
-        f"{statuses.count(FAILED_STATUS)} failed, {total - len(statuses)} without a result, of {total}"
+        f"{statuses.count(Status.CONFIRMED)} confirmed, {statuses.count(Status.REJECTED)} rejected, "
+        f"{statuses.count(Status.FAILED)} failed, {total - len(statuses)} without a result, of {total}"
     )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from datetime import datetime
 
 from msgspec import Struct
 
@@ -35,16 +34,12 @@ def find_vantage(obs: Observation) -> Vantage | None:
     return Vantage.PROBE if obs.kind in _PROBE_KINDS else Vantage.PD
 
 
-def _ignore_time(t: float) -> None:
-    del t
-
-
 def evaluate_record(
     record: FlightRecord,
     *,
     blind: bool = False,
     without: Iterable[str] = (),
-    passed: Callable[[float], None] = _ignore_time,
+    passed: Callable[[float], None] = lambda _: None,
     until: float | None = None,
 ) -> DiagnosisPipeline:
     """Run detection and rule-based diagnosis on a recording, optionally only up to `until` seconds.
@@ -93,7 +88,7 @@ def build_incident_report(
     Times are Unix seconds, and `over_wall` is None for an open incident. Raises `NotRecordedError` if the recording
     does not contain the incident.
     """
-    started = _read_start_time(record)
+    started = record.started_wall
     if started is None:
         raise NotRecordedError("the recording has no start time")
     began = began_wall - started
@@ -144,10 +139,3 @@ def _find_candidates(
         if WHOLE_CLUSTER in components or set(diagnosed.incident.components) & set(components):
             candidates.append(diagnosed)
     return candidates
-
-
-def _read_start_time(record: FlightRecord) -> float | None:
-    try:
-        return datetime.fromisoformat(str(record.header.get("started_at"))).timestamp()
-    except ValueError:
-        return None

@@ -215,14 +215,26 @@ class PeriodFigures(Struct, frozen=True):
         """Return each KPI's value in a slice of the period, by name."""
         slice_runs = [run for run in self.runs if since <= run.ended_wall < until]
         watched_times = [w for w in self.watched if w.began_wall < until and w.until_wall > since]
-        kpis = calculate_kpis(
-            since, until, runs=slice_runs, histories=self.histories, watched_times=watched_times, faults=self.faults
-        )
-        kpis += measure_service(since, until, self.minutes)
-        kpis += measure_answers(since, until, self.answers)
-        kpis += count_people(since, until, self.logins, self.attempts)
-        kpis += count_use(since, until, self.counts)
-        return {kpi.name: kpi.value for kpi in kpis}
+        part = replace(self, since=since, until=until, runs=slice_runs, watched=watched_times)
+        return {kpi.name: kpi.value for kpi in _calculate_all_kpis(part)}
+
+
+def _calculate_all_kpis(figures: PeriodFigures) -> list[Kpi]:
+    since = figures.since
+    until = figures.until
+    kpis = calculate_kpis(
+        since,
+        until,
+        runs=figures.runs,
+        histories=figures.histories,
+        watched_times=figures.watched,
+        faults=figures.faults,
+    )
+    kpis += measure_service(since, until, figures.minutes)
+    kpis += measure_answers(since, until, figures.answers)
+    kpis += count_people(since, until, figures.logins, figures.attempts)
+    kpis += count_use(since, until, figures.counts)
+    return kpis
 
 
 async def load_period_figures(db: Database, since: float, until: float, mode: str) -> PeriodFigures:
@@ -231,38 +243,24 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     histories = [(t, await tickets.list_entries(db, t.id)) for t in mode_tickets]
     listed_runs = [r for r in await runs.list_runs(db, since, until) if r.mode == mode]
     experiment_runs = [r for r in listed_runs if r.type != DEMO_TYPE]
-    watched_times = await watch_log.list_watched_times(db, since, until, (mode,))
     faults = await list_fault_times(db, until)
-    logins = await list_login_hours(db, since, until)
-    attempts = await drill_attempts.list_attempts(db)
-
-    kpis = calculate_kpis(
-        since, until, runs=experiment_runs, histories=histories, watched_times=watched_times, faults=faults
-    )
-    minutes = select_quiet_minutes(await watch_log.list_minutes(db, since, until, mode), faults)
-    kpis += measure_service(since, until, minutes)
-    answers = select_quiet_minutes(await list_answer_times(db, since, until, mode), faults)
-    kpis += measure_answers(since, until, answers)
-    kpis += count_people(since, until, logins, attempts)
-    counts = await list_counts(db, since, until)
-    kpis += count_use(since, until, counts)
-    demos = len(listed_runs) - len(experiment_runs)
-    return PeriodFigures(
+    figures = PeriodFigures(
         since=since,
         until=until,
         runs=experiment_runs,
         histories=histories,
-        watched=watched_times,
-        kpis=kpis,
+        watched=await watch_log.list_watched_times(db, since, until, (mode,)),
+        kpis=(),
         faults=faults,
-        demos=demos,
-        logins=logins,
-        attempts=attempts,
-        minutes=minutes,
-        counts=counts,
-        answers=answers,
+        demos=len(listed_runs) - len(experiment_runs),
+        logins=await list_login_hours(db, since, until),
+        attempts=await drill_attempts.list_attempts(db),
+        minutes=select_quiet_minutes(await watch_log.list_minutes(db, since, until, mode), faults),
+        counts=await list_counts(db, since, until),
+        answers=select_quiet_minutes(await list_answer_times(db, since, until, mode), faults),
         is_simulated=mode == "SIMULATED",
     )
+    return replace(figures, kpis=_calculate_all_kpis(figures))
 
 
 def format_kpi_table(rows: Sequence[Kpi]) -> str:

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from console.model.listed_rows import Kpi
 from console.storage.runs import StoredRun
-from console.util.formatting import format_table_head, pluralize
+from console.util.formatting import format_table_head, format_utc_date, pluralize
 from console.util.safe_output import escape_markdown_cell
 
 from .incident_list import describe_response, format_length, list_incidents, summarize_outages
@@ -138,7 +138,7 @@ def _build_header(
     lines = [
         f"# {title}",
         "",
-        f"- Period: {_format_day(period.since)} to {_format_day(period.until)}",
+        f"- Period: {format_utc_date(period.since)} to {format_utc_date(period.until)}",
         f"- Experiments run: {len(runs)}{simulated_note}",
         f"- Hypotheses confirmed: {confirmed_count}",
         f"- Vulnerabilities found: {finding_count}",
@@ -253,7 +253,3 @@ def _list_advice(run: StoredRun) -> list[str]:
     if _list_findings(run):
         return [f"{run.experiment}: {run.why}"]
     return []
-
-
-def _format_day(wall: float) -> str:
-    return datetime.datetime.fromtimestamp(wall, datetime.UTC).strftime("%Y-%m-%d")

@@ -17,7 +17,7 @@ from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError,
 from console.diagnose.llm.model_client import estimate_cost
 from console.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
 from console.diagnose.pipeline import DiagnosedIncident
-from console.model.diagnosis import DiagnosisRun, DiagnosisScore, DiagnosisStatus
+from console.model.diagnosis import RULES_AUTHOR, DiagnosisRun, DiagnosisScore, DiagnosisStatus
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
 from console.tikv.pd_client import PdClient, PdResponse
@@ -26,7 +26,6 @@ from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 MAX_ANSWER_LENGTH = 2000
-RULES_AUTHOR = "rules"
 MAX_EARLIER = 10
 CLOSE_S = 2.0  # a connection that takes longer to close is abandoned
 PROMPTS_FOLDER = "prompts"  # in the data directory, with one subdirectory per recording

@@ -13,14 +13,14 @@ from console.diagnose.llm.message import Chunk, ToolCall
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_impact, rank_incident
-from console.model.diagnosis import Ambiguity
+from console.model.diagnosis import RULES_AUTHOR, Ambiguity
 from console.model.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
 from console.settings import DiagnoseSettings
 from console.util.correlation import use_correlation_id
 from console.util.safe_output import clean_line
 
-from .diagnoser import RULES_AUTHOR, Diagnoser, save_prompt, save_tool_calls
+from .diagnoser import Diagnoser, save_prompt, save_tool_calls
 
 SETTLE_S = 0.6  # time to collect initial evidence before answering
 MAX_INSPECTION_WAIT_S = 3.0

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable
 
 from console.cluster.fold import fold
 from console.faults.actor import Actor
+from console.faults.injection_planner import build_refused_preview
 from console.faults.lab import Lab
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal
@@ -62,16 +63,7 @@ class OneShotInjector:
         try:
             return await self.actor.preview(request, self._read_cluster)
         except PlatformError as error:
-            return Preview(
-                kind=request.kind,
-                targets=(),
-                mechanism="",
-                signature="",
-                quorum="",
-                expires_s=0.0,
-                undo="",
-                refusal=Refusal(RefusalCode.CANNOT_CHECK, str(error)),
-            )
+            return build_refused_preview(request.kind, Refusal(RefusalCode.CANNOT_CHECK, str(error)))
 
     @correlate_call
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:

@@ -19,7 +19,7 @@ from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import DiagnosedIncident
 from console.impact.words import summarize_impact
 from console.model.cluster import Cluster, name_vantage
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
 from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level, evaluate_level
@@ -42,7 +42,6 @@ from console.util.formatting import format_utc_minute, pluralize
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .diagnoser import RULES_AUTHOR
 from .resources import SessionResources
 from .tickets import Tickets
 

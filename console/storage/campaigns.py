@@ -201,16 +201,12 @@ def _build_lease_room(campaign: str) -> str:
 
 
 def _parse_campaign(row: Row) -> StoredCampaign:
-    values = {k: row[k] for k in row.keys()}  # noqa: SIM118 - a Row iterates over values
-    return StoredCampaign(
-        **{
-            **values,
-            "budget": _parse_budget(json.loads(values["budget"])),
-            "stop_on": tuple(json.loads(values["stop_on"])),
-            "options": json.loads(values["options"]),
-            "state": CampaignState(values["state"]),
-        }
-    )
+    values = dict(row)
+    values["budget"] = _parse_budget(json.loads(row["budget"]))
+    values["stop_on"] = tuple(json.loads(row["stop_on"]))
+    values["options"] = json.loads(row["options"])
+    values["state"] = CampaignState(row["state"])
+    return StoredCampaign(**values)
 
 
 def _parse_budget(fields: dict[str, Any]) -> Budget:

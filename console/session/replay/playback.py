@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import bisect
-import datetime
 import time
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from functools import cached_property
-from typing import Any, cast
+from typing import cast
 
 from msgspec import Struct
 
@@ -116,7 +115,7 @@ class ReplaySession(ShownSession):
         self._version = 0
         self._tasks: list[asyncio.Task[None]] = []
         lab_observations = tuple(record.iterate_source(LAB))
-        self.started_wall = _read_start_time(record.header)
+        self.started_wall = record.started_wall or 0.0
         self._histories = read_histories(lab_observations, self.started_wall, reveal=reveal)
         change_times = set[float]()
         for history in self._histories:
@@ -406,12 +405,3 @@ def _build_diagnosis_run(incidents: Sequence[DiagnosedIncident]) -> DiagnosisRun
         finished=diagnosed_incident.incident.opened,  # rule-based diagnosis is instant
         diagnosis=diagnosed_incident.diagnosis,
     )
-
-
-def _read_start_time(header: Mapping[str, Any]) -> float:
-    """Return the Unix time at which the recording began, or 0 if it is unknown."""
-    started_at = str(header.get("started_at")).replace("Z", "+00:00")
-    try:
-        return datetime.datetime.fromisoformat(started_at).timestamp()
-    except (ValueError, OverflowError, OSError):
-        return 0.0
