@@ -14,6 +14,7 @@ from console.storage import audit as log
 from console.storage.audit import AuditRow, read_rows
 from console.storage.audit_rows import find_related, format_brief, parse_data
 from console.util.formatting import format_utc_second
+from console.util.own_process import describe_operator
 
 from .common import CommandError, emit_json, print_table, query_database, run_async
 from .help_text import CommandGroup, WholeNumber
@@ -118,8 +119,6 @@ def export_log() -> int:
 def accept_loss(reason: tuple[str, ...]) -> int:
     """Accept audit log damage after reviewing it. Keeps the remaining rows and records the damage and your REASON in
     a new row. The key and anchor files are renamed, not deleted."""
-    from console.util.own_process import describe_operator
-
     check = run_async(query_database(lambda db: log.accept_loss(db, describe_operator(), " ".join(reason))))
     click.echo("the audit log is intact" if check.fault is None else f"accepted: {check.fault}")
     return ExitCode.OK

@@ -20,6 +20,7 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime
 from console.storage import StorageError, audit
 from console.storage.audit import read_login
+from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 
 from .common import CommandError, T, query_database, run_async
@@ -60,8 +61,6 @@ def _has_terminal() -> bool:
 
 def record_refusal(name: str, why: str) -> None:
     """Record a refused experiment in the audit log. A write failure is printed but not raised."""
-    from console.util.own_process import describe_operator
-
     row = {"experiment": clean_line(name, 200), "why": clean_line(why, 1000)}
     try:
         run_async(query_database(lambda db: audit.append(db, describe_operator(), "refused", row)))

@@ -21,6 +21,7 @@ from console.storage.audit import append
 from console.storage.fault_times import end_reverted_tickets, list_injected_ids
 from console.storage.tickets import TicketError, apply_act, find_ticket, list_entries, list_tickets
 from console.util.formatting import format_utc_minute, format_utc_second, pluralize
+from console.util.own_process import describe_operator
 
 from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
@@ -184,7 +185,6 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
       chaos-console tickets postmortem T3
       chaos-console tickets postmortem T3 --out - | less
     """
-    from console.util.own_process import describe_operator
 
     async def write_draft(db: Database) -> tuple[Ticket, str]:
         """Return the ticket and the text to print: the draft itself, or the path that it was saved to."""
@@ -234,8 +234,6 @@ def open_issue(ticket: str, as_json: bool) -> int:
 
 
 def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bool) -> int:
-    from console.util.own_process import describe_operator
-
     text = " ".join(words)
 
     async def act_and_audit(db: Database) -> Ticket:

@@ -21,6 +21,7 @@ from console.storage import Database, audit, runs, started_runs
 from console.storage.labs import EMBEDDED_PREFIX, find_engine_url
 from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
+from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 
 from .common import (
@@ -70,8 +71,6 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
 
 
 async def _confirm_rollback(db: Database, run_id: str, unchecked: int) -> None:
-    from console.util.own_process import describe_operator
-
     run = await runs.find_run(db, run_id)
     await audit.append(db, describe_operator(), "confirm", {"id": run.id if run else run_id, "unchecked": unchecked})
 

@@ -25,6 +25,7 @@ from console.model.exit_codes import ExitCode
 from console.settings import load_settings
 from console.storage import Database, runs
 from console.util.formatting import pluralize
+from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -265,8 +266,6 @@ async def _write_files(
 
     Raises OSError, ValueError, or StorageError on failure.
     """
-    from console.util.own_process import describe_operator
-
     notes = list[str]()
     written_files = []
     if analysis is None:

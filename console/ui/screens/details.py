@@ -18,7 +18,7 @@ from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice
 from console.ui.styled_text import EMPTY_LINE, Line, Span, fit_words, line, pad, wrap, wrap_after
 from console.ui.table import Column, fit_grid
-from console.ui.themes import find_style_sheets
+from console.ui.themes import BORDERS_BY_THEME, find_style_sheets
 from console.ui.vantage_words import (
     count_healthy_votes,
     describe_heartbeat,
@@ -195,8 +195,6 @@ class Facts(Board):
         height = min(len(rows) + 2, max(5, self.app.size.height // 2))
         if self.styles.height is None or self.size.height != height:
             self.styles.height = height
-        from console.ui.themes import BORDERS_BY_THEME
-
         frame = BORDERS_BY_THEME.get(self.app.theme, BORDERS_BY_THEME["chaos"])[0]
         title = line(("Details ", "title"), (self.component, "accent"))
         body = [line(" ", *row) for row in rows]
