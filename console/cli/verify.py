@@ -24,14 +24,7 @@ from console.storage.started_runs import BegunRun
 from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 
-from .common import (
-    CommandError,
-    build_options,
-    emit_json,
-    query_database,
-    run_async,
-    run_session,
-)
+from .common import CommandError, build_options, emit_json, query_database, run_async, run_session
 from .observation import wait_until_observed
 from .option_groups import ClusterArgs
 

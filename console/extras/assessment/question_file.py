@@ -14,10 +14,10 @@ from console.boundary import caps, toml_text
 from console.util.structs import replace
 
 QUESTION_FOLDER = Path(__file__).parent / "questions"
-EVERYDAY_GROUP = "everyday"
-HELD_OUT_GROUP = "held-out"
 # The default group was written together with the advisor's answers. The other two use real user phrasing and predate
 # the answers. Never tune the advisor on the held-out group.
+EVERYDAY_GROUP = "everyday"
+HELD_OUT_GROUP = "held-out"
 Strict = msgspec.Struct
 
 

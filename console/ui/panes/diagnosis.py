@@ -24,17 +24,7 @@ from console.ui.formatting import format_count, format_seconds
 from console.ui.keys import Where, apply_keymap, build_bindings, find_key
 from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.status_words import choose_impact_tone
-from console.ui.styled_text import (
-    EMPTY_LINE,
-    Line,
-    Span,
-    draw_bar,
-    join_parts,
-    line,
-    measure_width,
-    pad,
-    wrap_after,
-)
+from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap_after
 from console.ui.widgets.listing import Row, dim_line
 from console.util.formatting import format_sentence
 from console.util.safe_output import clean_block
