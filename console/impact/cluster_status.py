@@ -43,6 +43,9 @@ from console.util.structs import replace
 from .lag import describe_lag
 from .measurement import ClientImpact, list_fault_times, measure_impact
 
+# SQL_STUCK is averaged and debounced, so on a real TiDB it stays active for 10 to 12s after a stall has ended.
+STUCK_FINDING_LAG_S = 15.0
+
 _GRACEFUL_SHUTDOWNS = (FaultType.STOP, FaultType.RESTART)
 _STATUS_BY_DIAGNOSIS = {
     **{kind: fault.status for kind, fault in FAULTS.items()},
@@ -137,7 +140,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
     impact = measure_impact(view.cluster, fault_times)
     client_state = None if is_unknown else _evaluate_clients(view.cluster, impact)
     if view.cluster.application is None:
-        client_state = _evaluate_sql_clients(causes, client_state)
+        client_state = _evaluate_sql_clients(causes, impact, client_state)
     transaction_state = None if is_unknown else _evaluate_transactions(view.cluster, impact, client_state)
     state = _evaluate_state(view, causes, unhealthy_components, client_state, transaction_state)
 
@@ -247,12 +250,15 @@ def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
     return None
 
 
-def _evaluate_sql_clients(causes: Sequence[OpenCause], measured: State | None) -> State | None:
+def _evaluate_sql_clients(causes: Sequence[OpenCause], impact: ClientImpact, measured: State | None) -> State | None:
     """Report what throughput cannot show: rejected requests are no stall, and statements can wait while QPS rises."""
     for cause in causes:
         if cause.diagnosis.sql is not None and cause.diagnosis.sql.is_rejection and not cause.is_over:
             level = Impact.SLOWED if measured is None else measured.impact
             return State(level, StateValue.FAILING.fill_impact(0.0), "clients failing", effect="failing")
+    stalls = (period for period in impact.periods if period.type is ImpactType.STALLED)
+    if any(impact.t - stall.ended < STUCK_FINDING_LAG_S for stall in stalls):
+        return measured
     findings = (finding for cause in causes for finding in cause.incident.findings)
     if measured is None and any(each.active and each.symptom is Symptom.SQL_STUCK for each in findings):
         return State(Impact.SLOWED, StateValue.SLOWED.fill_impact(0.0), "clients slowed", effect="slowed")
