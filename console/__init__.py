@@ -1,3 +1,3 @@
 """Chaos Console: a terminal UI for chaos testing TiKV."""
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
