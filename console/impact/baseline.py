@@ -82,6 +82,7 @@ class _BaselineLearner(Struct):
     _updated_at: float = -math.inf
     _fault_ended: float = -math.inf
     _is_recovering: bool = False
+    _resumed_ops: float | None = None  # becomes the baseline once servers count traffic, since a client may start later
 
     def copy(self) -> _BaselineLearner:
         return replace(self, _samples=self._samples.copy())
@@ -94,16 +95,26 @@ class _BaselineLearner(Struct):
         """
         start = samples[0].t
         earlier = [fault for fault in faults if fault.began < start + BASELINE_S and fault.ended > start - CATCH_UP_S]
-        if not earlier or self._source.is_server_side:
+        if not earlier:
             return
         fault_free = (each for each in samples if not any(fault.began < each.t <= fault.ended for fault in faults))
         normal = list(islice(fault_free, BASELINE_INTERVALS))
-        if len(normal) >= MIN_BASELINE_SAMPLES:
-            self.baseline = Baseline(ops=median(sample.ops for sample in normal) or None)
-            self._fault_ended = start
+        if len(normal) < MIN_BASELINE_SAMPLES:
+            return
+        ops = median(sample.ops for sample in normal)
+        self._fault_ended = start
+        if not self._source.is_server_side:
+            self.baseline = Baseline(ops=ops or None)
             self._is_recovering = True
+        elif ops >= MIN_CLIENT_OPS:
+            self._resumed_ops = ops
 
     def add_sample(self, sample: RatedSample) -> None:
+        if self._resumed_ops is not None:
+            if sample.ops >= MIN_CLIENT_OPS:
+                self.baseline = Baseline(ops=self._resumed_ops)
+                self._resumed_ops = None
+            return
         if self._is_abnormal(sample):
             return
         samples = self._samples

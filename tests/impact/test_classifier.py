@@ -89,12 +89,13 @@ def test_probes_locate_a_stall_that_is_shorter_than_two_samples() -> None:
 
 
 @pytest.mark.parametrize("discarded", range(0, 110, 3))
-def test_baseline_survives_discarded_samples(discarded: int) -> None:
+@pytest.mark.parametrize("source", ["client reports", "TiDB counters"])
+def test_baseline_survives_discarded_samples(source: str, discarded: int) -> None:
     """Only `MAX_INTERVALS` samples are kept, so the history can start in any phase of a 70s fault cycle."""
     slowdown = [40] * 25
     catch_up = [200] * 15
     normal = [100] * 30
-    cluster = build_cluster((slowdown + catch_up + normal) * 15)
+    cluster = build_cluster((slowdown + catch_up + normal) * 15, **SOURCES[source])
     faults = tuple(Period(FAULT_AT + 70 * run, FAULT_AT + 70 * run + 25) for run in range(15))
     kept = cluster.workload.intervals[discarded : discarded + MAX_INTERVALS]
     cluster = replace(cluster, t=kept[-1].t, workload=replace(cluster.workload, intervals=kept))
@@ -103,6 +104,24 @@ def test_baseline_survives_discarded_samples(discarded: int) -> None:
 
     assert impact.traffic.baseline_ops == 100
     assert RelativePeriod("degraded", after_s=770, seconds=25) in list_periods(impact)  # the 12th of the 70s cycles
+
+
+@pytest.mark.parametrize(
+    ("during_fault", "discarded"),
+    [
+        pytest.param([0] * 12 + [600] * 3 + [100] * 15, 5, id="catch-up burst before the revert"),
+        pytest.param([0] * 30, 0, id="client starts after the fault"),
+    ],
+)
+def test_history_that_starts_in_a_fault_shows_no_false_impact(during_fault: list[int], discarded: int) -> None:
+    cluster = build_cluster(during_fault + [100] * MAX_INTERVALS, **FROM_TIDB_COUNTERS)
+    kept = tuple(each for each in cluster.workload.intervals if each.t > FAULT_AT + discarded)
+    cluster = replace(cluster, workload=replace(cluster.workload, intervals=kept))
+
+    impact = measure_impact(cluster, (Period(FAULT_AT, FAULT_AT + 30),))
+
+    assert impact.traffic.baseline_ops == 100
+    assert impact.periods == ()
 
 
 def test_brief_recovery_does_not_end_stall() -> None:
