@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import fcntl
 import getpass
 import json
 import os
@@ -68,9 +69,13 @@ def own_network() -> Iterator[bool]:
 
 
 @pytest.fixture
-def nftables(own_network: bool) -> None:
+def nftables(own_network: bool, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Run one such test at a time: a revert sees only its namespace's tables, but cleans up cgroups host-wide."""
     if not own_network or not shutil.which("nft"):
         pytest.skip("it needs root, iproute2 and nftables")
+    with (tmp_path_factory.getbasetemp().parent / "nftables.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 class MockServers:

@@ -109,10 +109,10 @@ def test_a_candidate_identical_to_the_baseline_is_no_improvement(
 
     assert code == ExitCode.CHECK_FAILED, output.err
     assert len(labs) == 2 * (3 + extra_rounds), output.err  # one lab per run, on each of two sides
-    assert "Verdict        No significant difference" in output.out
-    assert "Next step      keep the current settings" in output.out
+    assert "FAIL   no significant difference" in output.out
+    assert "Next   Keep the current settings" in output.out
     assert "[raftstore]" not in output.out
-    assert re.search(r"^baseline +[▇█]{3,}.*_{8,}", output.out, re.MULTILINE)  # a sparkline with an outage
+    assert re.search(r"^· baseline .* ▆+▁+.*▆ +stalled", output.out, re.MULTILINE)  # a sparkline with an outage
 
 
 @pytest.mark.parametrize(
