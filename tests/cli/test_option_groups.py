@@ -31,6 +31,8 @@ def find_untyped_options(command: click.Command) -> set[str]:
         declared.update(getattr(annotation, "__struct_fields__", [name]))
         if annotation is ClusterArgs:  # It collects these options in its `platform` mapping.
             declared.update(option.name for option in list_platform_options())
+        if parameter.annotation == "Results":  # `pass_results` writes these files.
+            declared.update(("junit", "html"))
     return {parameter.name for parameter in command.params if parameter.expose_value} - declared
 
 
