@@ -27,6 +27,9 @@ class LineInput(Input, ErrorBoundary):
         super().__init__(value, select_on_focus=False, compact=True)
         self.cursor_blink = False
 
+    def on_unmount(self) -> None:
+        self.screen.text_selection_started_signal.unsubscribe(self)  # `Input` never ends its subscription.
+
 
 class Prompt(Overlay):
     """A dialog with an input field below its list."""

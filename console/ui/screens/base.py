@@ -221,6 +221,9 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.set_up()
         self.call_after_refresh(self.refresh_chrome)
 
+    def on_unmount(self) -> None:
+        self.app.theme_changed_signal.unsubscribe(self)  # The subscription would keep the screen and its view alive.
+
     def on_resize(self, event: events.Resize) -> None:
         """Ignore outdated resize events.
 

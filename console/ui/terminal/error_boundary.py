@@ -19,6 +19,10 @@ class ErrorBoundary(Widget):
         """True once the widget is being removed. Textual's `is_mounted` stays True after removal."""
         return self._pruning or self._closing or self._closed
 
+    def on_unmount(self) -> None:
+        # A global LRU cache in Textual would keep the rendered lines of up to 1,024 removed widgets.
+        self._styles_cache.clear()
+
     async def _dispatch_message(self, message: Message) -> None:
         try:
             await super()._dispatch_message(message)
