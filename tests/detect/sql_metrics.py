@@ -1,5 +1,10 @@
 """TiDB metrics and error codes for tests of SQL outages."""
 
+from collections import Counter
+
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.observation import Observation
+
 DUPLICATE_KEY = 1062
 SYNTAX_ERROR = 1064
 NO_SUCH_TABLE = 1146
@@ -16,3 +21,21 @@ HUNG = {**IDLE, "sql_in_flight": 8}
 
 def failing(code: int, percent: int) -> dict:
     return {"sql_errors": percent, f"sql_error/{code}": percent}
+
+
+class TidbFeed:
+    """Feeds the observations of one responsive TiDB server to a pipeline."""
+
+    def __init__(self, pipeline: DiagnosisPipeline) -> None:
+        self._pipeline = pipeline
+        self._totals = Counter()
+        servers = [{"addr": "tidb0:4000", "alive": True}]
+        pipeline.feed(Observation(0.1, "pd0", "sql-servers", {"status": 200, "body": servers}))
+
+    def add_second(self, t: float, changes: dict) -> None:
+        """Report one second of NORMAL metrics, overridden by `changes`."""
+        metrics = NORMAL | changes
+        self._totals.update(metrics)
+        scraped = {**self._totals, "sql_in_flight": metrics["sql_in_flight"]}
+        self._pipeline.feed(Observation(t, "tidb0", "status", {"status": 200, "rtt_ms": 1}))
+        self._pipeline.feed(Observation(t, "tidb0", "sql-metrics", scraped))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -27,6 +26,7 @@ from tests.detect.sql_metrics import (
     REGION_UNAVAILABLE,
     SYNTAX_ERROR,
     UNKNOWN_CODE,
+    TidbFeed,
     failing,
 )
 
@@ -42,21 +42,15 @@ def diagnose_change(
     a pending request). Stores are observed only if `store_answer` is given.
     """
     pipeline = DiagnosisPipeline()
-    pipeline.feed(
-        Observation(0.1, "pd0", "sql-servers", {"status": 200, "body": [{"addr": "tidb0:4000", "alive": True}]})
-    )
-    totals = Counter()
+    tidb = TidbFeed(pipeline)
     stream = Stream()
     for t in range(1, 45):
         has_changed = 30 < t <= 30 + seconds
-        metrics = NORMAL | (after if has_changed else before)
-        totals.update(metrics)
         if store_answer is not OK_ANSWER:
             stream.broken["tikv1", "status"] = store_answer if has_changed else OK_ANSWER
             for observation in stream.observe_at(t):
                 pipeline.feed(observation)
-        pipeline.feed(Observation(t, "tidb0", "status", {"status": 200, "rtt_ms": 1}))
-        pipeline.feed(Observation(t, "tidb0", "sql-metrics", {**totals, "sql_in_flight": metrics["sql_in_flight"]}))
+        tidb.add_second(t, after if has_changed else before)
         result = probe if probe and has_changed else {"result": "accepts connections"}
         pipeline.feed(Observation(t + 0.5, SQL_MONITOR, "probe", {"endpoint": "lb:3390", **result}))
     return [f"{each.diagnosis.fault} on {each.diagnosis.component}" for each in pipeline.diagnosed]

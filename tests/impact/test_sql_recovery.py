@@ -1,27 +1,19 @@
 """Test the client state that the header shows after a SQL stall."""
 
-from collections import Counter
-
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.impact.cluster_status import build_cluster_status
-from console.model.observation import Observation
 from console.ui.host import BLANK_VIEW
 from console.util.structs import replace
-from tests.detect.sql_metrics import HUNG, NORMAL
+from tests.detect.sql_metrics import HUNG, NORMAL, TidbFeed
 
 
 def list_effects_after_stall(after: dict) -> list[str]:
     """Stall the clients for 15s, and return the effect on them in each of the next 20 seconds."""
     pipeline = DiagnosisPipeline()
-    servers = [{"addr": "tidb0:4000", "alive": True}]
-    pipeline.feed(Observation(0.1, "pd0", "sql-servers", {"status": 200, "body": servers}))
-    totals = Counter()
+    tidb = TidbFeed(pipeline)
     effects = []
     for t, changes in enumerate([NORMAL] * 30 + [HUNG] * 15 + [after] * 20, start=1):
-        metrics = NORMAL | changes
-        totals.update(metrics)
-        pipeline.feed(Observation(t, "tidb0", "status", {"status": 200, "rtt_ms": 1}))
-        pipeline.feed(Observation(t, "tidb0", "sql-metrics", {**totals, "sql_in_flight": metrics["sql_in_flight"]}))
+        tidb.add_second(t, changes)
         view = replace(
             BLANK_VIEW,
             cluster=pipeline.cluster,
