@@ -22,6 +22,7 @@ MAX_MOMENTARY_S = 1.0
 # These last until the next store heartbeat, which can be 10s after the store has recovered.
 _HEARTBEAT_SYMPTOMS = (Symptom.HEARTBEAT_LATE, Symptom.DISCONNECTED)
 _LABEL_WIDTH = 12
+_SYMPTOM_WIDTH = max(len(symptom) for symptom in Symptom)
 
 
 def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: int, *, evidence: bool) -> list[Line]:
@@ -154,6 +155,8 @@ def _describe_first_impact(record: FaultRecord, findings: Sequence[Finding]) -> 
 
 def _build_finding(row: _FindingRow, vantage: str, columns: int) -> list[Line]:
     head = line(
-        (f"{format_clock_tenths(row.seen)} ", "dim"), (f"{vantage:<9}", "info"), (f"{row.symptom:<18} ", "strong")
+        (f"{format_clock_tenths(row.seen)} ", "dim"),
+        (f"{vantage:<9}", "info"),
+        (f"{row.symptom:<{_SYMPTOM_WIDTH}} ", "strong"),
     )
     return wrap_after(head, row.text, columns - measure_width(head))

@@ -141,7 +141,7 @@ class ReportList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
-            message = self.problem or "No results yet. Start a task with n on the dashboard, or an experiment with e."
+            message = self.problem or "No results yet. On the dashboard, n starts a task and e an experiment."
             return [Row(EMPTY_LINE), Row(line((message, "dim")))]
         table = fit_grid(REPORT_COLUMNS, columns, grows="why")
         rows = []
