@@ -56,6 +56,7 @@ def test_sql_placeholder_starts_two_tidb_servers(
     specs: list[ScratchSpec], monkeypatch: pytest.MonkeyPatch, words: list[str], tidb: int
 ) -> None:
     monkeypatch.setenv("SQL_HOST", "127.0.0.1")
+    monkeypatch.delenv("SQL_PORT", raising=False)
     assert run([*APP_TEST, *words]) == ExitCode.NOT_RUN
     assert specs == [ScratchSpec(tidb=tidb)]
 
