@@ -115,17 +115,22 @@ def _split_at_injections(
     """Split a period at each injection within it, unless another fault explains it.
 
     Otherwise, one error shortly before an injection would hide all the errors that follow it. An outage stays
-    whole with the fault that caused it, because its first part would look like a recovery.
+    whole with the fault that caused it, because its first part would look like a recovery. So does the silence of a
+    stopped client, which a later fault cannot stop again.
     """
     injected = sorted(fault.began for fault in faults if fault.is_exact and period.began < fault.began < period.ended)
     for t in injected:
         owner = _find_owner(period, faults, impact)
-        is_outage = period.type in (ImpactType.STALLED, ImpactType.BLOCKED)
+        is_outage = period.type in (ImpactType.STALLED, ImpactType.BLOCKED) or _is_client_stopped(period)
         is_explained = owner is not None and (is_outage or owner.ended > t or period.ended <= owner.ended + HOLD_S)
         if period.began < t and not is_explained:
             earlier, period = split_period(period, t, impact)
             yield earlier
     yield period
+
+
+def _is_client_stopped(period: ImpactPeriod) -> bool:
+    return period.type is ImpactType.NO_TRAFFIC and period.tool_failure is None
 
 
 def _is_pd_outage(period: ImpactPeriod, impact: ClientImpact) -> bool:
@@ -176,7 +181,7 @@ def _summarize_fault(
     is_elsewhere = not own and any(measure_overlap(period.span, affected) for period in _list_impact(impact))
     is_stalled = impact.find_ongoing(ImpactType.STALLED) is not None
     other_spans = [other.span for other in faults if other is not fault and other.is_exact]
-    other_spans += [period.span for period, owner in owned if owner is not fault]
+    other_spans += [period.span for period, owner in owned if owner is not fault and not _is_client_stopped(period)]
 
     source = None
     is_complete = False
@@ -239,7 +244,9 @@ def _covers(measurement: Measurement, fault: FaultSpan, impact: ClientImpact) ->
     has_samples = measurement.span.ended >= required_until
     holes = (period.span for period in measurement.periods if period.type is ImpactType.UNKNOWN)
     has_hole = any(measure_overlap(hole, fault.span) for hole in holes)
-    return has_baseline and has_samples and not has_hole
+    stops = filter(_is_client_stopped, measurement.periods)
+    was_stopped = any(stop.began + MAX_DETECTION_LAG_S < fault.began < stop.ended for stop in stops)
+    return has_baseline and has_samples and not has_hole and not was_stopped
 
 
 def _confirm_recovery(own: Sequence[ImpactPeriod], fault: FaultSpan, impact: ClientImpact) -> float | None:

@@ -11,6 +11,7 @@ from console.model.sql_evidence import RunningStatements, SqlMetric, SqlRates
 from console.util.formatting import join_words, pluralize
 
 WAIT_WINDOW_S = 8.0  # A wait is counted when it ends, and a backoff can last several seconds.
+MIN_DATABASE_TIME = 0.01  # per second; below it, the waits are those of TiDB's background requests
 MIN_LISTED_SHARE = 0.1
 MAX_LISTED_WAITS = 3
 ONSET_MARGIN_S = 10.0  # A statement or plan that began this long before the incident still counts as new.
@@ -25,10 +26,11 @@ def find_waits(cluster: Cluster) -> list[Wait]:
 def describe_database_time(rates: SqlRates, baseline: SqlRates | None, waits: Sequence[Wait]) -> list[str]:
     """Return sentences on the size of the rise, its destinations, and the statement type that it affects most."""
     normal = "" if baseline is None else f" (baseline {baseline.get(SqlMetric.SECONDS):.2f}s)"
-    sentences = [f"Database time is {rates.database_time or rates.get(SqlMetric.SECONDS):.2f}s per second{normal}."]
+    database_time = rates.database_time or rates.get(SqlMetric.SECONDS)
+    sentences = [f"Database time is {database_time:.2f}s per second{normal}."]
     total = sum(wait.seconds for wait in waits)
     listed = [wait for wait in waits[:MAX_LISTED_WAITS] if wait.seconds >= MIN_LISTED_SHARE * total]
-    if listed:
+    if listed and database_time >= MIN_DATABASE_TIME:
         sentences.append(f"Extra time: {join_words([f'{wait.seconds / total:.0%} {wait.name}' for wait in listed])}.")
     if baseline is not None and (rises := measure_rise_by_type(rates, baseline)):
         name = max(rises, key=rises.__getitem__)
