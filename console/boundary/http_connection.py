@@ -173,12 +173,17 @@ async def open_connection(url: Url, context: ssl.SSLContext | None, tls_name: st
     options = build_tls_options(url, context, tls_name)
     if url.is_address:
         return (await loop.create_connection(HttpConnection, url.host, url.port, **options))[1]
-    sock = await _connect_by_name(url, timeout_s)
+    sock = await open_socket(url, timeout_s)
     return (await loop.create_connection(HttpConnection, sock=sock, **options))[1]
 
 
-async def _connect_by_name(url: Url, timeout_s: float) -> socket.socket:
-    """Try each address of a host in order. The timeout is split so that one unresponsive address cannot use it up."""
+async def open_socket(url: Url, timeout_s: float) -> socket.socket:
+    """Open a TCP connection to the host of a URL. Raises OSError. The caller must enforce the timeout.
+
+    Each address of a host is tried in order. The timeout is split so that one unresponsive address cannot use it up.
+    """
+    if url.is_address:
+        return await _connect_socket(socket.AF_INET6 if ":" in url.host else socket.AF_INET, (url.host, url.port))
     addresses = await asyncio.get_running_loop().getaddrinfo(url.host, url.port, type=socket.SOCK_STREAM)
     errors: list[OSError] = []
     for index, (family, _, _, _, address) in enumerate(addresses):

@@ -152,7 +152,7 @@ class Noise:
     def _is_silence_common(self) -> bool:
         probes = [probe for _, probe in list_published_probes(self._cluster)]
         now = self._cluster.t
-        missing = sum(probe.missed_at is not None and now - probe.missed_at <= RECENT_MISS_S for probe in probes)
+        missing = sum(_has_missed_recently(probe, now) for probe in probes)
         return len(probes) >= MIN_PROBED and missing > MAX_MISSING_SHARE * len(probes)
 
     @cached_property
@@ -165,6 +165,12 @@ class Noise:
         if not is_served:
             return False
         return not cluster.sparse or has_current_leader_response(cluster)
+
+
+def _has_missed_recently(probe: Probe, now: float) -> bool:
+    if probe.reach in (Reach.SILENT, Reach.UNREACHABLE):  # with a long deadline, the next timeout may be seconds away
+        return True
+    return probe.missed_at is not None and now - probe.missed_at <= RECENT_MISS_S
 
 
 def _shows_outage(symptom: Symptom) -> bool:

@@ -1,8 +1,8 @@
 """Controls polling intervals and schedules probe requests.
 
 `PERIODS` defines each poll's interval at each poll rate. Small clusters use these intervals unchanged. In larger
-clusters, they are stretched to keep the total request rate constant. Unhealthy processes are polled at the full rate,
-unless there are many of them, which suggests that the console itself is overloaded.
+clusters, they are stretched to keep the total request rate constant. Only a suspect process is probed more often,
+and all polls slow down while most processes are slow.
 """
 
 from __future__ import annotations
@@ -13,38 +13,41 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 from typing import Any, NamedTuple
 
+from console.model.cluster import MISSES_UNTIL_LOST
+from console.tikv.deadlines import Deadlines
 from console.util.own_process import BEAT_S
 
 from .clock import Clock
+from .probe import is_answered, is_timeout
 from .request_queue import RequestQueue
 
 FULL_PACE_PROCESSES = 24  # up to this many processes are polled at the `PERIODS` intervals
-SLOW_ANSWER_MS = 50.0  # a response from the same host or network takes a few milliseconds
-MIN_SLOWDOWN = 3.0  # a slow response takes this multiple of the process's baseline
-BASELINE_ANSWERS = 40  # number of responses in the moving average
 QUEUED_ANSWER_S = 0.25  # responses queued behind a metrics scrape arrive within this time
-CALM_AFTER_ANSWERS = 100  # consecutive unchanged responses, across all processes, before slowing down
+CALM_AFTER_ANSWERS = 100  # responses, across all processes, for which a change speeds up the cluster-wide polls
+SUSPECT_ANSWERS = 12  # a process's own responses, for which a slow or failed one speeds up its probes
 
 # Responses per process, about 12s worth, needed to learn a baseline before polling can slow down.
 LEARNING_ANSWERS = 120
 
 
-class PollRate(Enum):
-    """The polling level. Any failed or slow response immediately restores `FULL` for all polls."""
+class PollRate(IntEnum):
+    """The polling level of the cluster-wide polls, or of one process's probes. It indexes `Periods`."""
 
-    FULL = auto()  # something changed recently
-    STEADY = auto()  # a process is unhealthy, but nothing is changing
-    CALM = auto()  # all processes have been healthy for a while
+    FULL = 0  # something changed recently
+    STEADY = auto()  # a process is down, but nothing is changing
+    CALM = auto()  # healthy for a while
     IDLE = auto()  # healthy, and the user is idle
+    BACKOFF = auto()  # most processes are slow
 
 
 class Poll(Enum):
     PUBLISHED_PORT = auto()  # for a process that is also probed directly; when calm, the two alternate
     ONLY_PORT = auto()  # the published port of a process that cannot be probed directly
     OWN_ADDRESS = auto()
+    ROUND_ROBIN = auto()  # the next few stores of a very large cluster
     STORE_METRICS = auto()
     SQL_METRICS = auto()  # while any TiDB server has clients; frequent enough to time an outage
     PD_MEMBER = auto()  # a PD member's local view of the leader and etcd
@@ -52,6 +55,7 @@ class Poll(Enum):
     PD_DETAILS = auto()  # region checks, operators and config; in multiples of the poll interval
     INSTANCES = auto()
     STATISTICS = auto()
+    SSH_HOST = auto()  # instances and statistics from a script, which starts a dozen processes
     TICK = auto()  # measures the console's event loop lag
 
 
@@ -62,28 +66,32 @@ class Periods(NamedTuple):
     steady: float
     calm: float
     idle: float
+    backoff: float
 
 
 PERIODS: dict[Poll, Periods] = {
-    Poll.PUBLISHED_PORT: Periods(0.25, 0.5, 1.0, 2.0),
-    Poll.ONLY_PORT: Periods(0.25, 0.25, 0.25, 0.5),
-    Poll.OWN_ADDRESS: Periods(0.5, 1.0, 1.0, 2.0),
-    Poll.STORE_METRICS: Periods(5.0, 5.0, 5.0, 10.0),
-    Poll.SQL_METRICS: Periods(1.0, 1.0, 1.0, 2.0),
-    Poll.PD_MEMBER: Periods(0.5, 1.0, 2.0, 4.0),
-    Poll.PD_STORES: Periods(1, 1, 2, 4),
-    Poll.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5),
-    Poll.INSTANCES: Periods(2.0, 2.0, 4.0, 8.0),
-    Poll.STATISTICS: Periods(2.0, 2.0, 4.0, 8.0),
-    Poll.TICK: Periods(0.25, 0.25, 0.25, 0.5),
+    Poll.PUBLISHED_PORT: Periods(0.25, 0.5, 1.0, 2.0, 2.0),
+    Poll.ONLY_PORT: Periods(0.25, 0.25, 0.5, 1.0, 2.0),
+    Poll.OWN_ADDRESS: Periods(0.5, 1.0, 1.0, 2.0, 2.0),
+    Poll.ROUND_ROBIN: Periods(0.25, 0.25, 0.25, 0.5, 1.5),
+    Poll.STORE_METRICS: Periods(5.0, 5.0, 5.0, 10.0, 20.0),
+    Poll.SQL_METRICS: Periods(1.0, 1.0, 1.0, 2.0, 2.0),
+    Poll.PD_MEMBER: Periods(0.5, 1.0, 2.0, 4.0, 4.0),
+    Poll.PD_STORES: Periods(1, 1, 2, 4, 4),
+    Poll.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5, 10),
+    Poll.INSTANCES: Periods(2.0, 2.0, 4.0, 8.0, 8.0),
+    Poll.STATISTICS: Periods(2.0, 2.0, 4.0, 8.0, 8.0),
+    Poll.SSH_HOST: Periods(1.0, 1.0, 2.0, 8.0, 8.0),
+    Poll.TICK: Periods(0.25, 0.25, 0.25, 0.5, 0.5),
 }
 
 
 class Pace:
     """Adapts the polling rate for a group of processes.
 
-    Probes run through `repeat` and pass each result to `note_response`. Polling slows while nothing changes, and
-    returns to the full rate on the first failed or slow response.
+    Probes run through `repeat` and pass each result to `note_response`. Polling slows while nothing changes. A slow
+    response or a timeout speeds up only that process's probes. The cluster-wide polls of PD and the platform speed up
+    when a process goes down or returns, because they report the consequences.
 
     Args:
         count_processes: Returns the current number of processes.
@@ -94,11 +102,13 @@ class Pace:
     def __init__(self, count_processes: Callable[[], int], is_crowded: Callable[[], bool] = lambda: False) -> None:
         self._count_processes = count_processes
         self._is_crowded = is_crowded
-        self._unhealthy: set[str] = set()
+        self.deadlines = Deadlines()
+        self.wake_count = 0  # how often the intervals have shortened
+        self._failures: dict[str, int] = {}  # consecutive failed requests, by unhealthy process
+        self._down: set[str] = set()  # those with more than a single timeout
+        self._suspects: dict[str, int] = {}  # remaining responses at the full rate, by process
         self._response_count = 0
         self._unchanged_count = 0  # consecutive responses with no change in health
-        # By process: the moving average of the response time, and its sample count.
-        self._baseline_ms: dict[str, tuple[float, int]] = {}
         self._queue = RequestQueue()
         self._operator_idle = False
         self.last_statement_at = -math.inf  # session time at which any TiDB server last showed a client's statement
@@ -125,27 +135,61 @@ class Pace:
                     self._queue.end_turn(turn_id)
 
             turn_id = None
+            due = math.inf
             while turn_id is None:  # after `wake_all`, the poll rate has changed, so compute the due time again
                 current_offset_s = 2 * offset_s if self.poll_rate is PollRate.IDLE else offset_s
-                due = clock.get_next_due(began, period_s(), current_offset_s)
+                due = min(due, clock.get_next_due(began, period_s(), current_offset_s))
                 due_on_loop = asyncio.get_running_loop().time() + clock.to_real_seconds(due - clock.now())
                 turn_id = await self._queue.wait_for_turn(due_on_loop)
 
     def note_response(self, name: str, response: Mapping[str, Any]) -> None:
         """Record a process's latest response, given in recording format."""
         self._response_count += 1
-        is_healthy = response.get("status") == 200
-        was_healthy = name not in self._unhealthy
-        if is_healthy:
-            self._unhealthy.discard(name)
+        self._unchanged_count += 1
+        answers_left = self._suspects.pop(name, 0) - 1
+        if answers_left > 0:
+            self._suspects[name] = answers_left
+        was_overloaded = self.deadlines.is_overloaded
+        self._note_timing(name, response)
+        self._note_health(name, response)
+        if was_overloaded and not self.deadlines.is_overloaded:
+            self._wake_all()
+
+    def _note_timing(self, name: str, response: Mapping[str, Any]) -> None:
+        if is_timeout(response):
+            self.deadlines.record_timeout(name)
+        elif not is_answered(response) or time.monotonic() < self._delayed_until.get(name, 0.0):
+            self.deadlines.exclude(name)
         else:
-            self._unhealthy.add(name)
-        stays_healthy = is_healthy and was_healthy
-        is_slow = stays_healthy and self._is_slow(name, float(response.get("rtt_ms", 0.0)))
-        if is_healthy != was_healthy or is_slow:
+            self.deadlines.record_response(name, response.get("rtt_ms", 0.0) / 1000)
+            if self.deadlines.is_late(name) and not self._is_crowded():
+                self.suspect(name)
+
+    def _note_health(self, name: str, response: Mapping[str, Any]) -> None:
+        earlier_failures = self._failures.pop(name, 0)
+        has_failed = response.get("status") != 200
+        if has_failed:
+            self._failures[name] = earlier_failures + 1
+        if has_failed != bool(earlier_failures):
+            self.suspect(name)
+
+        is_down = has_failed and (not is_timeout(response) or self._failures[name] >= MISSES_UNTIL_LOST)
+        if is_down != (name in self._down):
             self.resume_full_pace()
-        else:
-            self._unchanged_count += 1
+            self._down ^= {name}
+
+    def suspect(self, name: str) -> None:
+        """Probe one process at the full rate for a while."""
+        if self.get_rate(name) not in (PollRate.FULL, PollRate.BACKOFF):
+            self._wake_all()
+        self._suspects[name] = SUSPECT_ANSWERS
+
+    def forget(self, name: str) -> None:
+        """Stop counting a process that has left the cluster as unhealthy."""
+        self._failures.pop(name, None)
+        self._suspects.pop(name, None)
+        self._down.discard(name)
+        self.deadlines.exclude(name)
 
     @contextmanager
     def expect_delay(self, name: str) -> Iterator[None]:
@@ -159,53 +203,58 @@ class Pace:
         finally:
             self._delayed_until[name] = time.monotonic() + QUEUED_ANSWER_S
 
-    def _is_slow(self, name: str, rtt_ms: float) -> bool:
-        """Return whether a response is slow both in absolute terms and relative to the process's baseline."""
-        if self._is_crowded() or time.monotonic() < self._delayed_until.get(name, 0.0):
-            return False
-        baseline, count = self._baseline_ms.get(name, (rtt_ms, 0))
-        count = min(count + 1, BASELINE_ANSWERS)  # start with a plain average, because the first response is slow
-        self._baseline_ms[name] = baseline + (rtt_ms - baseline) / count, count
-        return rtt_ms >= max(SLOW_ANSWER_MS, MIN_SLOWDOWN * baseline)
-
     def resume_full_pace(self) -> None:
-        """Return to the full polling rate and wake all queued callers."""
-        if self.poll_rate is not PollRate.FULL:
-            self._queue.wake_all()
+        """Run the cluster-wide polls at the full rate for a while."""
+        if self.poll_rate not in (PollRate.FULL, PollRate.BACKOFF):
+            self._wake_all()
         self._unchanged_count = 0
 
     def set_operator_idle(self, idle: bool) -> None:
         """Set whether the user is idle. When the user returns, wake the callers that were on idle intervals."""
-        if self.poll_rate is PollRate.IDLE and not idle:
-            self._queue.wake_all()
+        if self._operator_idle and not idle:
+            self._wake_all()
         self._operator_idle = idle
+
+    def _wake_all(self) -> None:
+        self.wake_count += 1
+        self._queue.wake_all()
 
     @property
     def unhealthy(self) -> Collection[str]:
         """The processes whose last request failed."""
-        return self._unhealthy
+        return self._failures.keys()
 
     @property
     def poll_rate(self) -> PollRate:
+        """The rate of the cluster-wide polls."""
+        return self._choose_rate(has_changed=self._unchanged_count < CALM_AFTER_ANSWERS, is_down=bool(self._down))
+
+    def get_rate(self, name: str) -> PollRate:
+        """Return the rate of one process's probes."""
         is_learning = self._response_count < LEARNING_ANSWERS * min(self._count_processes(), FULL_PACE_PROCESSES)
-        if is_learning or self._unchanged_count < CALM_AFTER_ANSWERS:
+        return self._choose_rate(has_changed=is_learning or name in self._suspects, is_down=name in self._down)
+
+    def _choose_rate(self, *, has_changed: bool, is_down: bool) -> PollRate:
+        if self.deadlines.is_overloaded:
+            return PollRate.BACKOFF
+        if has_changed:
             return PollRate.FULL
-        if self._unhealthy:
+        if is_down:
             return PollRate.STEADY
         return PollRate.IDLE if self._operator_idle else PollRate.CALM
 
-    def get_period(self, poll: Poll, *, share: float = 1.0, unit_s: float = 1.0) -> float:
+    def get_period(self, poll: Poll, name: str = "", *, share: float = 1.0, unit_s: float = 1.0) -> float:
         """Return the current interval for a poll, in seconds.
 
         Args:
+            name: The process whose rate applies. Omit it for a cluster-wide poll.
             share: The stretch factor from `get_share`. The result is never shorter than the full-rate interval
                 multiplied by this factor.
             unit_s: The base interval in seconds, for polls whose entries in `PERIODS` are multiples of a base interval.
         """
         periods = PERIODS[poll]
-        full_s = periods.full * unit_s * share
-        chosen_period = {PollRate.STEADY: periods.steady, PollRate.CALM: periods.calm, PollRate.IDLE: periods.idle}
-        return max(full_s, unit_s * chosen_period.get(self.poll_rate, 0.0))
+        rate = self.get_rate(name) if name else self.poll_rate
+        return unit_s * max(periods.full * share, periods[rate])
 
     def get_share(self, name: str = "") -> float:
         """Return the factor, at least 1, by which a process's polling interval is stretched.
@@ -213,7 +262,7 @@ class Pace:
         The total request rate is limited, so each process is polled less often in a large cluster. Unhealthy processes
         have a separate limit, so their factor depends only on how many processes are unhealthy.
         """
-        sharing_count = len(self._unhealthy) if name in self._unhealthy else self._count_processes()
+        sharing_count = len(self._failures) if name in self._failures else self._count_processes()
         return max(1.0, sharing_count / FULL_PACE_PROCESSES)
 
     def choose_first_delay(self, poll: Poll) -> float:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import closing
 from functools import partial
 from typing import Any
 
@@ -39,7 +40,6 @@ from console.tikv.pd_responses import (
 )
 from console.util.finite_number import parse_int
 
-from . import probe
 from .clock import Clock
 from .denied_paths import DeniedPaths
 from .direct_probe import DIRECT_OFFSET_S, DirectProbe
@@ -48,7 +48,6 @@ from .pace import Pace, Poll, PollRate
 from .supervised_source import Emit, HealthReporter, supervise
 from .tls_check import TlsCheck
 
-PING_DEADLINE_S = 0.5
 HEALTH_DEADLINE_S = 5.0  # a member first queries all others, and waits 3s for an unresponsive one
 # PD serializes the whole list even for a count, so a list this long is requested less often.
 LONG_LIST_ITEMS = 10_000
@@ -188,6 +187,10 @@ class PdMemberProbe:
 
     async def run(self) -> None:
         """Run each poll at its own interval until canceled."""
+        with closing(self._direct_probe):
+            await self._run_polls()
+
+    async def _run_polls(self) -> None:
         direct = self._direct_probe
         async with asyncio.TaskGroup() as group:
 
@@ -216,8 +219,7 @@ class PdMemberProbe:
         url = self._get_published_url()
         if url is None:
             return
-        response = await probe.get(url, PD_PING, self._clock.to_real_seconds(PING_DEADLINE_S), self._client.tls)
-        self._pace.note_response(self.name, response)
+        response = await self._direct_probe.request_published(url)
         self._refused = response.get("error") == "ConnectError"
         if "error" in response:
             self._skips_left.pop(ELECTION_POLL.kind, None)

@@ -72,8 +72,9 @@ class Sources:
         suspects: Callable[[], Collection[str]] = tuple,
     ) -> None:
         self.directory = ComponentAddresses(plan.pd, plan.tls)
-        self.pd = PdClient(self.directory.list_members, tls=plan.tls)
         self._pace = Pace(self._count_stores_per_beat, lambda: self.uses_round_robin)
+        self.deadlines = self._pace.deadlines
+        self.pd = PdClient(self.directory.list_members, tls=plan.tls, deadlines=self.deadlines)
         self._buffer = ObservationBuffer(emit, self._is_idle)
         self._plan = plan
         self._clock = clock
@@ -231,6 +232,7 @@ class Sources:
         self._known_servers = servers
         for task_name in forgotten_servers:
             await self._tasks.stop(task_name)
+            self._pace.forget(task_name.partition("/")[2])
 
     def _list_servers(self) -> set[str]:
         """Return `role/name` for each server in `directory`, which is also the name of its probe task."""
@@ -292,7 +294,8 @@ class Sources:
                 url = f"{self._plan.tls.scheme}://{address}"
                 if name in self.directory.list_urls(role) or not address:
                     continue
-                response = await probe.get(url, role.traits.path, STATUS_DEADLINE_S, self._plan.tls)
+                deadline_s = self.deadlines.compute(self._get_leader() or name, STATUS_DEADLINE_S)
+                response = await probe.get(url, role.traits.path, deadline_s, self._plan.tls)
                 if response.get("status"):
                     self.directory.add_url(role, name, url)
             has_found_any = bool(self.directory.list_urls(role))

@@ -13,17 +13,22 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from console.boundary.http_client import describe_cause
-from console.boundary.http_connection import HttpConnection, open_connection
+from console.boundary.http_connection import HttpConnection, build_tls_options, open_socket
 from console.boundary.http_parser import DisconnectedError
 from console.boundary.http_request import encode_request, parse_url
-from console.boundary.http_transport import EagerTransport
-from console.tikv.address import get_health_headers
+from console.tikv.address import PROBE_USER_AGENT, get_health_headers
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TLS_ALERT, TlsAccess, is_name_mismatch
+
+from .tcp_info import TcpInfo, read_tcp_info
 
 BAD_ANSWER = "BadAnswer"
 BAD_TLS = "BadTls"  # the handshake failed because one side rejected the other's certificate
 MAX_BODY_BYTES = 64_000  # the connection is not reused after a larger body
 _UNREACHABLE_ERRORS = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETDOWN)
+
+
+class _SilentHandshakeError(TimeoutError):
+    """The kernel accepted the connection, but the process did not complete the TLS handshake, as when it is paused."""
 
 
 @lru_cache(maxsize=4096)
@@ -39,7 +44,7 @@ async def get(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -
     Returns the result in recording format, including `rtt_ms`. Never raises on network errors.
 
     Args:
-        deadline_s: The wall-clock timeout for connecting and receiving the first byte.
+        deadline_s: The wall-clock timeout for each step: connecting, the TLS handshake and the response.
     """
     connection = Connection(tls)
     try:
@@ -55,11 +60,12 @@ class Connection:
         self._tls = tls
         self._keep_alive = keep_alive  # keep the connection open between requests
         self._http: HttpConnection | None = None
+        self.tcp_info: TcpInfo | None = None  # the connection's statistics at the end of the latest request
 
     @property
-    def socket(self) -> Any:
-        """The underlying socket, for reading TCP statistics. None until the connection is open."""
-        return None if self._http is None else self._http.transport.get_extra_info("socket")
+    def is_open(self) -> bool:
+        """Whether the next request will reuse a connection."""
+        return self._http is not None and self._http.is_reusable
 
     def close(self) -> None:
         """Close the connection, even during a request."""
@@ -67,27 +73,33 @@ class Connection:
             self._http.close()
             self._http = None
 
-    async def send_request(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
-        """Send `GET path`, connecting first if necessary. Never raises for network errors."""
+    async def send_request(
+        self, url: str, path: str, deadline_s: float, handshake_s: float | None = None
+    ) -> dict[str, Any]:
+        """Send `GET path`, connecting first if necessary. Never raises for network errors.
+
+        The `rtt_ms` of a response excludes connecting, so that new and reused connections are comparable.
+
+        Args:
+            deadline_s: The timeout for the TCP connection, and again for the response.
+            handshake_s: The timeout for the TLS handshake, if it differs.
+        """
         began = time.perf_counter()
         try:
             request = _build_request(url, path, self._keep_alive)
             if self._http is None:
-                self._http = await self._connect(url, deadline_s)
+                self._http = await _open_connection(url, deadline_s, handshake_s or deadline_s, self._tls)
+            sent_at = time.perf_counter()
             self._http.send_request(request)
-            response = await self._read_response(self._http, began + deadline_s)
+            response = await self._read_response(self._http, sent_at + deadline_s)
+            began = sent_at
         except (OSError, ValueError, EOFError) as error:
             response = _describe_failure(error, self._http, url)
         response["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
-        if self._http is not None and not self._http.is_reusable:
+        self.tcp_info = None if self._http is None else read_tcp_info(self._http.transport)
+        if not self.is_open:
             self.close()
         return response
-
-    async def _connect(self, url: str, deadline_s: float) -> HttpConnection:
-        parts = parse_url(url)
-        if parts.scheme == "https" or not parts.is_address:  # `EagerTransport` supports neither TLS nor DNS
-            return await _open_connection(url, deadline_s, self._tls)
-        return _start_connecting(parts.host, parts.port)
 
     async def _read_response(self, connection: HttpConnection, deadline: float) -> dict[str, Any]:
         head = await connection.read_head(deadline - time.perf_counter())
@@ -105,19 +117,13 @@ class Connection:
         return {"status": head.status_code, "body": ""}
 
 
-def _start_connecting(ip_address: str, port: int) -> HttpConnection:
-    """Return a connection whose TCP handshake may still be in progress.
-
-    Not waiting keeps event loop lag out of the measured time. The deadline for the response also covers the handshake.
-    """
-    connection = HttpConnection()
-    EagerTransport(ip_address, port, connection)  # attaches itself as `connection.transport`
-    return connection
-
-
 def is_answered(response: Mapping[str, Any]) -> bool:
     """Return whether a probe result has an HTTP status. A failed request has an `error` instead."""
     return "status" in response
+
+
+def is_timeout(response: Mapping[str, Any]) -> bool:
+    return response.get("error") in ("ReadTimeout", "ConnectTimeout")
 
 
 def _describe_failure(error: Exception, connection: HttpConnection | None, url: str) -> dict[str, Any]:
@@ -126,16 +132,11 @@ def _describe_failure(error: Exception, connection: HttpConnection | None, url: 
     if first_bytes.startswith(TLS_ALERT):
         return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
     if isinstance(error, OSError):
-        return _describe_os_error(error, _is_connected(connection), url)
+        is_connected = connection is not None or isinstance(error, _SilentHandshakeError)
+        return _describe_os_error(error, is_connected, url)
     if isinstance(error, DisconnectedError) and not first_bytes:
         return {"error": "RemoteProtocolError", "msg": str(error)}
     return {"error": BAD_ANSWER, "msg": str(error)[:200]}  # not HTTP, truncated, or an invalid host name
-
-
-def _is_connected(connection: HttpConnection | None) -> bool:
-    if connection is None:
-        return False
-    return not isinstance(connection.transport, EagerTransport) or connection.transport.is_connected
 
 
 def _describe_os_error(error: OSError, is_connected: bool, url: str) -> dict[str, Any]:
@@ -156,7 +157,7 @@ def _describe_os_error(error: OSError, is_connected: bool, url: str) -> dict[str
 @lru_cache(maxsize=4096)
 def _build_request(url: str, path: str, keep_alive: bool) -> bytes:
     parts = parse_url(url.rstrip("/") + path)  # a proxy may serve the API under a path prefix
-    headers = list(get_health_headers(path).items())
+    headers = [("User-Agent", PROBE_USER_AGENT), *get_health_headers(path).items()]
     if not keep_alive:
         headers.append(("Connection", "close"))
     if parts.authorization:
@@ -164,11 +165,21 @@ def _build_request(url: str, path: str, keep_alive: bool) -> bytes:
     return encode_request("GET", parts.target, parts.authority, headers)
 
 
-async def _open_connection(url: str, deadline_s: float, tls: TlsAccess) -> HttpConnection:
+async def _open_connection(url: str, connect_s: float, handshake_s: float, tls: TlsAccess) -> HttpConnection:
     parts = parse_url(url)
-    context = tls.get_context(url)
-    async with asyncio.timeout(deadline_s):
-        return await tls.connect_by_name(url, lambda name: open_connection(parts, context, name, deadline_s))
+
+    async def connect(tls_name: str) -> HttpConnection:
+        async with asyncio.timeout(connect_s):
+            sock = await open_socket(parts, connect_s)
+        options = build_tls_options(parts, tls.get_context(url), tls_name)
+        try:
+            async with asyncio.timeout(handshake_s):
+                _, connection = await asyncio.get_running_loop().create_connection(HttpConnection, sock=sock, **options)
+        except TimeoutError:
+            raise _SilentHandshakeError from None
+        return connection
+
+    return await tls.connect_by_name(url, connect)
 
 
 def describe_tls_error(error: ssl.SSLError) -> str:
@@ -188,7 +199,7 @@ async def open_idle(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_
     The connection sends one request for `path`. During shutdown, a server closes connections that it has responded on,
     but PD waits for one that has never sent a request (docs/facts/tikv.md 1.1).
     """
-    connection = await _open_connection(url, deadline_s, tls)
+    connection = await _open_connection(url, deadline_s, deadline_s, tls)
     if not connection.transport.is_closing():
         connection.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
     connection.send_request(_build_request(url, path, keep_alive=True))

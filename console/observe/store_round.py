@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
+from contextlib import closing
 
 from .clock import Clock
 from .pace import Pace, Poll, PollRate
@@ -48,7 +49,7 @@ class RoundRobinProbe:
     async def run(self) -> None:
         """Probe until canceled."""
         try:
-            await repeat_every(self._clock, lambda: self._pace.get_period(Poll.ONLY_PORT), self._request_next)
+            await repeat_every(self._clock, lambda: self._pace.get_period(Poll.ROUND_ROBIN), self._request_next)
         finally:
             await asyncio.shield(self._tasks.close())
 
@@ -60,8 +61,12 @@ class RoundRobinProbe:
         due += [self._waiting.pop() for _ in range(min(in_turn, len(self._waiting)))]
         for name in due:
             self._requested_at[name] = self._clock.now()
-            self._tasks.start(name, self._get_probe(name).request_status())
+            self._tasks.start(name, self._request_status(name))
         await self._choose_measured(set(suspects[:SUSPECTS_PER_BEAT]))
+
+    async def _request_status(self, name: str) -> None:
+        with closing(self._get_probe(name)) as probe:  # a connection to every store would exhaust the file descriptors
+            await probe.request_status()
 
     async def _choose_measured(self, names: set[str]) -> None:
         for name in self._measured - names:

@@ -6,21 +6,19 @@ In large clusters, each store is probed less often unless it is unhealthy (see `
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 
 from console.model.component import Role
 from console.model.observation import Observation
 from console.tikv.tls import NO_TLS, TlsAccess
 
-from . import probe
 from .clock import Clock
 from .direct_probe import DIRECT_OFFSET_S, DirectProbe
 from .pace import FIXED_PACE, Pace, Poll
 from .supervised_source import Emit, HealthReporter, supervise
 from .tikv_metrics import StoreMetricsSource
 from .tls_check import TlsCheck
-
-DEADLINE_S = 0.5
 
 
 class ServerProbe:
@@ -67,11 +65,16 @@ class ServerProbe:
         direct = self._repeat(
             self._direct_probe.get_direct_period, self._direct_probe.request_directly, DIRECT_OFFSET_S
         )
-        async with asyncio.TaskGroup() as group:
-            for work in (status, direct, self._watch_idle_connection):
-                group.create_task(supervise(self.name, self._health, work))
-            if self._role in (Role.STORE, Role.TIDB):
-                group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
+        with contextlib.closing(self):
+            async with asyncio.TaskGroup() as group:
+                for work in (status, direct, self._watch_idle_connection):
+                    group.create_task(supervise(self.name, self._health, work))
+                if self._role in (Role.STORE, Role.TIDB):
+                    group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
+
+    def close(self) -> None:
+        """Close the connection that `request_status` keeps open."""
+        self._direct_probe.close()
 
     async def follow_metrics(self) -> None:
         """Scrape metrics until canceled, without reporting source health.
@@ -103,9 +106,8 @@ class ServerProbe:
         url = self._get_published_url()
         if url is None:
             return
-        response = await probe.get(url, self._role.traits.path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
+        response = await self._direct_probe.request_published(url)
         self._health.period_s = self._get_status_period()  # the guard uses this to detect stale monitoring
         self._health.report_ok()  # the probe works even if the server does not respond
-        self._pace.note_response(self.name, response)
         response = await self._check.explain(url, response)
         self._emit(Observation(self._clock.now(), self.name, "status", response))

@@ -32,6 +32,7 @@ UNSERVED_PERIOD_S = 60.0
 SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that fast scrapes continue until a stall ends
 DEADLINE_S = 4.0  # a store on a busy host needs this long, and keeps working after a timeout
 PAGE_DEADLINE_FACTOR = 2  # the whole download may take this many deadlines
+PAGE_ROUND_TRIPS = 4  # per deadline; TCP slow start needs eight for a 2 MB page
 SQL_BYTES_PER_S = 6_000_000  # larger TiDB pages are scraped less often
 MAX_PEERS = 64
 SCRAPE_DELAY_S = 0.15  # scrape after the other probes, which would otherwise queue behind it
@@ -290,6 +291,9 @@ class StoreMetricsSource:
             poll = Poll.SQL_METRICS
         return max(self._min_period_s, self._pace.get_period(poll, share=self._pace.get_share()))
 
+    def _compute_deadline(self) -> float:
+        return self._pace.deadlines.compute(self.name, self._clock.to_real_seconds(DEADLINE_S), PAGE_ROUND_TRIPS)
+
     def _note_statements(self, statements: float, in_flight: float) -> None:
         """Speed up the scrapes of all TiDB servers while one has clients."""
         if in_flight or (statements and statements != self._statements):
@@ -302,7 +306,7 @@ class StoreMetricsSource:
         if url is None:
             return
         try:
-            async with asyncio.timeout(PAGE_DEADLINE_FACTOR * self._clock.to_real_seconds(DEADLINE_S)):
+            async with asyncio.timeout(PAGE_DEADLINE_FACTOR * self._compute_deadline()):
                 with self._pace.expect_delay(self.name):
                     values = await self._tls.connect_by_name(url, partial(self._read_page, connections, url))
         except (HttpError, TimeoutError):
@@ -328,7 +332,7 @@ class StoreMetricsSource:
         Args:
             tls_name: The name that the server's certificate must have.
         """
-        deadline = self._clock.to_real_seconds(DEADLINE_S)
+        deadline = self._compute_deadline()
         async with connections.stream("GET", f"{url}/metrics", deadline_s=deadline, name=tls_name) as response:
             if response.status_code in NOT_FORWARDED_STATUSES:
                 return {}

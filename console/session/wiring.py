@@ -80,6 +80,8 @@ def build_session(resources: SessionResources) -> Session:
         status_addresses=list_status_addresses,
         suspects=list_suspects,
     )
+    if resources.actor is not None:
+        resources.actor.lab.pd.deadlines = sources.deadlines
     sql_monitor = SqlMonitor(resources, sources, feed, sinks.emit)
     usage = UsageHistory()
     inspector = ComponentInspector(resources.plan.instances, pipeline, usage)

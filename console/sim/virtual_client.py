@@ -276,7 +276,7 @@ class VirtualClient:
         return find_port_state(self.world, container, port, self.published)[0]
 
     def _measure_path(self, container: SimContainer, port: int) -> Outcome:
-        """Return the kernel's TCP statistics for the connection, as in `console/observe/direct_probe.py`."""
+        """Return the kernel's TCP statistics for the connection, as in `console/observe/held_connection.py`."""
         path = self.world.fabric.find_path(None, container, port)
         resent = 0
         while path.up and resent < MAX_RESENT and self._rng.random() < path.loss:

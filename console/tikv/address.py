@@ -19,6 +19,7 @@ PD_PORT = Role.PD.health_port
 STORE_PORT = Role.STORE.traits.client_port
 PD_API = "/pd/api/v1"
 PD_PING = Role.PD.traits.path
+PROBE_USER_AGENT = "chaos-console-probe"
 # With this header, a member responds locally instead of forwarding to the leader (docs/facts/tikv.md 1.1).
 LOCAL_HEADERS = {"PD-Allow-follower-handle": "true"}
 _PD_HEALTH_PATHS = (PD_PING, f"{PD_API}/health")

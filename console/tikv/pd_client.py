@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -23,6 +24,7 @@ from console.util.safe_output import clean_line
 from console.util.secrets import register_credentials
 
 from .address import PD_API, PD_PING, get_health_headers
+from .deadlines import Deadlines
 from .http_connections import HttpConnections
 from .tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TlsAccess
 
@@ -88,6 +90,7 @@ class PdClient:
     members: Members
     deadline_s: float = DEADLINE_S
     tls: TlsAccess = NO_TLS
+    deadlines: Deadlines | None = None  # if the members are probed, this adds their round-trip times to each deadline
     _last_member: str = ""  # the last member that gave a final response
     _connections: HttpConnections = field(init=False, repr=False)
 
@@ -165,6 +168,8 @@ class PdClient:
             on_lines: Receives a successful response in blocks of lines, which leaves the returned body empty.
         """
         deadline = deadline_s or self.deadline_s
+        if self.deadlines is not None:
+            deadline = self.deadlines.compute(member, deadline)
         headers = {**get_health_headers(path), **(headers or {})}
         try:
             # The deadline applies to each phase, so that a lost SYN and a hung server give different errors. The whole
@@ -188,7 +193,9 @@ class PdClient:
             else:
                 response = decode_answer(member, status, content)
         except TimeoutError:
-            response = PdResponse(member, error="ReadTimeout", message=f"no complete response within {2 * deadline:g}s")
+            response = PdResponse(
+                member, error="ReadTimeout", message=f"no complete response within {2 * deadline:.2g}s"
+            )
         except caps.ExcessError as error:
             response = PdResponse(member, error=BAD_ANSWER, message=f"{path}: response rejected: {error}")
         except HttpError as error:
@@ -275,7 +282,9 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     member is reachable. Raises ValueError if the URLs belong to different clusters.
     """
     urls = list(urls)
+    began = time.monotonic()
     body_by_url = await _request_members(client, urls)
+    first_contact_s = min(time.monotonic() - began, client.deadline_s)  # the other members are about as far away
     _require_single_cluster(body_by_url)
     listed_members = _find_member_list(body_by_url.values())
     listed_names = {member.name for member in listed_members.values()}
@@ -298,7 +307,7 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     for member in listed_members.values():
         if member.name not in given_urls and member.url.startswith(f"{scheme}://"):
             other_urls[member.name] = member.url
-    member_urls = await _select_reachable(client, other_urls) | given_urls
+    member_urls = await _select_reachable(client, other_urls, PING_DEADLINE_S + first_contact_s) | given_urls
 
     if proxies and listed_names.isdisjoint(member_urls):  # any member behind the proxy forwards to the leader
         proxy = proxies[0]
@@ -327,15 +336,14 @@ def _find_member_list(bodies: Iterable[Any]) -> dict[str, _ListedMember]:
     return {}
 
 
-async def _select_reachable(client: PdClient, url_by_name: Mapping[str, str]) -> dict[str, str]:
+async def _select_reachable(client: PdClient, url_by_name: Mapping[str, str], deadline_s: float) -> dict[str, str]:
     """Return the members that respond to a ping.
 
     PD lists cluster-internal addresses, which may not be reachable from here. Unreachable members are not polled, and
     their state comes from the other members.
     """
     pings = [
-        client.request_member(name, url, "GET", PD_PING, deadline_s=PING_DEADLINE_S)
-        for name, url in url_by_name.items()
+        client.request_member(name, url, "GET", PD_PING, deadline_s=deadline_s) for name, url in url_by_name.items()
     ]
     responses = await asyncio.gather(*pings)
     return {response.member: url_by_name[response.member] for response in responses if response.status}

@@ -13,7 +13,7 @@ from console.cluster import fold_all
 from console.detect.detection import Detection
 from console.model.observation import Observation
 from console.observe.clock import Clock
-from console.observe.direct_probe import DirectProbe, HeldConnection
+from console.observe.direct_probe import DirectProbe
 
 CLOSED_PORT_URL = "http://127.0.0.1:1"
 HTTP_ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}"
@@ -117,52 +117,6 @@ def test_hung_pd_member_is_distinguished_from_an_isolated_one(direct_error: str,
     findings = [finding for incident in detection.incidents for finding in incident.findings]
     assert symptom in {finding.symptom for finding in findings if finding.component == "pd1"}
     assert fold_all(stream).get_probe("pd1", "direct").misses == 8
-
-
-async def serve_keep_alive(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, connection_numbers: list[int]
-) -> None:
-    """Serve and keep connections open, as TiKV and PD do; note the connection of each poll."""
-    number = len({*connection_numbers}) + 1
-    while await reader.readline():
-        while (await reader.readline()).strip():
-            continue
-        connection_numbers.append(number)
-        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
-    writer.close()
-
-
-async def test_probe_reuses_connection() -> None:
-    connection_numbers: list[int] = []
-    server = await asyncio.start_server(lambda r, w: serve_keep_alive(r, w, connection_numbers), "127.0.0.1", 0)
-    url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    connection = HeldConnection("/status")
-    answers = [await connection.send_request(url, deadline_s=1.0) for _ in range(3)]
-    assert [response["status"] for response in answers] == [200, 200, 200]
-    assert connection_numbers == [1, 1, 1]
-
-    assert all("path_ms" not in response for response in answers)  # A loopback RTT says nothing about the network.
-    server.close()
-
-
-async def test_fresh_connection_finds_the_failing_step_after_a_timeout() -> None:
-    """A request that fails on the held connection is retried on a new one, whose error is reported."""
-    connection_numbers: list[int] = []
-    server = await asyncio.start_server(lambda r, w: serve_keep_alive(r, w, connection_numbers), "127.0.0.1", 0)
-    url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    connection = HeldConnection("/status")
-    assert (await connection.send_request(url, deadline_s=1.0))["status"] == 200
-
-    # Shut down the server and its open connections.
-    server.close()
-    if hasattr(server, "close_clients"):  # Python 3.13 and later
-        server.close_clients()
-    for task in asyncio.all_tasks():
-        if "serve_keep_alive" in repr(task.get_coro()):
-            task.cancel()
-    await asyncio.sleep(0.05)
-
-    assert (await connection.send_request(url, deadline_s=1.0))["error"] == "ConnectError"
 
 
 async def test_reconnect_clears_earlier_reset() -> None:

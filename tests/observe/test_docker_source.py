@@ -22,7 +22,7 @@ from console.platforms.docker.engine.project import ComposeProject
 from console.platforms.docker.source import DockerSource
 from tests.faults.bed import SERVICES, SimBed
 
-EVERY_100_MS = Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1)
+EVERY_100_MS = Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1, backoff=0.1)
 
 
 class CountingEngine(Engine):

@@ -4,7 +4,7 @@ A "share" multiplies the poll period: 1 is the full rate (every 0.25s). Beyond `
 with the cluster to keep the total request rate constant, so 1,000 processes give about 42.
 `LEARNING_ANSWERS` responses per process establish the baseline, after which polling may slow down.
 The rates are FULL (a recent change), STEADY (a known failure), CALM (healthy) and IDLE (healthy, with an idle user).
-A response is slow if it takes at least `SLOW_ANSWER_MS` (50ms) and three times its baseline.
+BACKOFF applies while most processes are slow. `poll_rate` is for cluster-wide polls, and `get_rate` for probes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from console.observe.pace import (
     FULL_PACE_PROCESSES,
     LEARNING_ANSWERS,
     PERIODS,
-    SLOW_ANSWER_MS,
+    SUSPECT_ANSWERS,
     Pace,
     Poll,
     PollRate,
@@ -41,6 +41,8 @@ def test_poll_rate_is_bounded(process_count: int, share: float) -> None:
 
 
 HEALTHY_ANSWER = {"status": 200, "rtt_ms": 1.2}
+SLOW_ANSWER = {"status": 200, "rtt_ms": 60.0}
+REFUSAL = {"error": "ConnectError", "rtt_ms": 1.0}
 SILENT_ANSWER = {"error": "ReadTimeout", "rtt_ms": 500.0}
 
 
@@ -79,20 +81,50 @@ def test_healthy_cluster_is_polled_less_often() -> None:
     assert pace.get_period(PORT, share=40) == 10.0  # 40 * 0.25s already exceeds the calm period
 
 
-@pytest.mark.parametrize(
-    "bad_response",
-    [SILENT_ANSWER, {"status": 503, "rtt_ms": 1.0}, {"status": 200, "rtt_ms": SLOW_ANSWER_MS}],
-    ids=["timeout", "HTTP error", "slow"],
-)
-def test_bad_response_restores_full_rate_until_recovery(bad_response: dict[str, object]) -> None:
+@pytest.mark.parametrize("bad_response", [SILENT_ANSWER, SLOW_ANSWER], ids=["timeout", "slow"])
+def test_bad_response_speeds_up_only_the_suspect(bad_response: dict[str, object]) -> None:
     pace = Pace(count_processes=lambda: 3)
     learn_healthy_baseline(pace)
 
     pace.note_response("tikv1", bad_response)
-    assert pace.get_period(PORT) == PERIODS[PORT].full == 0.25
+    assert pace.get_period(PORT, "tikv1") == 0.25
+    assert pace.get_rate("tikv0") is pace.poll_rate is PollRate.CALM
 
-    for n in range(CALM_AFTER_ANSWERS + 2):  # tikv1's recovery also counts as a change
-        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
+    for _ in range(SUSPECT_ANSWERS + 1):  # the recovery also counts as a change
+        pace.note_response("tikv1", HEALTHY_ANSWER)
+    assert pace.get_rate("tikv1") is PollRate.CALM
+
+
+@pytest.mark.parametrize("failures", [[REFUSAL], [{"status": 503, "rtt_ms": 1.0}], [SILENT_ANSWER] * 2])
+def test_lost_server_speeds_up_cluster_polls_but_not_other_probes(failures: list[dict[str, object]]) -> None:
+    pace = Pace(count_processes=lambda: 3)
+    learn_healthy_baseline(pace)
+
+    for failure in failures:
+        pace.note_response("tikv1", failure)
+    assert pace.get_rate("tikv1") is pace.poll_rate is PollRate.FULL
+    assert pace.get_rate("tikv0") is PollRate.CALM
+
+    pace.forget("tikv1")
+    for _ in range(CALM_AFTER_ANSWERS):
+        pace.note_response("tikv0", HEALTHY_ANSWER)
+    assert pace.poll_rate is PollRate.CALM
+
+
+@pytest.mark.parametrize("bad_response", [SILENT_ANSWER, SLOW_ANSWER], ids=["timeout", "slow"])
+def test_polling_backs_off_while_most_servers_are_slow(bad_response: dict[str, object]) -> None:
+    pace = Pace(count_processes=lambda: 3)
+    learn_healthy_baseline(pace)
+
+    for _ in range(3):
+        pace.note_response("tikv0", bad_response)
+        pace.note_response("tikv1", bad_response)
+        pace.note_response("tikv2", HEALTHY_ANSWER)
+    pace.resume_full_pace()
+    for poll in Poll:
+        assert pace.get_period(poll) == pace.get_period(poll, "tikv0") > PERIODS[poll].calm
+
+    learn_healthy_baseline(pace)
     assert pace.poll_rate is PollRate.CALM
 
 
@@ -105,7 +137,7 @@ def test_known_failure_halves_the_polls() -> None:
     assert pace.poll_rate is PollRate.STEADY
     assert pace.get_period(PORT) == PERIODS[PORT].steady == 0.5
 
-    pace.note_response("tikv2", SILENT_ANSWER)
+    pace.note_response("tikv2", REFUSAL)
     assert pace.poll_rate is PollRate.FULL
 
 
@@ -115,7 +147,7 @@ def test_consistently_slow_responses_become_baseline() -> None:
         pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 80.0 + n % 7})
     assert pace.poll_rate is PollRate.CALM
     pace.note_response("tikv1", {"status": 200, "rtt_ms": 300.0})
-    assert pace.poll_rate is PollRate.FULL
+    assert pace.get_rate("tikv1") is PollRate.FULL
 
 
 def test_healthy_cluster_is_polled_less_while_operator_is_idle() -> None:
@@ -132,7 +164,7 @@ def test_healthy_cluster_is_polled_less_while_operator_is_idle() -> None:
 
     pace.set_operator_idle(idle=True)
     pace.note_response("tikv1", SILENT_ANSWER)
-    assert pace.poll_rate is PollRate.FULL
+    assert pace.get_rate("tikv1") is PollRate.FULL
 
 
 def test_slow_first_response_does_not_inflate_baseline() -> None:
@@ -142,8 +174,8 @@ def test_slow_first_response_does_not_inflate_baseline() -> None:
         pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 150.0 if n < 3 else 2.0})
     assert pace.poll_rate is PollRate.CALM
 
-    pace.note_response("tikv1", {"status": 200, "rtt_ms": SLOW_ANSWER_MS})
-    assert pace.poll_rate is PollRate.FULL
+    pace.note_response("tikv1", SLOW_ANSWER)
+    assert pace.get_rate("tikv1") is PollRate.FULL
 
 
 async def test_operator_input_wakes_idle_pollers() -> None:
@@ -190,7 +222,7 @@ def test_response_delayed_by_a_scrape_does_not_raise_the_rate(
     learn_healthy_baseline(pace)
     with pace.expect_delay("tikv1"):  # held while the console scrapes tikv1's single-threaded status port
         pace.note_response(name, answer)
-    assert pace.poll_rate is poll_rate
+    assert pace.get_rate(name) is poll_rate
 
 
 def test_large_cluster_raises_the_rate_only_for_a_missing_response() -> None:
@@ -200,7 +232,7 @@ def test_large_cluster_raises_the_rate_only_for_a_missing_response() -> None:
         pace.note_response("pd0", HEALTHY_ANSWER)
 
     pace.note_response("pd0", {"status": 200, "rtt_ms": 300.0})
-    assert pace.poll_rate is PollRate.CALM
+    assert pace.get_rate("pd0") is PollRate.CALM
 
     pace.note_response("pd0", SILENT_ANSWER)
-    assert pace.poll_rate is PollRate.FULL
+    assert pace.get_rate("pd0") is PollRate.FULL

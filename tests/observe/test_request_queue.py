@@ -112,7 +112,9 @@ async def test_first_bad_response_and_events_wake_idle_pollers(wake: Callable[[P
         requested.put_nowait(None)
 
     poller = asyncio.create_task(
-        pace.repeat(Clock(), lambda: 0.25 if pace.poll_rate is PollRate.FULL else 3600.0, send_request)
+        pace.repeat(
+            Clock(), lambda: 0.25 if PollRate.FULL in (pace.poll_rate, pace.get_rate("tikv1")) else 3600.0, send_request
+        )
     )
     async with asyncio.timeout(30):
         await requested.get()  # the next poll would come in an hour

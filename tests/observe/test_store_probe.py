@@ -30,7 +30,7 @@ async def test_relaxed_probe_reports_its_period() -> None:
         # Polling slows to the calm period once the direct address also responds and a healthy baseline is learned.
         probe._direct_probe.is_responding = True
         for _ in range(3 * LEARNING_ANSWERS):
-            pace.note_response("tikv0", {"status": 200, "rtt_ms": 1.0})
+            pace.note_response("tikv0", {"status": 200, "rtt_ms": 1000.0})
 
         await probe.request_status()
 

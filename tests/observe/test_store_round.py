@@ -25,6 +25,9 @@ class RecordingProbe:
     async def request_status(self) -> None:
         self.requested.put_nowait(self.name)
 
+    def close(self) -> None:
+        pass
+
     async def follow_metrics(self) -> None:
         self.requested.put_nowait(f"{self.name} metrics")
 

@@ -17,7 +17,7 @@ from console.cli.main import run
 from console.extras.drills import task_watch
 from console.faults import guard
 from console.model.health import cluster_level
-from console.observe import pd, tikv
+from console.observe import held_connection
 
 MODULE_NAME = __name__ if __name__ != "__main__" else "tests.support.unhurried"
 TIMEOUT_FACTOR = 4  # timeout multiplier
@@ -28,8 +28,7 @@ def relax_deadlines(put: Callable[[object, str, object], None]) -> None:
     for module in (cluster_level, task_watch):
         put(module, "is_console_delayed", lambda _: False)
     put(guard, "MAX_MISSED_PERIODS", 1000)
-    put(tikv, "DEADLINE_S", tikv.DEADLINE_S * TIMEOUT_FACTOR)
-    put(pd, "PING_DEADLINE_S", pd.PING_DEADLINE_S * TIMEOUT_FACTOR)
+    put(held_connection, "PROBE_WORK_S", held_connection.PROBE_WORK_S * TIMEOUT_FACTOR)
 
 
 if __name__ == "__main__":

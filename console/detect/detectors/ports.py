@@ -61,6 +61,8 @@ def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
         return Symptom.CLOSED
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or probe.down_since is None:
         return None
+    if not probe.lost and probe.baseline_rtt_ms is not None:  # only the second request is on a new connection
+        return None
 
     needed_s = max(MIN_SILENCE_S, MIN_SILENCE_ROUND_TRIPS * (probe.baseline_rtt_ms or 0.0) / 1000)
     if probe.at - probe.down_since < min(needed_s, MOMENT_S):

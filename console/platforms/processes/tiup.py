@@ -18,6 +18,7 @@ from console.model.observation import PLATFORM
 from console.model.platform import TIUP_SCHEME, PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.observe.instance_source import ListPublisher, SourceSink
+from console.observe.pace import Poll
 from console.observe.supervised_source import HealthReporter, Tasks, supervise
 from console.settings import Settings
 from console.tikv.tls import TlsAccess, load_tls
@@ -265,25 +266,34 @@ class _HostWatch:
             self._publisher.forget(_name_source(host))  # otherwise the guard would report stale monitoring
         for host in hosts - self._polled_hosts:
             health = HealthReporter(_name_source(host), self._sink.emit, self._sink.clock, ANSWER_DEADLINE_S)
-            self._tasks.start(host, supervise(health.name, health, partial(self._poll_host, host, health)))
+            self._tasks.start(host, supervise(health.name, health, partial(self._follow_host, host, health)))
         self._polled_hosts = hosts
 
+    async def _follow_host(self, host: str, health: HealthReporter) -> None:
+        poll = partial(self._poll_host, host, health)
+        await self._sink.pace.repeat(self._sink.clock, partial(self._get_period, host), poll)
+
+    def _get_period(self, host: str) -> float:
+        """Return a host's polling interval. It can be long, because the probes notice a server that exits or hangs."""
+        pace = self._sink.pace
+        servers = [facts for facts in self._known_instances.values() if facts.host == host]
+        periods = [pace.get_period(Poll.SSH_HOST, facts.service) for facts in servers]
+        return min(periods, default=POLL_S)
+
     async def _poll_host(self, host: str, health: HealthReporter) -> None:
-        while True:
-            try:
-                shown_units = await self._lab.list_host_units(host, ANSWER_DEADLINE_S)
-            except PlatformError:
-                await self._publish(host, self._list_unobservable(host))
-                raise
-            health.report_ok()
-            await self._publish(host, [unit.facts for unit in shown_units])
-            present = [unit for unit in shown_units if self._lab.inventory.is_present(unit.facts.id)]
-            await self._lab.log_files.mark_processes(unit.facts for unit in present)
-            for facts, properties in present:
-                if units.is_alive(properties):
-                    cpu_s = units.read_cpu_seconds(properties)
-                    lab.emit_usage(self._sink, facts.name, cpu_s, units.read_memory_bytes(properties), properties)
-            await self._sink.clock.sleep(POLL_S)
+        try:
+            shown_units = await self._lab.list_host_units(host, ANSWER_DEADLINE_S)
+        except PlatformError:
+            await self._publish(host, self._list_unobservable(host))
+            raise
+        health.report_ok()
+        await self._publish(host, [unit.facts for unit in shown_units])
+        present = [unit for unit in shown_units if self._lab.inventory.is_present(unit.facts.id)]
+        await self._lab.log_files.mark_processes(unit.facts for unit in present)
+        for facts, properties in present:
+            if units.is_alive(properties):
+                cpu_s = units.read_cpu_seconds(properties)
+                lab.emit_usage(self._sink, facts.name, cpu_s, units.read_memory_bytes(properties), properties)
 
     def _list_unobservable(self, host: str) -> list[InstanceFacts]:
         servers = [server for server in self._lab.inventory.list_present() if server.host == host]

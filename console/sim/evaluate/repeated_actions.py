@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from itertools import count
 from typing import Any, NamedTuple
 
-from console.observe.pace import Pace, PollRate
+from console.observe.pace import Pace
 from console.sim.physics.world import World
 
 MIN_PAUSE_S = 0.01  # minimum pause between a response and the next poll
@@ -34,17 +34,17 @@ class RepeatedActions:
         self._plan_action(action_id)
 
     def note_response(self, name: str, answer: Mapping[str, Any]) -> None:
-        """Pass a response to `Pace`, and reschedule the pending polls if that restores the full poll rate."""
-        before = self._pace.poll_rate
+        """Pass a response to `Pace`, and reschedule the pending polls if that shortens a period."""
+        before = self._pace.wake_count
         self._pace.note_response(name, answer)
-        if before is not PollRate.FULL and self._pace.poll_rate is PollRate.FULL:
+        if self._pace.wake_count != before:
             self._plan_all()
 
     def set_operator_idle(self, idle: bool) -> None:
         """Set whether the operator is idle, and reschedule pending polls when idle polling ends."""
-        before = self._pace.poll_rate
+        before = self._pace.wake_count
         self._pace.set_operator_idle(idle)
-        if before is PollRate.IDLE and not idle:
+        if self._pace.wake_count != before:
             self._plan_all()
 
     def _plan_all(self) -> None:

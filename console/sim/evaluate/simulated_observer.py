@@ -16,7 +16,8 @@ from msgspec import Struct
 
 from console.model.cluster import SQL_METRICS_KIND
 from console.model.observation import CONSOLE, Observation
-from console.observe import direct_probe, pd, tidb_metrics, tikv, tikv_metrics
+from console.observe import pd, tidb_metrics, tikv_metrics
+from console.observe.held_connection import PROBE_WORK_S
 from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
 from console.observe.supervised_source import HEALTH_REPEAT_S
 from console.sim.physics.engine.containers import SimContainer
@@ -53,7 +54,7 @@ class _PdRequest(Struct, frozen=True):
     kind: str  # the observation kind
     wire_request: WireRequest
     real_poll: pd.PdPoll | None  # the real source's definition, which reduces the body; None to discard the body
-    deadline_s: float
+    work_s: float
 
 
 class _PollRound(Struct, frozen=True):
@@ -81,8 +82,8 @@ def _build_pd_requests(pd_polls: tuple[pd.PdPoll, ...]) -> tuple[_PdRequest, ...
     return tuple(requests)
 
 
-_PING_REQUESTS = (_PdRequest("ping", _build_wire_request(PD_PING), None, pd.PING_DEADLINE_S),)
-_DIRECT_REQUESTS = (_PdRequest("direct", _build_wire_request(PD_PING), None, direct_probe.DEADLINE_S),)
+_PING_REQUESTS = (_PdRequest("ping", _build_wire_request(PD_PING), None, PROBE_WORK_S),)
+_DIRECT_REQUESTS = (_PdRequest("direct", _build_wire_request(PD_PING), None, PROBE_WORK_S),)
 _STATUS_REQUEST = _build_wire_request("/status")
 _METRICS_REQUEST = _build_wire_request("/metrics")
 
@@ -172,7 +173,7 @@ class SimObserver:
             self._watch_member_as_recorder(member)
             return
 
-        ping_period = partial(self._pace.get_period, Poll.PUBLISHED_PORT)
+        ping_period = partial(self._pace.get_period, Poll.PUBLISHED_PORT, member.name)
         direct_period = partial(self._get_own_address_period, member.name)
         self._start_polling(_PollRound(member, _PING_REQUESTS, ping_period))
         self._start_polling(_PollRound(member, _DIRECT_REQUESTS, direct_period, direct=True))
@@ -197,8 +198,8 @@ class SimObserver:
         if self.style == "recorder":
             self._probe_repeatedly(node, "status", RECORDER_DEADLINE_S, RECORDER_PERIOD_S)
             return
-        self._probe_repeatedly(node, "status", tikv.DEADLINE_S, PERIODS[Poll.PUBLISHED_PORT].full)
-        self._probe_repeatedly(node, "direct", tikv.DEADLINE_S, PERIODS[Poll.OWN_ADDRESS].full)
+        self._probe_repeatedly(node, "status", PROBE_WORK_S, PERIODS[Poll.PUBLISHED_PORT].full)
+        self._probe_repeatedly(node, "direct", PROBE_WORK_S, PERIODS[Poll.OWN_ADDRESS].full)
         first_delay_s = self._rng.uniform(0, PERIODS[Poll.STORE_METRICS].full * self._pace.get_share())
         self._call_later(first_delay_s, lambda: self._read_metrics(node))
         _IdleConnectionWatch(self, node.container, port, partial(self._request_status, node))
@@ -233,8 +234,9 @@ class SimObserver:
                 self._schedule_next_round(poll_round, began)
 
         client = self._direct_client if poll_round.direct else self._client
-        on_end = partial(self._delay_by_stall, request.deadline_s, handle_outcome)
-        client.request_member(member, request.wire_request, request.deadline_s, on_end)
+        deadline_s = self._pace.deadlines.compute(member.name, request.work_s)
+        on_end = partial(self._delay_by_stall, deadline_s, handle_outcome)
+        client.request_member(member, request.wire_request, deadline_s, on_end)
 
     def _schedule_next_round(self, poll_round: _PollRound, began: float) -> None:
         self._repeated_actions.schedule_next(began, poll_round.get_period_s, partial(self._start_round, poll_round))
@@ -249,9 +251,7 @@ class SimObserver:
             body = pd.ELECTION_POLL.reduce(build_config(self.world, member))
             self.emit(member.name, pd.ELECTION_POLL.kind, {"status": 200, "body": body, "rtt_ms": rtt_ms})
 
-    def _probe_repeatedly(
-        self, node: StoreNode | TidbServer, kind: str, deadline_s: float, first_period_s: float
-    ) -> None:
+    def _probe_repeatedly(self, node: StoreNode | TidbServer, kind: str, work_s: float, first_period_s: float) -> None:
         """Probe a store periodically. `status` uses the published port, and `direct` uses the container address."""
         is_direct = kind == "direct"
         client = self._direct_client if is_direct else self._client
@@ -259,6 +259,7 @@ class SimObserver:
 
         def request_status() -> None:
             began = self.world.now
+            deadline_s = self._pace.deadlines.compute(node.name, work_s)
 
             def handle_outcome(outcome: Outcome) -> None:
                 self.emit(node.name, kind, _discard_body(outcome))
@@ -273,10 +274,10 @@ class SimObserver:
     def _get_probe_period(self, name: str) -> float:
         if self.style == "recorder":
             return RECORDER_PERIOD_S
-        return self._pace.get_period(Poll.PUBLISHED_PORT, share=self._pace.get_share(name))
+        return self._pace.get_period(Poll.PUBLISHED_PORT, name, share=self._pace.get_share(name))
 
     def _get_own_address_period(self, name: str) -> float:
-        return self._pace.get_period(Poll.OWN_ADDRESS, share=self._pace.get_share(name))
+        return self._pace.get_period(Poll.OWN_ADDRESS, name, share=self._pace.get_share(name))
 
     def _read_metrics(self, node: StoreNode | TidbServer) -> None:
         if isinstance(node, TidbServer):
@@ -295,10 +296,10 @@ class SimObserver:
         self._client.request_status_port(node, _METRICS_REQUEST, tikv_metrics.DEADLINE_S, handle_outcome)
 
     def _request_status(self, node: StoreNode | TidbServer, on_end: OutcomeHandler) -> None:
-        self._client.request_status_port(node, _STATUS_REQUEST, tikv.DEADLINE_S, on_end)
+        self._client.request_status_port(node, _STATUS_REQUEST, PROBE_WORK_S, on_end)
 
     def _request_ping(self, member: PdMember, on_end: OutcomeHandler) -> None:
-        self._client.request_member(member, _PING_REQUESTS[0].wire_request, pd.PING_DEADLINE_S, on_end)
+        self._client.request_member(member, _PING_REQUESTS[0].wire_request, PROBE_WORK_S, on_end)
 
     def _delay_by_stall(self, deadline_s: float, on_end: OutcomeHandler, outcome: Outcome) -> None:
         """Delay a response that arrives during an observer stall, and turn it into a timeout if it is too late."""

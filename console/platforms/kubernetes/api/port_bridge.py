@@ -22,6 +22,7 @@ from console.boundary.listener import close_listener
 from console.boundary.signed_request import is_foreign_user
 from console.model.observation import PROXY_FORBIDS, PROXY_UNREACHABLE
 from console.model.platform import PlatformError
+from console.tikv.address import PROBE_USER_AGENT
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS
 
 from .client import FORBIDDEN_STATUS, TOO_MANY_REQUESTS, KubeApi, read_refusal_body
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
     Forward = Callable[[web.BaseRequest, Mapping[str, str], bytes], Awaitable[web.StreamResponse]]
 
 MAX_SILENCE_S = 60.0
-# How long a request waits for a tunnel to open. Probes wait less, because they are timed and limited to 0.5s.
+# How long a request waits for a tunnel to open. Probes wait less, because they are timed.
 PROBE_TIMEOUT_S = 0.1
 TIMEOUT_S = 1.5
 TLS_CHECK_PERIOD_S = 60.0
@@ -230,7 +231,7 @@ async def _forward_through_tunnel(
     pool: TunnelPool, request: web.BaseRequest, headers: Mapping[str, str], body: bytes
 ) -> web.StreamResponse:
     """Send a request through a tunnel. A GET is retried once, because an idle tunnel may have closed unnoticed."""
-    is_probe = not request.keep_alive  # probes send `Connection: close`
+    is_probe = request.headers.get("User-Agent") == PROBE_USER_AGENT
     timeout_s = PROBE_TIMEOUT_S if is_probe else TIMEOUT_S
     may_repeat = request.method == "GET"
     while True:

@@ -1,0 +1,50 @@
+"""Reads a TCP connection's round-trip time and retransmissions from the kernel.
+
+Neither depends on the remote process, because the remote kernel sends the ACKs. A healthy bridge has no
+retransmissions, even on a busy host (docs/facts/diagnosis.md 3.6).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import struct
+from ipaddress import ip_address
+
+from msgspec import Struct
+
+# Byte offsets into struct tcp_info (linux/tcp.h). The layout of its leading fields is stable.
+_RESENT_OFFSET = 100
+_MIN_RTT_OFFSET = 148
+_STRUCT_BYTES = 152
+
+
+class TcpInfo(Struct, frozen=True):
+    """The kernel's statistics for one TCP connection."""
+
+    resent: int = 0  # total retransmitted segments
+    path_ms: float | None = None  # minimum round-trip time of the network path
+
+
+def read_tcp_info(transport: asyncio.Transport) -> TcpInfo | None:
+    """Return the TCP statistics of an open connection.
+
+    Returns None on systems other than Linux, and for loopback connections, which do not measure the remote network.
+    """
+    option = getattr(socket, "TCP_INFO", None)
+    if option is None or transport.is_closing():
+        return None
+    sock = transport.get_extra_info("socket")
+    if sock is None:
+        return None
+    with contextlib.suppress(OSError, ValueError):
+        if ip_address(sock.getpeername()[0]).is_loopback:
+            return None
+        raw = sock.getsockopt(socket.IPPROTO_TCP, option, _STRUCT_BYTES)
+        if len(raw) < _STRUCT_BYTES:
+            return None
+        (resent,) = struct.unpack_from("=I", raw, _RESENT_OFFSET)
+        (min_rtt_us,) = struct.unpack_from("=I", raw, _MIN_RTT_OFFSET)
+        return TcpInfo(resent, round(min_rtt_us / 1000, 3) if min_rtt_us < 0xFFFFFFFF else None)
+    return None
