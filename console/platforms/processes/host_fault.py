@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
+from functools import partial
 from typing import ClassVar, NamedTuple, TypeVar, cast
 
 from console.faults.kind import (
@@ -112,6 +113,16 @@ async def check_need(shell: Shell, need: str) -> Availability:
     return Availability(ok=True)
 
 
+async def check_needs(lab: ProcessLab, needs: tuple[str, ...]) -> Availability:
+    """Return the first unmet need of the selected host. All fault types share one script per need."""
+    shell = lab.get_shell(lab.selected_host)
+    for need in needs:
+        availability = await lab.request_once(f"{need} on {shell.title}", partial(check_need, shell, need))
+        if not availability.ok:
+            return availability
+    return Availability(ok=True)
+
+
 class HostFault(FaultKind[ProcessLab, HostUndoT]):
     """A fault that is applied, inspected and reverted by root scripts on each affected host."""
 
@@ -119,10 +130,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
     needs: tuple[str, ...] = ("root",)  # keys of `HOST_NEEDS`
 
     async def check_availability(self, lab: ProcessLab) -> Availability:
-        for need in self.needs:
-            if not (availability := await check_need(lab.get_shell(lab.selected_host), need)).ok:
-                return availability
-        return Availability(ok=True)
+        return await check_needs(lab, self.needs)
 
     def plan_common_keys(self, target: InstanceFacts, spec: InjectionSpec) -> _CommonPlan:
         """Return the revert plan keys common to all host faults."""

@@ -25,7 +25,7 @@ from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
-from .host_fault import HOST_NEEDS, HostFault, check_need, require_same_process
+from .host_fault import HOST_NEEDS, HostFault, check_need, check_needs, require_same_process
 from .lab import ProcessLab
 from .limits import LIMIT_KINDS
 from .local import LocalLab
@@ -47,7 +47,7 @@ class _ProcessHooks(process.SignalHooks):
 
     async def check_availability(self, lab: Lab) -> Availability:
         lab = _as_process_lab(lab)
-        return await check_need(lab.get_shell(lab.selected_host), "root") if lab.needs_root else Availability(ok=True)
+        return await check_needs(lab, ("root",)) if lab.needs_root else Availability(ok=True)
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
         return await _as_process_lab(lab).plan_signal(target, spec, ends_process=ends_process)
