@@ -432,14 +432,27 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
             loop.remove_signal_handler(number)
 
 
+def print_wait(text: str) -> None:
+    click.echo(clean_line(text, 600), err=True)
+
+
+def show_waits(session: Session) -> None:
+    """Print what the session is waiting for, in a command that has no timeline."""
+    if session.actor is not None:
+        session.actor.lab.wait_listeners.append(print_wait)
+
+
 async def start_session(options: Options) -> Session:
     """Open and start a session. Raises CommandError."""
     with pause_garbage_collection():
         from console.session.factory import open_session
     try:
-        session = await open_session(options)
+        # A command that runs faults waits for the platform. One that only looks, such as `status`, reports the failure.
+        session = await open_session(options, print_wait if options.own else None)
     except OpenError as error:
         raise CommandError(str(error), error.code) from error
+    if options.own:
+        show_waits(session)
     await session.start()
     return session
 

@@ -13,7 +13,7 @@ from console.model.exit_codes import ExitCode
 from console.model.session_api import RefusedError
 from console.session.options import Options
 
-from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
+from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session, show_waits
 from .option_groups import ClusterArgs
 
 EXIT_CODE_BY_VERDICT = {Verdict.VALID: ExitCode.OK, Verdict.VIOLATED: ExitCode.CHECK_FAILED}
@@ -71,6 +71,7 @@ def record(
 async def _record_history(options: Options, request: CheckRequest, seconds: float, as_json: bool) -> _Recording | None:
     """Print the preview, then record for `seconds`. If `seconds` is 0, only preview. Raises CommandError."""
     async with run_session(options, "the history was recorded") as session:
+        show_waits(session)
         check = session.consistency
         preview = await check.preview(request)
         if as_json and not seconds:

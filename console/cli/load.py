@@ -19,7 +19,7 @@ from console.model.exit_codes import ExitCode
 from console.model.session_api import RefusedError
 from console.session.options import Options
 
-from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
+from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session, show_waits
 from .help_text import WholeNumber
 from .history_record import raw_option
 from .option_groups import ClusterArgs
@@ -114,6 +114,7 @@ async def _run_load(
 
     ticks: list[LoadTick] = []
     async with run_session(options, "workload finished") as session:
+        show_waits(session)
         load = session.builtin_load
         try:
             description = await load.start(request)

@@ -21,6 +21,7 @@ from console.cli.common import (
     cluster_options,
     run_async,
     run_session,
+    show_waits,
     start_session,
 )
 from console.cli.completion import DEMO_SCENARIO, TARGET
@@ -333,6 +334,7 @@ async def _play_in_lines(options: Options, script: Script, build_play_options: P
     from console.demo.chaos_demo import play_and_store
 
     async with run_session(options, "the demo has ended") as session:
+        show_waits(session)
         click.echo(f"{session.mode.value} cluster {clean_line(session.project, 100)}")
         play_options = build_play_options(_LinePrinter().print_line)
         code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)

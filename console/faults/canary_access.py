@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 
 from console.model.component import Role
@@ -12,12 +11,11 @@ from console.tikv.address import PD_PORT, join_address
 from console.tikv.canary import CanaryError, LoadClient
 from console.tikv.command_line import list_advertised_addresses
 
-from .lab import Lab, read_loop_time, select_active
-from .pd.admin import build_identity
+from .lab import Lab, select_active
+from .pd.admin import build_identity, retry_transient
 from .write_consent import WriteConsent, Writer, request_consent
 
 PROOF_TIMEOUT_S = 20.0
-RETRY_S = 0.5
 _CLIENT_PORT = int(PD_PORT.partition("/")[0])
 
 
@@ -50,21 +48,10 @@ class LabCanaryAccess:
     async def run_command(self, instance: str, argv: Sequence[str]) -> tuple[int, str]:
         """Run a command in the container, and return its exit code and output. Raises CanaryError."""
         try:
-            await self._prove_cluster()
+            await retry_transient(build_identity(self._lab).prove, PROOF_TIMEOUT_S)
             return await self._lab.execute(instance, list(argv))
         except PlatformError as error:
             raise CanaryError(str(error)) from error
-
-    async def _prove_cluster(self) -> None:
-        """Verify the cluster ID set by `expect_cluster`, retrying during a PD election. Raises PlatformError."""
-        deadline = read_loop_time() + PROOF_TIMEOUT_S
-        while True:
-            try:
-                return await build_identity(self._lab).prove()
-            except PlatformError as error:
-                if not error.retryable or read_loop_time() > deadline:
-                    raise
-            await asyncio.sleep(RETRY_S)
 
 
 def _list_client_addresses(member: InstanceFacts) -> list[str]:

@@ -17,6 +17,7 @@ from console.model.component import Role
 from console.model.crash import LoggedEnd
 from console.model.observation import PROXY_FORBIDS
 from console.model.platform import PlatformError, load_traits
+from console.model.retry import RETRY_TIMEOUT_S, Backoff
 from console.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
 from console.observe.instance_source import SourceSink, poll_instances
 from console.settings import Settings
@@ -119,6 +120,17 @@ class Lab(SharedRequests, ABC):
         self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # queries the running PD members
         self.pd_queries = PdQueries(self)
         self.folder: Path | None = None  # the data directory that holds this lab's journal
+        self.wait_listeners: list[Callable[[str], None]] = []  # each shows the user what is being waited for
+
+    # -- retrying -----------------------------------------------------------------------------------------------------
+
+    def wait_for(self, subject: str) -> Backoff:
+        """Return the retry policy for a request that a test or session depends on. Reverts must not use it."""
+        return Backoff(timeout_s=RETRY_TIMEOUT_S * self.timeout_factor, subject=subject, report=self.report_wait)
+
+    def report_wait(self, text: str) -> None:
+        for listener in self.wait_listeners:
+            listener(text)
 
     # -- listing instances --------------------------------------------------------------------------------------------
 

@@ -44,7 +44,7 @@ from .wiring import build_session
 RECORD_FOLDER = "records"
 
 
-async def open_session(options: Options) -> Session:
+async def open_session(options: Options, report_wait: Callable[[str], None] | None = None) -> Session:
     """Create a session without starting it. Raises OpenError.
 
     If a cluster was specified (`--live`, `--project`, `--docker-host`, `--pd`, DOCKER_HOST, DOCKER_CONTEXT or a remote
@@ -56,7 +56,7 @@ async def open_session(options: Options) -> Session:
     if options.sim is True:  # the user asked for the simulator
         return await (_open_in_virtual_time(options) if is_virtual_time() else _open_simulated(options, ""))
     try:
-        lab = await find_wanted_lab(options)
+        lab = await find_wanted_lab(options, report_wait)
     except NoDefaultClusterError as error:
         if not options.simulate:  # this command does not fall back to the simulator
             raise

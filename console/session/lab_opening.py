@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import uuid
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from console.faults.actor import Actor
@@ -16,6 +18,7 @@ from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
 from console.model.platform import NoClusterError, OpenError, PlatformError, list_platform_names, load_traits
+from console.model.retry import Backoff
 from console.observe.clock import Clock
 from console.storage import Database, StorageError
 from console.storage.labs import close_ended_simulations, remember_lab
@@ -41,9 +44,10 @@ def choose_platform(address: str) -> Platform[Any]:
         raise OpenError(str(error), ExitCode.USAGE) from error
 
 
-async def find_wanted_lab(options: Options) -> Lab:
+async def find_wanted_lab(options: Options, report_wait: Callable[[str], None] | None = None) -> Lab:
     """Return the lab that the options specify, defaulting to a running scratch lab.
 
+    A transient failure is retried only if `report_wait` is given.
     Raises OpenError, or its subclass NoDefaultClusterError.
     """
     address = options.wanted_address
@@ -53,8 +57,9 @@ async def find_wanted_lab(options: Options) -> Lab:
         project = scratch.name
     selector = LabSelector(address, project, options.cluster, options.sim is False, options.settings)
     platform = choose_platform(address)
+    backoff = Backoff(subject="the cluster", report=report_wait) if report_wait else Backoff(timeout_s=0)
     try:
-        lab: Lab = await platform.find_lab(selector)
+        lab: Lab = await backoff.retry(partial(platform.find_lab, selector))
     except OpenError as error:
         if address or project:
             raise

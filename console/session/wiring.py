@@ -57,6 +57,8 @@ def build_session(resources: SessionResources) -> Session:
     ticket_writer = TicketWriter(resources, tickets, list_ticket_incidents, tracker.find_record, sinks.emit)
     sinks.add_sink(ticket_writer)
     _connect_recording(resources, sinks)
+    if actor is not None:
+        actor.lab.wait_listeners.append(lambda text: sinks.emit(Noted(clock.now(), "console", text, "warn")))
 
     # Observing
     def feed(obs: Observation) -> None:  # sources are created first, but emit only after the session starts

@@ -8,7 +8,7 @@ A rolling restart evicts a store's leaders, checks that the restart is still saf
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import count
+from functools import partial
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -61,9 +61,8 @@ async def restart_store(
     patch.setattr(process.Restart, "send_signal", restart)
     patch.setattr(process.Restart, "check_effect", AsyncMock(return_value="restarted"))
 
-    # A failed read is an empty list. Reads are retried for 10s, and each attempt takes 1s.
+    # A failed read is an empty list.
     patch.setattr(leader_handover.pd_admin, "RETRY_DELAY_S", 0)
-    patch.setattr(leader_handover.pd_admin, "read_loop_time", count().__next__)
     unreadable = [[]] * failed_reads
     list_stores = AsyncMock(
         side_effect=[[{"id": PEER_ID, "state": "Up"}], *unreadable, [{"id": PEER_ID, "state": peer_state}]]
@@ -115,6 +114,8 @@ async def test_unreadable_store_list_is_not_a_store_failure(monkeypatch: pytest.
 
 
 async def test_store_list_that_stays_unreadable_fails_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    pd_admin = leader_handover.pd_admin
+    monkeypatch.setattr(pd_admin, "retry_transient", partial(pd_admin.retry_transient, timeout_s=0))
     with pytest.raises(PlatformError, match="failed to read the store list"):
         await restart_store(monkeypatch, lambda _: 0, stop_s=1, evicted=[STORE_ID], failed_reads=100)
 

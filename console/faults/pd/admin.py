@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Any, TypeVar
 
-from console.faults.lab import Lab, read_loop_time
+from console.faults.lab import Lab
 from console.model.platform import PlatformError
+from console.model.retry import Backoff
 from console.tikv.cluster_identity import ClusterIdentity
 
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
@@ -81,11 +81,4 @@ async def require_stores(lab: Lab) -> list[dict[str, Any]]:
 
 async def retry_transient(request: Callable[[], Awaitable[T]], timeout_s: float = ELECTION_TIMEOUT_S) -> T:
     """Repeat an idempotent request until it succeeds. Raises its PlatformError if that is permanent or time is up."""
-    deadline = read_loop_time() + timeout_s
-    while True:
-        try:
-            return await request()
-        except PlatformError as error:
-            if not error.retryable or read_loop_time() > deadline:
-                raise
-        await asyncio.sleep(RETRY_DELAY_S)
+    return await Backoff(timeout_s=timeout_s, max_delay_s=RETRY_DELAY_S).retry(request)
