@@ -16,6 +16,7 @@ from console.consistency.sql_client import SqlProfile
 from console.faults.lab import Lab, read_loop_time
 from console.model.builtin_load import BuiltinLoadState, LoadPhase, LoadTick
 from console.model.platform import PlatformError
+from console.model.retry import Backoff
 from console.model.vocabulary import FaultType
 from console.storage import Database, StorageError, audit
 from console.storage.leases import identify_this_process
@@ -70,6 +71,7 @@ class BuiltinLoadProcess:
         self._fault = ""  # the ID of the active injection
         self._served_count = 0
         self._stop = asyncio.Event()
+        self._backoff = Backoff(subject="the workload to start", report=self._report_wait, stop=self._stop)
 
     async def run(self, commands: asyncio.StreamReader) -> BuiltinLoadState:
         """Run until the command stream closes, which includes a console crash, and return the final state."""
@@ -100,7 +102,7 @@ class BuiltinLoadProcess:
     async def _run_first(self) -> None:
         try:
             self._report(LoadPhase.STARTING)
-            await self._keys.claim()
+            await self._backoff.retry(self._keys.claim)
             try:
                 with contextlib.suppress(ClusterReplacedError):  # Reported during record removal.
                     async with self._keys.hold_lab(self.stop), self._keys.cluster.cancel_on_replacement():
@@ -112,7 +114,7 @@ class BuiltinLoadProcess:
             self._files.remove_all(self._config.run)
 
     async def _send_requests(self) -> None:
-        await self._keys.create()
+        await self._backoff.retry(self._keys.create)
         await self._run_until_stopped(self._traffic.write_records())
         self._traffic.take_tick()  # Discard the metrics of the initial writes.
         self._report(LoadPhase.RUNNING)
@@ -204,6 +206,9 @@ class BuiltinLoadProcess:
         if not self._config.is_second:
             self._write_heartbeat()
         self._emit(self._state)
+
+    def _report_wait(self, text: str) -> None:
+        self._emit(replace(self._state, waiting=text))
 
     def _write_heartbeat(self) -> None:
         with contextlib.suppress(OSError):  # On a full disk, keep running. Fault injection is refused then.

@@ -21,7 +21,14 @@ def count_ranges(instances: Sequence[InstanceFacts]) -> int:
 
 
 def build_preview(consent: WriteConsent, rows: tuple[tuple[str, str], ...]) -> CheckPreview:
-    return CheckPreview(rows, consent.refusal, consent.through_sql, consent.cluster_id, consent.sql_address)
+    return CheckPreview(
+        rows=rows,
+        refusal=consent.refusal,
+        through_sql=consent.through_sql,
+        cluster_id=consent.cluster_id,
+        sql_address=consent.sql_address,
+        is_transient=consent.is_transient,
+    )
 
 
 async def preview_check(

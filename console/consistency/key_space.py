@@ -39,7 +39,8 @@ class KeySpace:
     """The raw keys, or the TiDB database, of one check or workload.
 
     Call `claim` to journal the keys, `create` to set up the ranges, send requests through `client`, and finally call
-    `remove`. Pass `raw_client` to override the default RawKV client.
+    `remove`. After a retryable error, `claim` and `create` can be called again. Pass `raw_client` to override the
+    default RawKV client.
     """
 
     def __init__(
@@ -207,7 +208,9 @@ class KeySpace:
             try:
                 await self._raw_client.connect(store)
             except PlatformError as error:
-                raise PlatformError(f"a store is unreachable: {error}{self._suggest_remedy(error)}") from error
+                is_misconfigured = isinstance(error.__cause__, ssl.SSLError | ConnectionRefusedError)
+                message = f"a store is unreachable: {error}{self._suggest_remedy(error)}"
+                raise PlatformError(message, retryable=error.retryable and not is_misconfigured) from error
         deadline = read_loop_time() + REACH_TIMEOUT_S
         while True:
             result = await self._raw_client.get(keys.format_range_start(0))

@@ -52,6 +52,7 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
     """Split regions so that each key range has its own. Raises PlatformError."""
     deadline = read_loop_time() + SPLIT_DEADLINE_S
     failure = "no response"
+    is_transient = True
     while read_loop_time() < deadline:
         starts = [format_range_start(part) for part in range(parts + 1)]
         regions = [await request_region(pd, key) for key in starts]
@@ -62,8 +63,9 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
             "POST", "/regions/split", build_split_request(missing), deadline_s=SPLIT_DEADLINE_S / 2
         )
         failure = "they are still in one region" if response.ok else response.failure
+        is_transient = not response.decided or None in regions
         await asyncio.sleep(RETRY_S)
-    raise PlatformError(f"PD failed to split the key ranges ({failure})")
+    raise PlatformError(f"PD failed to split the key ranges ({failure})", retryable=is_transient)
 
 
 async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:

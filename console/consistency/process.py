@@ -13,6 +13,7 @@ from console.faults.lab import Lab, read_loop_time
 from console.faults.server_endpoint import open_member_endpoint
 from console.model.consistency import CheckPhase, CheckState, Model, OperationOutcome, Verdict
 from console.model.platform import PlatformError
+from console.model.retry import Backoff
 from console.storage import Database, StorageError, audit
 from console.storage.journal import Journal
 from console.tikv.cluster_identity import ClusterReplacedError
@@ -61,6 +62,11 @@ class CheckProcess:
         self._journal = Journal(db, config.lab)
         self._coverage = FaultCoverage(())
         self._stop = asyncio.Event()
+        self._backoff = Backoff(subject="the data check to start", report=self._report_wait, stop=self._stop)
+
+    def _report_wait(self, text: str) -> None:
+        self._state = replace(self._state, waiting=text)
+        self._update_and_emit()
 
     def _create_oracle_clients(self, lab: Lab) -> OracleClients:
         timestamps = TimestampClient(partial(open_member_endpoint, lab), lab.load_tls(self._config.settings))
@@ -74,7 +80,7 @@ class CheckProcess:
         helpers = [asyncio.create_task(self._follow_commands(commands)), asyncio.create_task(self._emit_periodically())]
         try:
             if not self._config.is_cleanup_only:
-                await self._keys.claim()
+                await self._backoff.retry(self._keys.claim)
             try:
                 if not self._config.is_cleanup_only:
                     async with self._keys.hold_lab(self.stop):
@@ -124,8 +130,8 @@ class CheckProcess:
     async def _record(self) -> None:
         """Create the keys, record a history, read every key a final time, and collect the oracle results."""
         workloads = list_workloads(through_sql=self._config.through_sql)
-        await self._keys.create(workloads)
-        await self._oracles.prepare()
+        await self._backoff.retry(partial(self._keys.create, workloads))
+        await self._oracles.prepare(self._backoff)
         self._coverage = FaultCoverage(await self._journal.list_recent())
 
         folder = Path(self._config.database).parent / HISTORY_FOLDER / self._config.run
@@ -135,7 +141,9 @@ class CheckProcess:
             for workload in workloads:
                 sinks[workload.model] = history_files.enter_context(HistoryWriter(folder / f"{workload.model}.jsonl"))
             recorder = self._recorder = self._create_recorder(sinks)
-            self._state = replace(self._state, phase=CheckPhase.RECORDING, history=str(folder), began=self._now())
+            self._state = replace(
+                self._state, phase=CheckPhase.RECORDING, history=str(folder), began=self._now(), waiting=""
+            )
             self._update_and_emit()
             await self._run_until_stopped(recorder)
 

@@ -83,6 +83,7 @@ class SqlClient:
         self.database = format_database(run_id)
         self._kv = f"{self.database}.kv"
         self._tables = [self._kv]
+        self._pending_schema: list[str] | None = None  # the statements that `create_tables` has yet to run
         self._may_exist = True  # False if creating the database was denied
         self.sent = Counter[str]()  # by endpoint or TiDB server
 
@@ -91,31 +92,47 @@ class SqlClient:
         result = await self._run_admin(self._verify_cluster, LOGIN_DEADLINE_S)
         if result.error:
             remedy = sql_errors.suggest_login_remedy(result.code)
-            raise PlatformError(f"failed to connect to TiDB ({result.error}); {remedy}")
+            raise PlatformError(
+                f"failed to connect to TiDB ({result.error}); {remedy}",
+                retryable=self._admin_pool.is_transient(result.code),
+            )
 
     async def _verify_cluster(self, session: SqlSession) -> None:
         await self._cluster.prove()  # raises unless PD confirms the expected cluster ID
         await verify_cluster(session, self._pd)
 
     async def create_tables(self, range_starts: Sequence[bytes], workloads: Sequence[Workload] = ()) -> None:
-        """Create the database, with a region for each key range, and the workloads' tables. Raises PlatformError."""
+        """Create the database, with a region for each key range, and the workloads' tables. Raises PlatformError.
+
+        After a retryable error, another call resumes. If a statement failed, it may still have taken effect, so that
+        call drops the database and starts over.
+        """
         starts = ", ".join(f"(x'{start.hex()}')" for start in range_starts)
+        create_database = f"CREATE DATABASE {self.database}"
         statements = [
+            create_database,
             f"CREATE TABLE {self._kv} (k VARBINARY(200) {_CLUSTERED_KEY}, v VARBINARY({RECORD_BYTES}) NOT NULL)",
             f"/*T! SPLIT TABLE {self._kv} BY {starts} */",
         ]
+        self._tables = [self._kv]
         for workload in workloads:
             for table, table_statements in workload.list_tables(self.database).items():
                 self._tables.append(table)
                 statements += table_statements
-        result = await self._change_schema(f"CREATE DATABASE {self.database}")
-        self._may_exist = result.code not in sql_errors.DENIED_CODES
-        while statements and not result.error:
-            result = await self._change_schema(statements.pop(0))
-        if result.error:
-            is_denied = result.code in sql_errors.DENIED_CODES
-            remedy = f"; the user requires all privileges on {DATABASE_PREFIX}%" if is_denied else ""
-            raise PlatformError(f"failed to create database {self.database} ({result.error}){remedy}")
+
+        if self._pending_schema is None:
+            self._pending_schema = [*statements]
+        while self._pending_schema:
+            statement = self._pending_schema[0]
+            result = await self._change_schema(statement)
+            if result.error:
+                is_denied = result.code in sql_errors.DENIED_CODES
+                self._may_exist = not (is_denied and statement == create_database)
+                self._pending_schema = [f"DROP DATABASE IF EXISTS {self.database}", *statements]
+                remedy = f"; the user requires all privileges on {DATABASE_PREFIX}%" if is_denied else ""
+                message = f"failed to create database {self.database} ({result.error}){remedy}"
+                raise PlatformError(message, retryable=self._admin_pool.is_transient(result.code))
+            del self._pending_schema[0]
 
     async def drop_database(self, timeout_s: float) -> None:
         """Drop the database. Raises RemovalError and ClusterReplacedError."""
@@ -125,6 +142,8 @@ class SqlClient:
                 result = await self._change_schema(f"DROP DATABASE IF EXISTS {self.database}")
             except SqlSetupError as error:
                 raise RemovalError(str(error)) from error
+            except PlatformError as error:
+                result = RawResult(OperationOutcome.NOT_DONE, "", error=str(error))
             self._cluster.raise_if_replaced()
             # This code means that an earlier DROP succeeded but its response was lost.
             if not result.error or result.code == sql_errors.NO_DATABASE_TO_DROP_CODE:
@@ -232,7 +251,9 @@ class SqlClient:
                     return result
         except SqlSetupError:
             raise
-        except Exception as error:  # noqa: BLE001 - the library raises whatever its parser meets in garbage
+        except Exception as error:  # The library can raise any exception on malformed input.
+            if pool is self._admin_pool and isinstance(error, PlatformError) and error.retryable:
+                raise  # PD or the platform failed before the statement was sent.
             return await self._report_failure(error, session.host, is_committing=is_committing)
 
     async def _report_failure(self, error: Exception, host: str, *, is_committing: bool) -> RawResult:

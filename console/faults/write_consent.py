@@ -57,9 +57,10 @@ class WriteConsent(Struct, frozen=True):
     cluster_id: str  # the only cluster that the writer may write to
     through_sql: bool  # the check and the workload must use TiDB
     sql_address: str = ""  # the endpoint that they must use, if there is one
+    is_transient: bool = False  # refused only because PD did not respond
 
 
-class _NoConsentError(Exception):
+class _NoConsentError(PlatformError):
     pass
 
 
@@ -80,19 +81,30 @@ async def request_consent(
         sql_address: The user's SQL endpoint. The writer verifies that it belongs to this cluster.
     """
     cluster_id = ""
-    refusal = ""
+    refusal: PlatformError | None = None
     try:
         cluster_id = await request_cluster_id(lab.pd)
     except PlatformError as error:
-        refusal = str(error)
+        refusal = error
     try:
         await _require_writable(lab, instances, writer, is_raw=is_raw, sql_address=sql_address)
         if cluster_id and lab.cluster_id not in ("", cluster_id) and await lab.find_scratch() is None:
             raise _NoConsentError(f"consent was given for cluster {lab.cluster_id}, but PD now reports ID {cluster_id}")
     except _NoConsentError as error:
-        refusal = str(error)
+        refusal = error
     through_sql = bool(sql_address) or any(each.role is Role.TIDB for each in instances)
-    return WriteConsent(refusal, cluster_id, through_sql, sql_address)
+    is_transient = refusal is not None and refusal.retryable
+    return WriteConsent(str(refusal or ""), cluster_id, through_sql, sql_address, is_transient=is_transient)
+
+
+async def wait_for_consent(lab: Lab, writer: Writer, *, is_raw: bool = False) -> WriteConsent:
+    """Do the same as `request_consent`, retrying transient failures. Raises PlatformError."""
+
+    async def request() -> WriteConsent:
+        instances = await (lab.list_reachable() if writer is Writer.CANARY else lab.list_instances())
+        return await request_consent(lab, instances, writer, is_raw=is_raw)
+
+    return await lab.wait_for("the cluster").retry(request, lambda each: each.refusal if each.is_transient else "")
 
 
 async def _require_writable(
@@ -138,7 +150,9 @@ async def _has_registered_tidb(lab: Lab) -> bool:
         key, end = (base64.b64encode(bound).decode() for bound in (prefix, prefix + b"\xff"))
         response = await lab.pd.request_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
         if not response.ok or "header" not in read_mapping(response.body):
-            raise _NoConsentError(f"failed to query PD for registered TiDB servers ({response.failure})")
+            raise _NoConsentError(
+                f"failed to query PD for registered TiDB servers ({response.failure})", retryable=not response.decided
+            )
         if read_list(response.body.get("kvs")):
             return True
     return False

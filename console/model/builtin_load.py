@@ -54,6 +54,7 @@ class BuiltinLoadState(Struct, frozen=True):
     number: int = 0  # report sequence number
     tick: LoadTick | None = None  # requests since the previous report
     error: str = field(default="", name="trouble")  # why the workload stopped, or why cleanup failed
+    waiting: str = ""  # the latest transient failure that delayed the start
 
     @property
     def is_running(self) -> bool:

@@ -121,6 +121,7 @@ class CheckState(Struct, frozen=True):
     unled: tuple[str, ...] = ()  # stores that lead none of the checked keys
     oracles: tuple[OracleResult, ...] = ()  # set when the check ends
     is_cluster_gone: bool = False  # the cluster was replaced, so no keys are left to clean up
+    waiting: str = ""  # the latest transient failure that delayed the start
     # The fold derives the following fields from earlier states.
     was_stale: bool = False  # stale reads were enabled before any violation was found
     recorded: tuple[float, float] | None = None  # start and end of client activity
@@ -190,6 +191,7 @@ class CheckPreview(Struct, frozen=True):
     through_sql: bool = False  # the clients connect to TiDB
     cluster_id: str = ""  # the cluster that the check is allowed to write to
     sql_address: str = ""  # SQL endpoint; empty if the clients connect directly to the servers
+    is_transient: bool = False  # refused only because a request failed, which may succeed later
 
 
 def format_database(run_id: str) -> str:

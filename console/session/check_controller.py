@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 import msgspec
 
@@ -62,7 +63,11 @@ class CheckController(ClientController[CheckState]):
             sql_address = await find_sql_address(actor.lab, self._resources.settings.sql)
             return await preview_check(actor.lab, instances, replace(request, is_raw=is_raw), sql_address)
         except PlatformError as error:
-            return CheckPreview(refusal=str(error))
+            return CheckPreview(refusal=str(error), is_transient=error.retryable)
+
+    async def wait_for_preview(self, request: CheckRequest) -> CheckPreview:
+        """Do the same as `preview`, retrying transient failures."""
+        return await self._retry_preview(partial(self.preview, request))
 
     async def start(self, request: CheckRequest) -> CheckState:
         """Start a check and wait until it is recording. Raises RefusedError."""
@@ -73,7 +78,7 @@ class CheckController(ClientController[CheckState]):
             if self._resources.actor is not None:
                 await self._resources.actor.record_action("refused", kind="check", code="CHECK", why=str(error))
             raise
-        await self._has_begun.wait()
+        await self._wait_until_begun()
         state = self.state
         assert state is not None, "the start of the process has set it"
         if not state.is_running:
@@ -81,7 +86,7 @@ class CheckController(ClientController[CheckState]):
         return state
 
     async def _start_process(self, request: CheckRequest) -> None:
-        preview = await self.preview(request)
+        preview = await self.wait_for_preview(request)
         if preview.refusal:
             raise RefusedError(preview.refusal)
         resources = self._resources
@@ -90,7 +95,7 @@ class CheckController(ClientController[CheckState]):
         clock = resources.clock
         run = create_run_name(actor.lab, clock.wall())
         try:
-            parts = count_ranges(await actor.lab.list_instances())
+            parts = count_ranges(await actor.lab.wait_for("the server list").retry(actor.lab.list_instances))
             config = build_config(
                 actor.lab, actor.db.path, resources.settings, run, parts, sql_address=preview.sql_address
             )
@@ -118,6 +123,7 @@ class CheckController(ClientController[CheckState]):
     async def _follow(self, process: RunningClient[CheckState]) -> None:
         try:
             async for state in process.follow_states():
+                self._report_wait(state.waiting)
                 self._pass_on(state)
             if self.state is not None and self.state.is_running:
                 self._pass_on(_build_broken_state(self.state))

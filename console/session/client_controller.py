@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
 from console.consistency.config import (
@@ -11,6 +11,7 @@ from console.consistency.config import (
     RunningClient,
     remove_abandoned_keys,
 )
+from console.model.consistency import CheckPreview
 from console.model.session_events import Noted, SessionEvent
 from console.observe.supervised_source import Emit
 from console.storage import StorageError
@@ -32,11 +33,34 @@ class ClientController(Generic[State]):
         self._following: asyncio.Task[None] | None = None
         self._has_begun = asyncio.Event()
         self._starting = asyncio.Lock()
+        self._reported_wait = ""
 
     @property
     def is_running(self) -> bool:
         """Whether this session's client process is running."""
         return self._following is not None and not self._following.done()
+
+    async def _retry_preview(self, preview: Callable[[], Awaitable[CheckPreview]]) -> CheckPreview:
+        if self._resources.actor is None:
+            return await preview()
+        backoff = self._resources.actor.lab.wait_for("the cluster")
+        return await backoff.retry(preview, lambda each: each.refusal if each.is_transient else "")
+
+    def _report_wait(self, text: str) -> None:
+        """Report once what the process is waiting for, which each of its states repeats."""
+        if text and text != self._reported_wait and self._resources.actor is not None:
+            self._resources.actor.lab.report_wait(text)
+        self._reported_wait = text
+
+    async def _wait_until_begun(self) -> None:
+        """Wait for the process to start or fail. A cancellation stops it, so that it cannot start unattended later."""
+        process = self._process
+        assert process is not None
+        try:
+            await self._has_begun.wait()
+        except asyncio.CancelledError:
+            process.stop()
+            raise
 
     async def remove_abandoned_keys(self) -> None:
         """Delete the keys left by crashed checks and workloads, and report the result in the timeline."""

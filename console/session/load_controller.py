@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 from msgspec.structs import asdict
@@ -85,7 +86,7 @@ class LoadController(ClientController[BuiltinLoadState]):
             sql_address = await find_sql_address(actor.lab, self._resources.settings.sql)
             return await preview_load(actor.lab, instances, workload, rate, is_raw=is_raw, sql_address=sql_address)
         except PlatformError as error:
-            return CheckPreview(refusal=str(error))
+            return CheckPreview(refusal=str(error), is_transient=error.retryable)
 
     async def start(self, request: LoadRequest) -> str:
         """Start a workload, replacing the current one, and wait until it is sending requests.
@@ -94,14 +95,14 @@ class LoadController(ClientController[BuiltinLoadState]):
         """
         actor = self._resources.actor
         async with self._starting:
-            preview = await self.preview(request)
+            preview = await self._retry_preview(partial(self.preview, request))
             if preview.refusal:
                 if actor is not None:
                     await actor.record_action("refused", kind="load", code="LOAD", why=preview.refusal)
                 raise RefusedError(preview.refusal)
             await self.stop()
             config = await self._start_process(request, preview)
-        await self._has_begun.wait()
+        await self._wait_until_begun()
         if self.state is not None and not self.state.is_running:
             raise LoadFailedError(self.state.error or "the workload was stopped")
         endpoint = f" via {preview.sql_address}" if preview.sql_address else ""
@@ -117,7 +118,7 @@ class LoadController(ClientController[BuiltinLoadState]):
         self._request = LoadRequest(workload, rate, is_raw)
         run = create_run_name(actor.lab, resources.clock.wall()) + LOAD_RUN_SUFFIX
         try:
-            parts = count_ranges(await actor.lab.list_instances())
+            parts = count_ranges(await actor.lab.wait_for("the server list").retry(actor.lab.list_instances))
             common = build_config(
                 actor.lab, actor.db.path, resources.settings, run, parts, sql_address=preview.sql_address
             )
@@ -144,6 +145,7 @@ class LoadController(ClientController[BuiltinLoadState]):
     async def _follow(self, process: RunningClient[BuiltinLoadState]) -> None:
         try:
             async for state in process.follow_states():
+                self._report_wait(state.waiting)
                 self._pass_on(state)
                 if state.phase is LoadPhase.RUNNING:
                     self._has_begun.set()

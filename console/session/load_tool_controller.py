@@ -125,7 +125,9 @@ class LoadToolController:
         actor = self._resources.actor
         if actor is None or self._resources.read_only:
             raise LoadToolError(f"this console is read-only: {self._resources.read_only}")
-        sql_address = await find_sql_address(actor.lab, self._resources.settings.sql)
+        sql_address = await actor.lab.wait_for("the SQL endpoint").retry(
+            lambda: find_sql_address(actor.lab, self._resources.settings.sql)
+        )
         if any(map(uses_sql_endpoint, self.command.words)):
             await self._check_sql_endpoint(actor.lab, sql_address)
         try:

@@ -41,8 +41,10 @@ class WorkloadSwitch:
         """Start or stop the workload, and return a one-line message. `request` applies only to the built-in one."""
         if self._load_tool is not None:
             return await self._set_load_tool(self._load_tool, on=on, request=request)
+        lab = self._actor.lab
         try:
-            generators = [each.service for each in await self._actor.lab.list_instances() if each.role is Role.LOAD]
+            instances = await lab.wait_for("the server list").retry(lab.list_instances)
+            generators = [each.service for each in instances if each.role is Role.LOAD]
             if not generators:
                 message = await self._set_builtin_load(on, request or LoadRequest())
             elif request is None:

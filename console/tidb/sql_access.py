@@ -32,8 +32,6 @@ _RESULT_BY_CODE = {
     sql_errors.CONNECTION_LOST_CODE: ConnectResult.CLOSED,
     sql_errors.CANNOT_CONNECT_CODE: ConnectResult.REFUSED,
 }
-# These say nothing about the credentials.
-_OVERLOAD_CODES = ("1040", "1053", "1105", "1203", "1226", "8027", *map(str, range(9001, 9020)))
 _LoginResult = tuple[ConnectResult, str]  # with the error code of a failed login
 
 
@@ -120,7 +118,7 @@ class SqlAccess:
         except TimeoutError:
             return ConnectResult.LOGIN_HANGS
         except Exception as error:  # noqa: BLE001 - as above
-            return ConnectResult.REJECTED if sql_errors.classify_error(error) in _OVERLOAD_CODES else None
+            return ConnectResult.REJECTED if sql_errors.classify_error(error) in sql_errors.OVERLOAD_CODES else None
         self._is_direct_login_safe = True
         return ConnectResult.ACCEPTED
 
@@ -234,7 +232,7 @@ class SqlAccess:
         is_closed_at_first_login = _RESULT_BY_CODE.get(code) is ConnectResult.CLOSED and not self._has_logged_in
         if is_closed_at_first_login or code == sql_errors.TLS_FAILED_CODE:
             self.login_problem = f"{login} failed {cause}"
-        elif code not in (*_RESULT_BY_CODE, *_OVERLOAD_CODES):
+        elif code not in (*_RESULT_BY_CODE, *sql_errors.OVERLOAD_CODES):
             record.rejection = f"{login} was rejected on {time.strftime('%Y-%m-%d %H:%M')} {cause}; {RETRY_ADVICE}"
             self._block_logins(record.rejection)
 

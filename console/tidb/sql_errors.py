@@ -13,6 +13,8 @@ from console.model.platform import PlatformError
 CONFLICT_CODES = ("1213", "8002", "8022", "9007")
 LOGIN_DENIED_CODES = ("1045", "1251", "1698")
 DENIED_CODES = (*LOGIN_DENIED_CODES, "1044", "1142", "1227", "8121")
+# These say nothing about the credentials.
+OVERLOAD_CODES = ("1040", "1053", "1105", "1203", "1226", "8027", *map(str, range(9001, 9020)))
 NO_DATABASE_TO_DROP_CODE = "1008"
 MISSING_TABLE_CODES = ("1049", "1109", "1146")
 CANNOT_CONNECT_CODE = "2003"

@@ -44,5 +44,7 @@ async def _is_registered(pd: PdClient, server_id: str) -> bool:
     query = {"key": base64.b64encode(key).decode(), "range_end": base64.b64encode(key + b"\0").decode()}
     response = await pd.request_any("POST", "/v3/kv/range", query, api="")
     if not response.ok or "header" not in read_mapping(response.body):
-        raise PlatformError(f"failed to query PD for registered TiDB servers ({response.failure})")
+        raise PlatformError(
+            f"failed to query PD for registered TiDB servers ({response.failure})", retryable=not response.decided
+        )
     return bool(read_list(response.body.get("kvs")))

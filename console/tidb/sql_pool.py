@@ -22,6 +22,7 @@ import aiomysql
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
+from console.model.error_codes import TIMEOUT_CODE
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.settings import SqlSettings
@@ -29,8 +30,9 @@ from console.tikv.address import split_address
 from console.tikv.command_line import find_bound_port
 from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE, register_secret
 
+from .login_history import MAX_UNANSWERED
 from .sql_connection import open_connection
-from .sql_errors import CANNOT_CONNECT_CODE, SqlSetupError
+from .sql_errors import CANNOT_CONNECT_CODE, CONNECTION_LOST_CODE, OVERLOAD_CODES, SqlSetupError
 
 MAX_LIFETIME_S = 10.0  # so that a server gets connections again soon after it returns
 MIN_LIFETIME_S = 8.0  # lifetimes vary, so that the connections do not all expire together
@@ -86,7 +88,19 @@ class SqlPool:
         self._idle = deque(SqlSession() for _ in range(size))
         self._servers: dict[str, InstanceFacts] = {}  # every TiDB server that the platform has ever listed
         self._login: dict[str, Any] = {}
+        self._login_count = 0
+        self._has_logged_in = False
         warnings.filterwarnings("ignore", category=aiomysql.Warning)
+
+    def is_transient(self, code: str) -> bool:
+        """Return whether a request that failed with this code is worth repeating, and that cannot lock the account.
+
+        Until a login has succeeded, a refused or closed connection suggests wrong settings, and TiDB may have counted
+        an unanswered login as a failure.
+        """
+        if self._has_logged_in:
+            return code in (TIMEOUT_CODE, CANNOT_CONNECT_CODE, CONNECTION_LOST_CODE, *OVERLOAD_CODES)
+        return code in (TIMEOUT_CODE, *OVERLOAD_CODES) and self._login_count < MAX_UNANSWERED
 
     @contextlib.contextmanager
     def borrow(self) -> Iterator[SqlSession]:
@@ -135,10 +149,12 @@ class SqlPool:
         session.host = host
         async with asyncio.timeout(self._login_timeout_s):
             address, port = await self._resolve(host)
+            self._login_count += 1
             if self._lab.connect_simulated_sql is None:
                 session.connection = await open_connection(address, port, self._login)
             else:
                 session.connection = await self._lab.connect_simulated_sql(address)
+            self._has_logged_in = True
             for statement in _SESSION_SETUP:
                 await session.execute(statement)
         session.expires_at = read_loop_time() + self._random.uniform(MIN_LIFETIME_S, MAX_LIFETIME_S)

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from random import Random
+from typing import TypeVar
 
 import aiomysql
 import msgspec
@@ -47,6 +48,7 @@ LOGIN_TIMEOUT_S = 1.5  # per server; a slower server counts as failed, and the p
 INSPECTION_TIMEOUT_S = 20.0
 MAX_PROBED_SERVERS = 16
 MAX_ERROR_LENGTH = 160
+T = TypeVar("T")
 
 
 async def find_server_address(lab: Lab, server: InstanceFacts) -> str:
@@ -73,8 +75,16 @@ class SqlProbe:
 
     async def check_login(self) -> None:
         """Check that the console can log in to a TiDB server of this cluster. Raises `PlatformError` with a fix."""
-        async with self.inspect() as session:
-            await verify_cluster(session, self._lab.pd)
+        await self.query(lambda session: verify_cluster(session, self._lab.pd))
+
+    async def query(self, read: Callable[[SqlSession], Awaitable[T]]) -> T:
+        """Run read-only statements at the endpoint, retrying transient failures. Raises `PlatformError`."""
+
+        async def attempt() -> T:
+            async with self.inspect() as session:
+                return await read(session)
+
+        return await self._lab.wait_for("TiDB").retry(attempt)
 
     async def choose_address(self) -> str:
         """Return the endpoint, or else the address of a TiDB server. Raises `PlatformError`."""
@@ -94,8 +104,10 @@ class SqlProbe:
                 yield session
         except (aiomysql.Error, OSError, EOFError) as error:
             reason = clean_line(describe_error(error), MAX_ERROR_LENGTH)
-            remedy = suggest_login_remedy(classify_error(error))
-            raise PlatformError(f"failed to query {address or 'TiDB'} ({reason}); {remedy}") from error
+            code = classify_error(error)
+            message = f"failed to query {address or 'TiDB'} ({reason}); {suggest_login_remedy(code)}"
+            pool = self._pools.get(address)
+            raise PlatformError(message, retryable=pool is not None and pool.is_transient(code)) from error
 
     async def list_servers(self) -> list[InstanceFacts]:
         """Return the TiDB servers in any state. If the platform does not respond, return the last list."""

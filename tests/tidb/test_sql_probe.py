@@ -11,6 +11,7 @@ import pytest
 
 from console.model.component import Role
 from console.model.platform import PlatformError
+from console.model.retry import Backoff
 from console.observe.instance_facts import InstanceFacts
 from console.session.application_sql import build_sql_probe
 from console.settings import ApplicationSettings, SqlSettings
@@ -34,6 +35,9 @@ class SqlLab:
 
     async def request_once(self, _question: str, send: Any, _keep_s: float) -> Any:
         return await send()
+
+    def wait_for(self, _subject: str) -> Backoff:
+        return Backoff(timeout_s=0)
 
     async def open_port(self, server: InstanceFacts, _port: int) -> tuple[str, int]:
         return "127.0.0.1", int(server.id)

@@ -8,6 +8,7 @@ from console.consistency.config import CheckConfig
 from console.faults.lab import Lab
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
+from console.model.retry import Backoff
 from console.util.safe_output import clean_line
 
 from .checker import Checker, OracleClients
@@ -30,14 +31,14 @@ class CompositeChecker:
         self._checkers = [checker(config, lab, clients) for checker in CHECKERS if checker.oracle in config.oracles]
         self._obstacles: dict[Oracle, str] = {}
 
-    async def prepare(self) -> None:
+    async def prepare(self, backoff: Backoff) -> None:
         """Record each oracle's baseline before any fault."""
         for checker in self._checkers:
             if checker.oracle.needs_raw_keys and self._config.through_sql:
                 self._obstacles[checker.oracle] = "requires RawKV, but this check uses TiDB"
                 continue
             try:
-                await checker.prepare()
+                await backoff.retry(checker.prepare)
             except PlatformError as error:
                 self._obstacles[checker.oracle] = str(error)
 
