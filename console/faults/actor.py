@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from console.model.fault import (
     ASKED_FOR,
@@ -16,8 +17,11 @@ from console.model.fault import (
     Preview,
     Refusal,
     Revert,
+    TransientRefusal,
+    describe_transient,
 )
 from console.model.refusal_code import RefusalCode
+from console.model.retry import Backoff
 from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
@@ -29,7 +33,7 @@ from .platform import get_platform
 from .revert_procedure import Progress, RevertPace, find_worst_outcome
 from .revert_scheduler import RevertScheduler, UndoneListener
 
-FRESH_DATA_POLL_S = 0.5
+MAX_PLAN_DELAY_S = 2.0  # On a busy host, monitoring may be fresh only briefly.
 
 
 class Actor(LabControl):
@@ -65,7 +69,7 @@ class Actor(LabControl):
         self._applier = Applier(lab, self.registry, clock)
         self._scheduler = RevertScheduler(lab, self.registry, self._record_revert, pace, policy.owner)
         self._inject_lock = asyncio.Lock()
-        self._kill_switch_count = 0
+        self._kill_switch = asyncio.Event()  # Replaced after each use.
         self._preparing: asyncio.Task[None] | None = None
 
     @property
@@ -98,29 +102,38 @@ class Actor(LabControl):
         return await self._planner.preview(request, read_cluster)
 
     async def inject(
-        self, request: InjectionRequest, read_cluster: ClusterReader, *, fresh_data_timeout_s: float = 0.0
+        self,
+        request: InjectionRequest,
+        read_cluster: ClusterReader,
+        *,
+        fresh_data_timeout_s: float = 0.0,
+        report_wait: Callable[[str], None] | None = None,
     ) -> tuple[Injection, ...] | Refusal:
         """Check the request with the guard, write it to the journal, apply the fault, and verify its effect.
 
         Every refusal and injection is recorded in the audit log.
 
         Args:
-            fresh_data_timeout_s: How long to wait for fresh data if the guard reports stale monitoring.
+            fresh_data_timeout_s: How long to repeat the safety checks after a `TransientRefusal`. Applying the fault
+                is never repeated.
         """
-        kill_switch_count = self._kill_switch_count
+        kill_switch = self._kill_switch
         audit_fields = {"kind": request.kind, "target": request.selector, "params": request.params}
-
-        def is_halted() -> bool:
-            return kill_switch_count != self._kill_switch_count
+        backoff = Backoff(
+            timeout_s=fresh_data_timeout_s,
+            max_delay_s=MAX_PLAN_DELAY_S,
+            subject="the safety checks",
+            report=report_wait,
+            stop=kill_switch,
+        )
 
         await self.is_ready.wait()
         async with self._inject_lock:
-            deadline = asyncio.get_running_loop().time() + fresh_data_timeout_s
-            plan = await self._planner.plan(request, read_cluster)
-            while _is_stale(plan) and not is_halted() and asyncio.get_running_loop().time() < deadline:
-                await asyncio.sleep(FRESH_DATA_POLL_S)
-                plan = await self._planner.plan(request, read_cluster)
-            if not isinstance(plan, Refusal) and is_halted():
+            try:
+                plan = await backoff.retry(partial(self._planner.plan, request, read_cluster), describe_transient)
+            finally:
+                self._planner.end_request()
+            if kill_switch.is_set() and isinstance(plan, InjectionPlan | TransientRefusal):
                 plan = Refusal(RefusalCode.DISARMED, "the kill switch was pressed in the meantime")
             if isinstance(plan, Refusal):
                 await self.record_action("refused", **audit_fields, code=plan.code, why=plan.reason)
@@ -136,7 +149,7 @@ class Actor(LabControl):
                 await self.record_action("exceed-limit", domain=domain, limit=plan.exceeded_limit, targets=targets)
             await self.record_action("inject", **audit_fields, ids=ids, targets=targets)
 
-            errors = await self._applier.apply_all(injections, is_halted)
+            errors = await self._applier.apply_all(injections, kill_switch.is_set)
             if errors:
                 results = await self.revert_injections(ids, "injection failed")
                 return Refusal(RefusalCode.NOT_APPLIED, f"{errors[0]}; {_describe_failed_start(results)}")
@@ -209,7 +222,8 @@ class Actor(LabControl):
         on_undone: UndoneListener | None = None,
     ) -> tuple[Revert, ...]:
         """Run the kill switch. This is idempotent, and continues even if the journal fails."""
-        self._kill_switch_count += 1
+        self._kill_switch.set()
+        self._kill_switch = asyncio.Event()
         if disarm:
             await self.disarm(reason)
         await self.registry.add_live()
@@ -244,10 +258,6 @@ class Actor(LabControl):
         """
         if self._before_first is not None and any(not i.state.stuck for i in self.live):
             await self._before_first()
-
-
-def _is_stale(planned: InjectionPlan | Refusal) -> bool:
-    return isinstance(planned, Refusal) and planned.code == RefusalCode.STALE_MONITORING
 
 
 def _describe_failed_start(results: Sequence[Revert]) -> str:

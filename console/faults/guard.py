@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role, format_names
 from console.model.domains import format_domain
-from console.model.fault import Availability, Fault, Injection, Refusal, Target
+from console.model.fault import Availability, Fault, Injection, Refusal, Target, TransientRefusal, UnansweredPreflight
 from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.model.health.health_problems import describe_unlisted, list_unlisted
 from console.model.health.membership import is_stranger
@@ -67,8 +67,18 @@ def find_refusal(situation: GuardInput) -> Refusal | None:
         if code is RefusalCode.BLAST_RADIUS and is_over_limit(situation) and _check_quorum(situation):
             continue  # Report the quorum loss instead, since confirming the limit would not help.
         if message := rule(situation):
-            return Refusal(code, message)
+            return TransientRefusal(code, message) if _lacks_response(situation, code) else Refusal(code, message)
     return None
+
+
+def _lacks_response(situation: GuardInput, code: RefusalCode) -> bool:
+    """Return whether a rule failed only because its input could not be read."""
+    if code is RefusalCode.UNAVAILABLE:
+        return isinstance(situation.availability, UnansweredPreflight)
+    if code is RefusalCode.QUORUM and situation.placement.is_stale:
+        placement = replace(situation.placement, doubt="")
+        return not _check_quorum(replace(situation, placement=placement, peers=RegionPeers()))
+    return code is RefusalCode.STALE_MONITORING
 
 
 def is_refused_only_for_replicas(situation: GuardInput) -> bool:

@@ -28,6 +28,7 @@ from console.model.fault import (
     Preview,
     Refusal,
     Target,
+    TransientRefusal,
 )
 from console.model.fault_catalogue import FAULTS
 from console.model.locations import apply_hierarchy, map_locations
@@ -196,14 +197,12 @@ class InjectionPlanner:
         # False sorts before True, so an unaffected target comes first.
         return min(effects, key=lambda effect: effect.is_felt, default=Effect())
 
+    def end_request(self) -> None:
+        """Let the next request select other random targets. Until then, each plan has those of the preview."""
+        self._request_count += 1
+
     async def plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:
         """Return the injections to write to the journal, or a refusal."""
-        try:
-            return await self._plan(request, read_cluster)
-        finally:
-            self._request_count += 1
-
-    async def _plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:
         kind = self._choose_kind(request)
         if kind is None:
             return self._refuse_unknown_kind(request.kind)
@@ -214,10 +213,7 @@ class InjectionPlanner:
         except SelectorError as error:
             return Refusal(RefusalCode.BAD_SELECTOR, str(error))
         except (PlatformError, StorageError) as error:
-            return Refusal(
-                RefusalCode.CANNOT_CHECK,
-                f"failed to read cluster state, so nothing was injected: {error}",
-            )
+            return refuse_unchecked(error, "failed to read cluster state, so nothing was injected: ")
         refusal = guard.find_refusal(guard_input)
         if refusal is not None:
             return refusal
@@ -418,8 +414,13 @@ class InjectionPlanner:
 
 def _refuse_failed_plan(error: PlatformError) -> Refusal:
     """Return the refusal for a planning error. A target that did not respond may still support the fault."""
-    code = RefusalCode.CANNOT_CHECK if error.retryable else RefusalCode.NOT_HERE
-    return Refusal(code, str(error))
+    return refuse_unchecked(error) if error.retryable else Refusal(RefusalCode.NOT_HERE, str(error))
+
+
+def refuse_unchecked(error: PlatformError | StorageError, prefix: str = "") -> Refusal:
+    """Return the refusal for a request that could not be checked."""
+    refusal_type = TransientRefusal if isinstance(error, PlatformError) and error.retryable else Refusal
+    return refusal_type(RefusalCode.CANNOT_CHECK, f"{prefix}{error}")
 
 
 def build_refused_preview(kind: str, refusal: Refusal) -> Preview:

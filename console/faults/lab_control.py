@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal
+from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal, UnansweredPreflight
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
@@ -53,6 +53,8 @@ class Preflights:
         selected_hosts = list(hosts) or list(self._lab.hosts)
         responses = await asyncio.gather(*(self._check_host(kind, host) for host in selected_hosts))
         failed = [a for a in responses if not a.ok]
+        if not hosts:  # A host that has not responded may yet make it available.
+            failed.sort(key=lambda each: not isinstance(each, UnansweredPreflight))
         is_available = not failed if hosts else len(failed) < len(responses)
         return failed[0] if failed and not is_available else Availability(ok=True)
 
@@ -63,7 +65,7 @@ class Preflights:
         """
         question = f"does {kind} work here {host}"
         response = await self._lab.request_once(question, lambda: self._check_kind(self._kinds[kind], host))
-        if isinstance(response, _FailedPreflight):
+        if isinstance(response, _FailedPreflight | UnansweredPreflight):
             self._lab.forget(question)
         return add_host_name(response, host)
 
@@ -75,7 +77,9 @@ class Preflights:
                 return await kind.check_availability(self._lab.at_host(host))
         except (PlatformError, TimeoutError) as error:
             reason = str(error) or f"{self._lab.controller} timed out{self._lab.timeout_hint}"
-            return _FailedPreflight(ok=False, reason=f"preflight failed: {reason}")
+            is_transient = isinstance(error, TimeoutError) or error.retryable
+            result_type = UnansweredPreflight if is_transient else _FailedPreflight
+            return result_type(ok=False, reason=f"preflight failed: {reason}")
 
 
 class Policy(Struct, frozen=True):

@@ -27,6 +27,10 @@ MEMBERS_CACHE_S = 3.0
 T = TypeVar("T")
 
 
+class _NoResponseError(ResponseError):
+    pass
+
+
 class RegionHolders(NamedTuple):
     """The component names of the stores that hold a region's peers and its leader."""
 
@@ -58,7 +62,7 @@ class PdQueries:
         """Return the stores that hold a peer of the region, and its leader, by service name. Raises PlatformError."""
         response = await self._request_pd(f"/region/id/{region}")
         if response is None:
-            raise PlatformError("failed to locate the region: no PD member is responding")
+            raise PlatformError("failed to locate the region: no PD member is responding", retryable=True)
         if not isinstance(response, dict) or response.get("id") != region:  # PD returns ID 0 for an unknown region
             raise PlatformError(f"region {region} not found in PD")
         names = {row["id"]: row["component"] for row in await self.list_stores()}
@@ -72,7 +76,9 @@ class PdQueries:
         response = await self._request_pd("/hotspot/stores")
         flow = reduce_flow(response)
         if not flow:
-            raise PlatformError("PD has not counted any requests yet, so the hottest store is unknown")
+            raise PlatformError(
+                "PD has not counted any requests yet, so the hottest store is unknown", retryable=response is None
+            )
         names = {row["id"]: row["component"] for row in await self.list_stores()}
         hottest_id = max(sorted(flow), key=lambda store_id: flow[store_id])  # The lowest ID wins a tie.
         return str(names.get(hottest_id, ""))
@@ -125,19 +131,25 @@ class PdQueries:
         if len(store_ids) == 1:
             return int(store_ids[0])
         known_addresses = ", ".join(sorted(str(row["addr"]) for row in rows)) or "none"
-        raise PlatformError(f"PD has no store at {component} (known: {known_addresses})")
+        raise PlatformError(f"PD has no store at {component} (known: {known_addresses})", retryable=not rows)
 
     async def read_placement(self) -> Placement:
         """Return PD's stores and placement rules. If PD does not respond, return the last result with `doubt` set."""
         config, stores = await asyncio.gather(self._request_pd("/config/replicate"), self._read_placed_stores())
         if not isinstance(config, dict):
-            return replace(self._placement, doubt="failed to read the replication config from PD")
+            return replace(
+                self._placement, doubt="failed to read the replication config from PD", is_stale=config is None
+            )
         placement = parse_replication_config(config, stores)
         if str(config.get("enable-placement-rules")).lower() == "true":
             try:
                 placement = replace(placement, layouts=await self._read_layouts(stores))
             except ResponseError as error:
-                return replace(placement, doubt=f"failed to read PD placement rules ({error})")
+                return replace(
+                    placement,
+                    doubt=f"failed to read PD placement rules ({error})",
+                    is_stale=isinstance(error, _NoResponseError),
+                )
         self._placement = placement
         return placement
 
@@ -145,10 +157,11 @@ class PdQueries:
         rules, groups = await asyncio.gather(
             self._lab.pd.request_any("GET", "/config/rules"), self._lab.pd.request_any("GET", "/config/rule_groups")
         )
+        for response in (rules, groups):
+            if not response.decided:
+                raise _NoResponseError(response.failure)
         if not rules.ok:
             raise ResponseError(rules.failure)
-        if not groups.decided:
-            raise ResponseError(groups.failure)
         return parse_layouts(rules.body, groups.body if groups.ok else None, stores)
 
     async def _read_placed_stores(self) -> dict[str, PlacedStore]:

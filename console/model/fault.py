@@ -113,6 +113,10 @@ class Availability(Struct, frozen=True):
     known: bool = True  # False until availability has been checked
 
 
+class UnansweredPreflight(Availability, frozen=True):
+    """The result of an availability check that failed with a transient error."""
+
+
 class Target(Struct, frozen=True):
     """The identity of a target instance at selection time.
 
@@ -353,6 +357,15 @@ class Refusal(Struct, frozen=True):
 
     code: RefusalCode
     reason: str
+
+
+class TransientRefusal(Refusal, frozen=True):
+    """A refusal for lack of a response. Nothing was changed, and the same request may be allowed later."""
+
+
+def describe_transient(result: object) -> str:
+    """Return the reason of a transient refusal or an unanswered preflight, or else an empty string."""
+    return result.reason if isinstance(result, TransientRefusal | UnansweredPreflight) else ""
 
 
 class Effect(Struct, frozen=True):

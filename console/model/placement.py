@@ -61,6 +61,7 @@ class Placement(Struct, frozen=True):
     stores: Mapping[str, PlacedStore] = EMPTY_MAPPING  # empty if PD did not list them
     location_labels: tuple[str, ...] = ()  # `replication.location-labels`; each rule has its own
     doubt: str = ""  # why the layouts may be wrong
+    is_stale: bool = False  # the doubt is that PD did not respond
 
     @staticmethod
     def from_count(replicas: int, doubt: str = "") -> Placement:

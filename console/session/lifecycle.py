@@ -31,12 +31,19 @@ def start_background_tasks(parts: SessionParts) -> None:
         parts.tasks.start("abandoned keys", parts.consistency.remove_abandoned_keys())
         parts.tasks.start("stuck client", parts.stuck_client.run())
         parts.tasks.start("preflight", parts.operations.check_availability())  # it may start a helper container
+        parts.tasks.start("preflight retries", _repeat_preflight(parts))
     if parts.resources.db is not None and parts.resources.keeps_history:
         parts.tasks.start("tickets", parts.ticket_writer.run())
     if has_sockets and parts.resources.db is not None and parts.resources.keeps_history:
         parts.tasks.start("repositories", parts.repositories.run())
         parts.tasks.start("unsent alerts", parts.unsent_alerts.run())
         parts.tasks.start("watch log", WatchLog(parts.resources, parts.lookups.tickets.lab).run())
+
+
+async def _repeat_preflight(parts: SessionParts) -> None:
+    """This is a separate task, because injections wait for the first preflight."""
+    await parts.tasks.wait("preflight")
+    await parts.operations.repeat_unanswered_preflights()
 
 
 async def close_parts(parts: SessionParts, reason: str) -> tuple[Revert, ...]:

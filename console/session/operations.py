@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
 from typing import Any
 
 from console.faults.builtin_load import BUILTIN_LOAD_KINDS
-from console.faults.injection_planner import build_refused_preview
+from console.faults.injection_planner import build_refused_preview, refuse_unchecked
 from console.faults.platform import get_platform
 from console.faults.revert_procedure import describe_early_end, find_worst_outcome
 from console.faults.revert_scheduler import describe_expiry
@@ -26,11 +28,13 @@ from console.model.fault import (
     Preview,
     Refusal,
     Revert,
+    describe_transient,
     select_fault,
 )
 from console.model.health.component_health import is_load_running
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
+from console.model.retry import Backoff
 from console.model.session_api import RefusedError
 from console.model.session_events import (
     FaultRemoved,
@@ -65,7 +69,8 @@ _DUE_WORDING = {
     InjectionState.REVERTING: ("has no verified revert yet; checking it", "an earlier revert did not finish"),
     InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the injection was delayed"),
 }
-FRESH_DATA_TIMEOUT_S = 20.0  # a busy host delays responses, which should not block a fault
+FRESH_DATA_TIMEOUT_S = 30.0  # a busy host delays responses, which should not block a fault; outlasts one preflight
+MAX_PREFLIGHT_DELAY_S = 30.0
 NOT_CHECKED = Availability(ok=True, known=False)
 
 
@@ -130,6 +135,18 @@ class Operations:
             self.faults = (*entries, FaultEntry(game_master.GAME_MASTER_SPEC, Availability(ok=is_any_available)))
             self._changed()
 
+    async def repeat_unanswered_preflights(self) -> None:
+        """Repeat `check_availability` until the platform has responded for every fault type."""
+
+        def find_failure(_: None = None) -> str:
+            return next(filter(None, (describe_transient(entry.availability) for entry in self.faults)), "")
+
+        if failure := find_failure():
+            self._emit(Noted(self._now(), "console", f"waiting for the fault preflight checks: {failure}", "warn"))
+            backoff = Backoff(timeout_s=math.inf, max_delay_s=MAX_PREFLIGHT_DELAY_S)
+            await backoff.retry(self.check_availability, find_failure)
+            self._emit(Noted(self._now(), "console", "fault preflight checks finished", "good"))
+
     # -- injecting --------------------------------------------------------------------------------------------------
 
     async def preview(self, request: InjectionRequest) -> Preview:
@@ -157,7 +174,13 @@ class Operations:
         except abort_conditions.AbortError as error:
             return build_refused_preview(request.kind, Refusal(RefusalCode.BAD_ABORT, str(error)))
         except PlatformError as error:
-            return build_refused_preview(request.kind, Refusal(RefusalCode.CANNOT_CHECK, str(error)))
+            return build_refused_preview(request.kind, refuse_unchecked(error))
+
+    async def wait_for_preview(self, request: InjectionRequest) -> Preview:
+        """Do the same as `preview`, retrying transient refusals."""
+        assert self.actor is not None
+        backoff = self.actor.lab.wait_for("the safety checks")
+        return await backoff.retry(partial(self.preview, request), lambda each: describe_transient(each.refusal))
 
     @correlate_call
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
@@ -182,7 +205,7 @@ class Operations:
                 request, self.faults, earlier_ids, self._inject_by_actor
             )
         else:
-            result = await self._inject_by_actor(request)
+            result = await self._inject_by_actor(request, self.actor.lab.report_wait)
 
         if isinstance(result, Refusal):
             self._report_refusal(request, result, asked_at)
@@ -228,9 +251,14 @@ class Operations:
     def _read_cluster(self) -> tuple[Cluster, float]:
         return self._cluster, self._now()
 
-    async def _inject_by_actor(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
+    async def _inject_by_actor(
+        self, request: InjectionRequest, report_wait: Callable[[str], None] | None = None
+    ) -> tuple[Injection, ...] | Refusal:
+        """Waits are not reported by default, because their reasons could reveal a secret fault."""
         assert self.actor is not None
-        return await self.actor.inject(request, self._read_cluster, fresh_data_timeout_s=FRESH_DATA_TIMEOUT_S)
+        return await self.actor.inject(
+            request, self._read_cluster, fresh_data_timeout_s=FRESH_DATA_TIMEOUT_S, report_wait=report_wait
+        )
 
     def _report_injection(self, injection: Injection, asked_at: float) -> None:
         began = injection.called if injection.called is not None else asked_at

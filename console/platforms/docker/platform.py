@@ -18,6 +18,7 @@ from console.model.platform import NoClusterError, OpenError, PlatformError
 from console.model.vocabulary import FaultType
 from console.settings import Settings
 from console.tikv.tls import TlsError
+from console.util.structs import replace
 
 from . import search
 from .engine import Engine, EngineError, find_endpoints
@@ -79,7 +80,11 @@ class DockerPlatform(Platform[DockerLab]):
         return await search.find_lab(selector)
 
     def open_simulated(self, lab_id: str, address: str, project: str) -> DockerLab:
-        return DockerLab(lab_id, ComposeProject(project, map(Engine, find_endpoints(address))))
+        hint = " (the simulator is short of CPU time)"
+        engines = [Engine(replace(endpoint, timeout_hint=hint)) for endpoint in find_endpoints(address)]
+        lab = DockerLab(lab_id, ComposeProject(project, engines))
+        lab.timeout_hint = hint
+        return lab
 
     async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
         from .checks import check_engines

@@ -59,6 +59,7 @@ class EngineEndpoint(Struct, frozen=True):
     deadline_s: float = DEADLINE_S  # per request
     host: str = ""  # its name in a list of engines, as in `InstanceFacts.host`; empty for a single engine
     is_current_context: bool = False  # taken from the docker CLI's config file
+    timeout_hint: str = TIMEOUT_HINT  # appended to timeout errors
 
     @property
     def label(self) -> str:

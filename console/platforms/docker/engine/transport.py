@@ -15,7 +15,7 @@ from console.boundary.revert_priority import is_reverting
 
 from .api_version import choose_version
 from .connections import EngineConnections
-from .endpoint import TIMEOUT_HINT, EngineEndpoint
+from .endpoint import EngineEndpoint
 from .errors import EngineError, describe_engine_error, shorten_id
 
 LOG = logging.getLogger(__name__)
@@ -62,7 +62,7 @@ class EngineTransport:
             raise EngineError(f"{what}: the engine returned an unexpected response ({type(error).__name__})") from error
 
     def build_timeout(self, what: str, deadline_s: float) -> EngineError:
-        message = f"{self.where.label} did not respond within {deadline_s:g}s: {what}{TIMEOUT_HINT}"
+        message = f"{self.where.label} did not respond within {deadline_s:g}s: {what}{self.where.timeout_hint}"
         return EngineError(message, retryable=True)
 
     async def get_api_version(self) -> str:

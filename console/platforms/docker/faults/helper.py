@@ -150,6 +150,10 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
         await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, create_task)))
 
 
+class _HelperTimeoutError(EngineError):
+    """A one-shot helper did not exit in time. Only its caller knows whether it is safe to run again."""
+
+
 async def _wait_for_output(lab: DockerLab, name: str) -> str:
     """Wait for a one-shot helper to exit, and return its output. Raises EngineError if it fails or times out."""
     engine = lab.engine
@@ -165,7 +169,7 @@ async def _wait_for_output(lab: DockerLab, name: str) -> str:
                 raise EngineError(f"the helper failed: {last_line}")
             return output
         await asyncio.sleep(0.05)
-    raise EngineError(f"the helper timed out{lab.timeout_hint}")
+    raise _HelperTimeoutError(f"the helper timed out{lab.timeout_hint}")
 
 
 async def _remove_container(lab: DockerLab, name: str, create_task: asyncio.Task[str]) -> None:
@@ -255,7 +259,10 @@ async def read_kernel_features(
         return stored
 
     async def probe() -> KernelFeatures:
-        output = await run_once(lab, f"probe{time.monotonic_ns() % 10**6}", (command,), spec or HelperSpec())
+        try:
+            output = await run_once(lab, f"probe{time.monotonic_ns() % 10**6}", (command,), spec or HelperSpec())
+        except _HelperTimeoutError as error:
+            raise EngineError(str(error), retryable=True) from error
         await probe_cache.write_output(lab, question, output)
         return _parse_features(output)
 
