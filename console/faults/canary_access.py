@@ -41,9 +41,9 @@ class LabCanaryAccess:
             pd_addresses += _list_client_addresses(member)
         return LoadClient(client.id, client.service, client.command, tuple(pd_addresses))
 
-    async def request_consent(self, *, is_raw: bool = False) -> WriteConsent:
+    async def request_consent(self) -> WriteConsent:
         """Decide whether new canary records may be written. Raises PlatformError."""
-        return await request_consent(self._lab, await self._lab.list_reachable(), Writer.CANARY, is_raw=is_raw)
+        return await request_consent(self._lab, await self._lab.list_reachable(), Writer.CANARY)
 
     async def run_command(self, instance: str, argv: Sequence[str]) -> tuple[int, str]:
         """Run a command in the container, and return its exit code and output. Raises CanaryError."""

@@ -30,8 +30,9 @@ async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql
     if not is_required and asks_for_pd(application):
         return None
 
-    address = await find_sql_address(lab, sql)
-    servers = [each for each in await lab.list_reachable() if each.role is Role.TIDB]
+    address = await lab.wait_for("the SQL endpoint").retry(lambda: find_sql_address(lab, sql))
+    instances = await lab.wait_for("the server list").retry(lab.list_reachable)
+    servers = [each for each in instances if each.role is Role.TIDB]
     if not is_required and not servers:
         return None
     if not address and not servers:

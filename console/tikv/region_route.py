@@ -88,6 +88,6 @@ async def list_regions_in(pd: PdClient, keys: KeyRange) -> list[RegionRoute]:
     query = f"key={quote(keys.start, safe='')}&end_key={quote(keys.end, safe='')}&limit={caps.MAX_LISTED_REGIONS}"
     response = await pd.request_any("GET", f"/regions/key?{query}")
     if not response.ok:
-        raise PlatformError(f"failed to list regions ({response.failure})")
+        raise PlatformError(f"failed to list regions ({response.failure})", retryable=not response.decided)
     regions = filter(None, map(parse_region, read_list(read_mapping(response.body).get("regions"))))
     return [region for region in regions if not keys.end or region.start < keys.end]  # Older PD ignores `end_key`.

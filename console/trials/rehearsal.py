@@ -130,7 +130,7 @@ class Rehearsal(Series[Step]):
         if not step.injects:
             provider = str((step.raw.get("provider") or {}).get("type"))
             return RehearsedStep(step.name, f"{provider} activity", message="external provider activity: not rehearsed")
-        preview = await self._session.operations.preview(self._build_request(step))
+        preview = await self._session.operations.wait_for_preview(self._build_request(step))
         targets = tuple(t.service for t in preview.targets)
         return RehearsedStep(step.name, step.summary, targets, preview.undo, preview.refusal)
 
@@ -182,7 +182,7 @@ class _StepTrial(Trial):
 
     async def _repeat_revert(self) -> None:
         lab = self.harness.actor.lab
-        before = await lab.take_snapshot()
+        before = await lab.wait_for("the server list").retry(lab.take_snapshot)
         ids = [injection.id for injection in self.evidence.injections]
         reverts = await self.session.operations.revert_injections(ids, "the rehearsal repeats the revert")
         self.evidence.reverts += reverts

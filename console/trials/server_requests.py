@@ -21,6 +21,10 @@ async def measure_request_rates(harness: RunHarness, seconds: float) -> dict[str
 
     With TiDB, this takes `seconds` and uses TiDB's counters, because those of the stores include its internal requests.
     """
+    return await harness.actor.lab.wait_for("request metrics").retry(lambda: _sample_rates(harness, seconds))
+
+
+async def _sample_rates(harness: RunHarness, seconds: float) -> dict[str, float]:
     servers = [each for each in await harness.actor.lab.list_reachable() if each.role is Role.TIDB and each.running]
     if not servers:
         await harness.wait_until(lambda: _has_store_rates(harness.session.cluster), FIRST_RATES_TIMEOUT_S)
@@ -60,6 +64,8 @@ async def _count_requests(harness: RunHarness, server: InstanceFacts) -> Counter
         server.service, url, "GET", "/metrics", deadline_s=METRICS_DEADLINE_S, on_lines=add_lines
     )
     if not response.ok:
-        raise PlatformError(f"failed to read the metrics of {server.service} ({response.failure})")
+        raise PlatformError(
+            f"failed to read the metrics of {server.service} ({response.failure})", retryable=not response.decided
+        )
     counts[server.service] = int(totals.build_values()["sql_n"])
     return counts

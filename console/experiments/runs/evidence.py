@@ -27,9 +27,9 @@ async def read_versions(lab: Lab) -> dict[str, str]:
     try:
         stores = await lab.pd_queries.list_stores()
         names = {name: component for component, name in (await lab.pd_queries.map_member_names()).items()}
+        members = read_list(read_mapping((await lab.pd.request_any("GET", "/members")).body).get("members"))
     except PlatformError:
         return {}
-    members = read_list(read_mapping((await lab.pd.request_any("GET", "/members")).body).get("members"))
     found = {names.get(str(m.get("name"))): m.get("binary_version") for m in map(read_mapping, members)}
     found |= {row["component"]: row["version"] for row in stores if row["state"] != "Tombstone"}
     found.update((await _read_sql_versions(lab)).items())

@@ -27,6 +27,7 @@ from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
 from console.faults.scratch.evidence import read_destroyed_logs
 from console.faults.store_status import write_raft_settings
+from console.faults.write_consent import Writer, wait_for_consent
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.crash import Crash
@@ -164,8 +165,8 @@ class SessionContext:
         try:
             if await access.find_load_client() is None:
                 return None, f"{NOT_WRITTEN}: {NO_CLIENT}"
-            self._canary_cluster = await request_cluster_id(lab.pd)
-            consent = await access.request_consent(is_raw=self._harness.settings.safety.raw)
+            self._canary_cluster = await lab.wait_for("PD").retry(lambda: request_cluster_id(lab.pd))
+            consent = await wait_for_consent(lab, Writer.CANARY, is_raw=self._harness.settings.safety.raw)
             if consent.refusal:
                 return None, f"canary records are not allowed: {consent.refusal}"
             with expect_cluster(self._canary_cluster):
@@ -208,8 +209,11 @@ class SessionContext:
 
     async def list_environments(self) -> list[str]:
         """Return the environment labels of all instances in the project."""
-        instances = await self._actor.lab.list_instances()
-        return sorted({instance.labels.get(ENVIRONMENT_LABEL, "none") for instance in instances})
+        try:
+            labels = [instance.labels for instance in await self._actor.lab.list_instances()]
+        except PlatformError:  # One timeout must not lose a finished run, and retries would delay an interrupt.
+            labels = [instance.labels for instance in self._session.cluster.instances.values()]
+        return sorted({each.get(ENVIRONMENT_LABEL, "none") for each in labels})
 
 
 def create_run_id(wall: float) -> str:

@@ -318,7 +318,7 @@ class Exploration:
 
         Otherwise, the refusal is saved in `draw.last_refusal`.
         """
-        preview = await self._session.operations.preview(request)
+        preview = await self._session.operations.wait_for_preview(request)
         if preview.refusal is not None:
             draw.last_refusal = preview.refusal
             return False

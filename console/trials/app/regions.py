@@ -10,7 +10,7 @@ from msgspec import Struct
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.faults.scratch.data_split import KeySample, choose_split_keys, list_covered_regions, sample_keys
 from console.faults.scratch.readiness import advance_layout, list_regions
-from console.faults.write_consent import Writer, request_consent
+from console.faults.write_consent import Writer, wait_for_consent
 from console.model.platform import PlatformError
 from console.tikv.key_encoding import ALL_KEYS, KeyRange
 from console.util.formatting import pluralize
@@ -58,7 +58,7 @@ class RegionSpreader:
             return RegionCoverage(note="not measured; regions are split only in a scratch lab")
         lab = self._harness.actor.lab
         try:
-            consent = await request_consent(lab, await lab.list_instances(), Writer.SPLIT)
+            consent = await wait_for_consent(lab, Writer.SPLIT)
             if consent.refusal:
                 return RegionCoverage(note=f"not split: {consent.refusal}")
             sample = await self._sample_keys(ranges)

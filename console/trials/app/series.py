@@ -36,7 +36,7 @@ from .watch import STEADY_S, ApplicationWatch
 async def refuse_api_v2(lab: Lab) -> None:
     """Raise TrialError if the cluster uses API V2, or cannot be read."""
     try:
-        is_v2 = await uses_api_v2(lab, await lab.list_reachable())
+        is_v2 = await uses_api_v2(lab, await lab.wait_for("the server list").retry(lab.list_reachable))
     except PlatformError as error:
         raise TrialError(str(error), ExitCode.UNREACHABLE) from error
     if is_v2:

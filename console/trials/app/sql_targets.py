@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from console.experiments.runs.harness import RunHarness
@@ -80,8 +81,7 @@ class SqlTargets:
         async with session.application.pause_probes():
             paused = await self._measure_activity(PAUSED_S)
         probe_tables = find_probe_tables(probing, paused, probe_count)
-        async with self._probe.inspect() as connection:
-            self.tables = await sql_catalog.find_tables(connection, probe_tables.names)
+        self.tables = await self._probe.query(lambda sql: sql_catalog.find_tables(sql, probe_tables.names))
         self.are_tables_proven = probe_tables.is_proven and bool(self.tables)
         self.has_seen_statements = any(period.counts for period in probing)
         self._probe.table = self.tables[0].quoted_name if self.tables else ""
@@ -89,13 +89,11 @@ class SqlTargets:
 
     async def _measure_activity(self, seconds: float) -> SqlActivity:
         clock = self._harness.clock
-        async with self._probe.inspect() as connection:
-            before = await sql_catalog.count_statements(connection)
+        before = await self._probe.query(sql_catalog.count_statements)
         began = clock.now()
         await clock.sleep(seconds)
-        async with self._probe.inspect() as connection:
-            after = await sql_catalog.count_statements(connection)
-            return SqlActivity(after - before, clock.now() - began)
+        after = await self._probe.query(sql_catalog.count_statements)
+        return SqlActivity(after - before, clock.now() - began)
 
     async def _identify_driver(self) -> SqlDriver:
         """Return the SQL driver if all clients use the same one. This is used only to make advice more specific."""
@@ -139,7 +137,7 @@ class SqlTargets:
         lab = self._harness.actor.lab
         leaders = set()
         for key_range in self.key_ranges:
-            for region in await list_regions_in(lab.pd, key_range):
+            for region in await lab.wait_for("PD").retry(partial(list_regions_in, lab.pd, key_range)):
                 leaders.add(region.leader)
 
         with self._probe.suspend_reads():

@@ -8,12 +8,15 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from console.experiments.runs.harness import RunHarness
+from console.faults.lab import Lab
 from console.faults.single_points import list_servers_beside
 from console.model.component import Role
 from console.model.domains import Domain, describe_ambiguity, normalize_domain_name
-from console.model.fault import Refusal
+from console.model.fault import Refusal, TransientRefusal
 from console.model.health.quorum import Quorums, build_quorums
 from console.model.locations import apply_hierarchy
+from console.model.placement import Placement
+from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.model.sites import list_all_site_levels, list_site_levels
@@ -75,9 +78,10 @@ async def plan_test(
         PlatformError: The cluster cannot be read.
     """
     lab = harness.actor.lab
-    placement = await lab.pd_queries.read_placement()
-    peers = await lab.pd_queries.read_region_peers()
-    quorums = build_quorums(harness.session.cluster, placement, peers, await lab.list_instances())
+    placement = await lab.wait_for("PD").retry(lambda: _read_placement(lab))
+    peers = await lab.wait_for("PD").retry(lab.pd_queries.read_region_peers)
+    instances = await lab.wait_for("the server list").retry(lab.list_instances)
+    quorums = build_quorums(harness.session.cluster, placement, peers, instances)
     cluster = apply_hierarchy(harness.session.cluster, placement)
     sites = [tuple(level) for level in list_site_levels(cluster, placement)]
     if location:  # It may name a level that has the same stores as another one.
@@ -96,6 +100,14 @@ async def plan_test(
     if location and not any(_is_named(domain, location) for domain in domains):
         raise UnknownLocationError(_describe_unknown_location(location, domains))
     return plan
+
+
+async def _read_placement(lab: Lab) -> Placement:
+    """Raises PlatformError if PD does not respond, because a plan from the defaults would miss sites and rules."""
+    placement = await lab.pd_queries.read_placement()
+    if placement.is_stale or not placement.stores:
+        raise PlatformError(placement.doubt or "failed to read the store list from PD", retryable=True)
+    return placement
 
 
 def _describe_unknown_location(location: str, domains: Sequence[Domain]) -> str:
@@ -226,7 +238,10 @@ async def _preview(
     harness: RunHarness, scenario: Scenario, target: ScenarioTarget, duration_s: float
 ) -> Refusal | None:
     request = build_requests(scenario, target, duration_s)[0]
-    return (await harness.session.operations.preview(request)).refusal
+    refusal = (await harness.session.operations.wait_for_preview(request)).refusal
+    if isinstance(refusal, TransientRefusal):  # It proves neither a missing feature nor a design failure.
+        raise RefusedError(f"{refusal.code}: {refusal.reason}")
+    return refusal
 
 
 def _decide(

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from console.experiments.runs.harness import RunHarness
 from console.model.checks import CheckStatus
+from console.model.fault import TransientRefusal
 from console.model.refusal_code import RefusalCode
 from console.trials.crash_ledger import CrashLedger
 from console.trials.progress import Phase, ProgressListener
@@ -21,8 +22,6 @@ from .rows import build_row
 from .scenarios import Scenario
 from .setup import list_warnings
 from .trial import ScenarioTrial
-
-_TRANSIENT_REFUSALS = (RefusalCode.QUORUM, RefusalCode.STALE_MONITORING)  # One late response can cause these.
 
 
 async def run_scenarios(
@@ -98,7 +97,9 @@ class _ScenarioSeries(Series[Scenario]):
         # A later attempt must not replace an outage that a source has measured.
         has_outage = any(each.name in OUTAGE_CHECKS and each.status is not CheckStatus.PASS for each in result.checks)
         lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not (result.is_untestable or has_outage)
-        is_transient_refusal = evidence.refusal is not None and evidence.refusal.code in _TRANSIENT_REFUSALS
+        # One late response can also cause a quorum refusal.
+        is_quorum_refusal = evidence.refusal is not None and evidence.refusal.code is RefusalCode.QUORUM
+        is_transient_refusal = is_quorum_refusal or isinstance(evidence.refusal, TransientRefusal)
         # A maintenance command must run only once, and another attempt would meet the same conditions.
         is_repeatable = step.command is None and not evidence.conditions.describe_doubt()
         is_repeatable &= evidence.is_complete or is_transient_refusal

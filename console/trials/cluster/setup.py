@@ -19,7 +19,6 @@ from console.model.health.membership import list_components
 from console.model.locations import map_locations
 from console.model.platform import PlatformError
 from console.tidb.sql_grants import require_grants
-from console.tidb.sql_identity import verify_cluster
 from console.tidb.sql_probe import SqlProbe
 from console.util.structs import replace
 
@@ -62,7 +61,7 @@ def find_running_workload(harness: RunHarness) -> str:
 async def check_prerequisites(harness: RunHarness, report: ClusterReport) -> str:
     """Check the load command, write consent, SQL login and grants, without writing. Return the first problem."""
     session = harness.session
-    preview = await session.consistency.preview(CheckRequest())
+    preview = await session.consistency.wait_for_preview(CheckRequest())
     report.through_sql = preview.through_sql
     if preview.refusal:
         return f"the data check cannot run: {preview.refusal}"
@@ -73,11 +72,10 @@ async def check_prerequisites(harness: RunHarness, report: ClusterReport) -> str
         if not preview.sql_address and any(map(uses_sql_endpoint, command.words)):
             return "--load: the command needs the SQL endpoint; pass --sql HOST:PORT"
     if preview.through_sql:
-        lab = harness.actor.lab
+        probe = SqlProbe(harness.actor.lab, replace(harness.settings.sql, address=preview.sql_address))
         try:
-            async with SqlProbe(lab, replace(harness.settings.sql, address=preview.sql_address)).inspect() as sql:
-                await verify_cluster(sql, lab.pd)
-                await require_grants(sql)
+            await probe.check_login()
+            await probe.query(require_grants)
         except PlatformError as error:
             return f"the data check cannot run: {error}"
     return ""

@@ -130,7 +130,7 @@ class ScenarioTrial(Trial):
                 rates[name] = rate
         await data_check.wait_for_check(self.harness, () if self._is_restart else self._choose_target(rates).servers)
         await self._require_steady_state()
-        await self._hangs.prepare()
+        await self.harness.actor.lab.wait_for("the server list").retry(self._hangs.prepare)
 
         target = self._choose_target(rates)  # The PD leader may have changed during the wait.
         self._record_target(target)

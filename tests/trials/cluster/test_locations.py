@@ -15,6 +15,7 @@ from console.model.cluster import Cluster, Instance
 from console.model.domains import select_site_labels
 from console.model.health.quorum import build_quorums
 from console.model.placement import PlacedStore, Placement, RegionPeers, VoterRule
+from console.model.retry import Backoff
 from console.tikv.names import guess_role
 from console.trials.cluster import plan
 from console.trials.cluster.scenarios import SCENARIOS
@@ -60,7 +61,8 @@ def plan_layout(monkeypatch):
         harness = Mock(actor=AsyncMock())
         harness.session.cluster = cluster
         harness.settings.sql.address = sql
-        harness.session.operations.preview = AsyncMock(return_value=Mock(refusal=None))
+        harness.session.operations.wait_for_preview = AsyncMock(return_value=Mock(refusal=None))
+        harness.actor.lab.wait_for = lambda _: Backoff(timeout_s=0)
         harness.actor.lab.pd_queries.read_placement.return_value = placement
 
         scenarios = [each for each in SCENARIOS if each.name == name]

@@ -118,8 +118,9 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         access = LabCanaryAccess(lab)
         if await access.find_load_client() is None:
             raise EngineError("writing records requires a running load generator")
-        if refusal := (await access.request_consent()).refusal:
-            raise EngineError(f"canary records are not allowed: {refusal}")
+        consent = await access.request_consent()
+        if consent.refusal:
+            raise EngineError(f"canary records are not allowed: {consent.refusal}", retryable=consent.is_transient)
         return {**build_undo(target), "id": spec.id}
 
     async def apply(self, lab: DockerLab, undo: MarkedUndo) -> None:
