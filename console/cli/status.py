@@ -27,7 +27,7 @@ from console.model.health.component_health import (
 from console.model.health.health_problems import list_notes
 from console.model.incident import Incident
 from console.model.listed_rows import ServiceState
-from console.model.observation import Reach, name_engine_source
+from console.model.observation import Reach
 from console.model.view import View
 from console.observe.supervised_source import HealthReporter
 from console.session.service_checks import ServiceChecks
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from console.session.live import Session
     from console.session.options import Options
 
-ENGINE_WAIT_S = 10.0  # A frozen engine is detected only when its first request times out.
+HOST_WAIT_S = 10.0  # A frozen host is detected only when its first request times out.
 _WORKLOAD_WAIT_S = 30.0  # A client may report only every 10s, and a rate needs two reports.
 
 
@@ -119,25 +119,26 @@ async def _observe_cluster(options: Options, least_s: float, timeout_s: float, w
         deadline = time.monotonic() + timeout_s
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_evaluated(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
-        await _wait_for_engines(session)
+        await _wait_for_hosts(session)
         await wait_for_sql_verdict(session, 2 * timeout_s)  # An endpoint is down after two timeouts.
         if workload:
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), _WORKLOAD_WAIT_S)
         return session.view(), complete
 
 
-async def _wait_for_engines(session: Session) -> None:
-    """Wait until every engine in a multi-host cluster has responded or failed, and report the rest as failed."""
-    await session.wait_until(lambda: not _list_pending_engines(session), ENGINE_WAIT_S)
-    for host in _list_pending_engines(session):
-        health = HealthReporter(name_engine_source(host), session.feed, session.clock, ENGINE_WAIT_S)
-        health.report_failure(f"the engine on {host} did not respond within {ENGINE_WAIT_S:g}s")
+async def _wait_for_hosts(session: Session) -> None:
+    """Wait until every host in a multi-host cluster has responded or failed, and report the rest as failed."""
+    if session.actor is None:
+        return
+    lab = session.actor.lab
 
+    def list_pending() -> list[str]:
+        return [host for host in lab.hosts if host and lab.name_host_source(host) not in session.cluster.sources]
 
-def _list_pending_engines(session: Session) -> list[str]:
-    actor = session.operations.actor
-    hosts = () if actor is None else actor.lab.hosts
-    return [host for host in hosts if host and name_engine_source(host) not in session.cluster.sources]
+    await session.wait_until(lambda: not list_pending(), HOST_WAIT_S)
+    for host in list_pending():
+        health = HealthReporter(lab.name_host_source(host), session.feed, session.clock, HOST_WAIT_S)
+        health.report_failure(f"{lab.describe_host(host)} did not respond within {HOST_WAIT_S:g}s")
 
 
 def to_data(view: View) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from msgspec import Struct, to_builtins
 
 from console.model.component import Role
 from console.model.crash import LoggedEnd
-from console.model.observation import PROXY_FORBIDS
+from console.model.observation import PLATFORM, PROXY_FORBIDS
 from console.model.platform import PlatformError, load_traits
 from console.model.retry import RETRY_TIMEOUT_S, Backoff
 from console.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
@@ -286,6 +286,14 @@ class Lab(SharedRequests, ABC):
     def hosts(self) -> tuple[str, ...]:
         """The lab's host names, or a single empty name if the platform does not distinguish between hosts."""
         return ("",)
+
+    def name_host_source(self, host: str) -> str:
+        """Return the name of the observation source that polls one of the named `hosts`."""
+        return f"{PLATFORM}@{host}"
+
+    def describe_host(self, host: str) -> str:
+        """Return what that source polls, for error messages."""
+        return host
 
     def at_host(self, host: str) -> Lab:
         """Return a `Lab` whose fault operations run on the given host. By default, this is the lab itself."""

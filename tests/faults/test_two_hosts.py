@@ -201,10 +201,10 @@ async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
 
 
 async def test_status_names_an_engine_whose_request_outlasts_the_wait(hosts: TwoHosts, monkeypatch) -> None:
-    monkeypatch.setattr(status, "ENGINE_WAIT_S", 0.01)
+    monkeypatch.setattr(status, "HOST_WAIT_S", 0.01)
     session = await open_session(Options(address=hosts.address, home=hosts.home, read_only=True, record=False))
     try:
-        await status._wait_for_engines(session)  # The session has not started, so no engine reports.
+        await status._wait_for_hosts(session)  # The session has not started, so no engine reports.
         assert "the engine on b did not respond within 0.01s" in list_source_errors(session.view().cluster)
     finally:
         await session.close("test finished")

@@ -13,6 +13,7 @@ from typing import Any
 from console.faults.lab import Lab, Machine, build_tls
 from console.faults.scratch.record import ScratchRecord, read_record
 from console.model.crash import LoggedEnd
+from console.model.observation import name_engine_source
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.observe.instance_source import SourceSink
 from console.settings import Settings
@@ -93,6 +94,12 @@ class DockerLab(Lab):
     @property
     def hosts(self) -> tuple[str, ...]:
         return tuple(self.compose.engines)
+
+    def name_host_source(self, host: str) -> str:
+        return name_engine_source(host)
+
+    def describe_host(self, host: str) -> str:
+        return self.compose.engines[host].where.label
 
     def at_host(self, host: str) -> DockerLab:
         if host == self.host or host not in self.compose.engines:
