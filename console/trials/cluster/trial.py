@@ -115,12 +115,14 @@ class ScenarioTrial(Trial):
     async def _prepare_target(self) -> ScenarioTarget:
         evidence = self.evidence
         evidence.scratch = await self.harness.find_scratch()
+        self.progress.report("baseline", "waiting for steady throughput")
         await self._require_steady_state()
         workload_rates = await self._measure_rates()  # Before the check adds its own requests.
         if self._has_idle_sql_server(workload_rates):
             await self._reconnect_tool()
             workload_rates = await self._measure_rates()
 
+        self.progress.report("data check", "creating its keys")
         await data_check.start_check(self.harness, min(self._watch.baseline_ops or 0.0, self.max_checked_ops))
         self._has_check = True
         latest_rates = await self._measure_rates()
