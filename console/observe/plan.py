@@ -294,7 +294,7 @@ class Sources:
                 url = f"{self._plan.tls.scheme}://{address}"
                 if name in self.directory.list_urls(role) or not address:
                     continue
-                deadline_s = self.deadlines.compute(self._get_leader() or name, STATUS_DEADLINE_S)
+                deadline_s = self.deadlines.compute_unprobed(STATUS_DEADLINE_S)
                 response = await probe.get(url, role.traits.path, deadline_s, self._plan.tls)
                 if response.get("status"):
                     self.directory.add_url(role, name, url)

@@ -90,7 +90,9 @@ class SqlMonitor:
             return SqlAccess(self._settings, pd, self._lab.connect_simulated_sql)
         resources = self._resources
         history = LoginHistory(resources.home, pd, self._settings.address, should_retry=resources.should_retry_login)
-        return SqlAccess(self._settings, pd, history=history)
+        access = SqlAccess(self._settings, pd, history=history)
+        access.deadlines = self._sources.deadlines
+        return access
 
     async def run(self) -> None:
         """Monitor until canceled."""

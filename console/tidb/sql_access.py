@@ -12,6 +12,7 @@ from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE, describe_code
 from console.model.sql_evidence import ConnectResult, InspectionTopic, SqlInspection
 from console.settings import SqlSettings
 from console.tikv.address import split_address
+from console.tikv.deadlines import Deadlines
 from console.tikv.pd_client import PdClient
 
 from . import sql_errors
@@ -22,6 +23,8 @@ from .sql_inspection import QUERY_TIMEOUT_S, inspect_sessions
 from .sql_pool import SqlSession, read_login
 
 CONNECT_TIMEOUT_S = 2.5
+GREETING_ROUND_TRIPS = 2
+LOGIN_ROUND_TRIPS = 8  # with TLS, a change of the authentication method, and session settings
 # A slow server may still reject the credentials, and that response must not be missed.
 LOGIN_TIMEOUT_S = 10.0
 FIRST_LOGIN_TIMEOUT_S = 30.0
@@ -52,6 +55,7 @@ class SqlAccess:
     ) -> None:
         self._settings = settings
         self._pd = pd
+        self.deadlines = Deadlines()  # a session replaces this with its own measurements
         self._connect_simulated = connect_simulated
         self._history = history
         self._login: dict[str, Any] = {}
@@ -68,7 +72,7 @@ class SqlAccess:
         """Test whether a MySQL server answers at an address, without sending anything."""
         host, port = split_address(address)
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            async with asyncio.timeout(self.deadlines.compute_unprobed(CONNECT_TIMEOUT_S, GREETING_ROUND_TRIPS)):
                 if self._connect_simulated is not None:
                     (await self._connect_simulated(host)).close()
                 else:
@@ -92,7 +96,7 @@ class SqlAccess:
         login = self._slow_login or asyncio.create_task(self._try_login(address))
         self._slow_login = None
         try:
-            await asyncio.wait({login}, timeout=CONNECT_TIMEOUT_S)
+            await asyncio.wait({login}, timeout=self.deadlines.compute_unprobed(CONNECT_TIMEOUT_S, LOGIN_ROUND_TRIPS))
         finally:
             if not login.done():
                 self._slow_login = login
@@ -113,7 +117,7 @@ class SqlAccess:
         self._is_direct_login_safe = False
         host, port = split_address(address)
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            async with asyncio.timeout(self.deadlines.compute_unprobed(CONNECT_TIMEOUT_S, LOGIN_ROUND_TRIPS)):
                 await (await self._open_connection(host, port)).ensure_closed()
         except TimeoutError:
             return ConnectResult.LOGIN_HANGS

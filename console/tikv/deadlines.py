@@ -52,6 +52,7 @@ class Deadlines:
         self._late: set[str] = set()  # by the outcome of the latest probe
         self._on_time: set[str] = set()
         self._score = 0.0
+        self._latest_s = 0.0  # the latest learned sample, as a guess for servers that have none
 
     @property
     def is_overloaded(self) -> bool:
@@ -63,8 +64,12 @@ class Deadlines:
         scale = max(1.0, self._score)
         round_trip = self._round_trips.get(server)
         if round_trip is None:
-            return scale * max(work_s, round_trips * INITIAL_DEADLINE_S)
+            return scale * max(work_s, round_trips * INITIAL_DEADLINE_S) + round_trips * self._latest_s
         return scale * work_s + round_trips * round_trip.smoothed_s + round_trip.longest_s
+
+    def compute_unprobed(self, work_s: float, round_trips: int = 1) -> float:
+        """Return the deadline for an address without probes, such as a proxy, as if it were the farthest server."""
+        return max((self.compute(server, work_s, round_trips) for server in self._round_trips), default=work_s)
 
     def is_late(self, server: str) -> bool:
         """Return whether a server's latest probe timed out, or took much longer than usual."""
@@ -77,9 +82,14 @@ class Deadlines:
         self._record_outcome(server, is_late=is_late)
         if not is_late or self._has_link_slowed(seconds):
             round_trip.add_sample(seconds)
+            self._latest_s = seconds
 
     def record_timeout(self, server: str) -> None:
-        self._record_outcome(server, is_late=True)
+        is_firewalled = bool(self._round_trips) and server not in self._round_trips  # only others have ever responded
+        if is_firewalled:
+            self.exclude(server)
+        else:
+            self._record_outcome(server, is_late=True)
 
     def exclude(self, server: str) -> None:
         """Leave a server that has exited or left the cluster out of the score, until its next response."""

@@ -19,6 +19,7 @@ from msgspec import Struct
 from console.boundary import caps, http_body, json_text
 from console.boundary.error_page import is_html, quote_body
 from console.boundary.http_client import HttpError
+from console.boundary.revert_priority import is_reverting
 from console.boundary.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 from console.util.secrets import register_credentials
@@ -168,7 +169,7 @@ class PdClient:
             on_lines: Receives a successful response in blocks of lines, which leaves the returned body empty.
         """
         deadline = deadline_s or self.deadline_s
-        if self.deadlines is not None:
+        if self.deadlines is not None and not is_reverting():  # a revert must move on to the next member
             deadline = self.deadlines.compute(member, deadline)
         headers = {**get_health_headers(path), **(headers or {})}
         try:

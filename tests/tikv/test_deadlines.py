@@ -65,6 +65,23 @@ def test_widespread_timeouts_extend_deadlines_until_they_end():
     assert deadlines.compute("tikv0", 0.5) == pytest.approx(0.5, abs=0.01)
 
 
+def test_ports_that_never_responded_are_not_an_overload():
+    deadlines = Deadlines()
+    probe_rounds(deadlines, 50, None, pd0=LAN_S)
+    assert not deadlines.is_overloaded
+
+
+def test_link_slower_than_the_initial_deadline_is_found():
+    deadlines = Deadlines()
+    for server in SERVERS * 10:
+        if deadlines.compute(server, 0.5) > 1.5:
+            deadlines.record_response(server, 1.5)
+        else:
+            deadlines.record_timeout(server)
+    assert all(deadlines.compute(server, 0.5) > 3 for server in SERVERS)
+    assert not deadlines.is_overloaded
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_jitter_and_one_retransmission_fit_the_deadline(seed):
     rng = random.Random(seed)

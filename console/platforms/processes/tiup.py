@@ -136,7 +136,9 @@ class TiupLab(lab.ProcessLab):
         processes = {(facts.id, facts.started_at) for facts in running}
         if processes and processes.isdisjoint(self._confirmed_processes):
             requests = [membership.request_cluster_id(self.pd, self.get_instance(facts.id)) for facts in running]
-            self._record_cluster_id(await asyncio.gather(*requests))
+            responses = await asyncio.gather(*requests)
+            if processes.isdisjoint(self._confirmed_processes):  # a late timeout must not undo a concurrent success
+                self._record_cluster_id(responses)
         if self.cluster_id:
             self._confirmed_processes |= processes
 
@@ -263,9 +265,11 @@ class _HostWatch:
         for host in self._polled_hosts - hosts:
             await self._tasks.stop(host)
             self._awaited_hosts.discard(host)
-            self._publisher.forget(_name_source(host))  # otherwise the guard would report stale monitoring
+            self._publisher.forget(self._lab.name_host_source(host))  # or the guard would report it as stale
         for host in hosts - self._polled_hosts:
-            health = HealthReporter(_name_source(host), self._sink.emit, self._sink.clock, ANSWER_DEADLINE_S)
+            health = HealthReporter(
+                self._lab.name_host_source(host), self._sink.emit, self._sink.clock, ANSWER_DEADLINE_S
+            )
             self._tasks.start(host, supervise(health.name, health, partial(self._follow_host, host, health)))
         self._polled_hosts = hosts
 
@@ -314,7 +318,3 @@ class _HostWatch:
         }
         self._publisher.publish(listed_instances)
         self._publisher.publish_notes(self._lab.list_notes())
-
-
-def _name_source(host: str) -> str:
-    return f"{PLATFORM}@{host}"

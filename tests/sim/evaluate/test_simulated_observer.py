@@ -48,7 +48,7 @@ def test_observations_are_emitted_at_source_poll_rates() -> None:
 
     count = count_kinds(observations)
     assert abs(count["ping"] - count["status"]) <= 6  # PD members ("ping") are probed as often as stores ("status").
-    assert 7 * 3 <= count["stores"] <= 9 * 3  # 3 PD members, polled every 2s at first and later every 4s
+    assert 6 * 3 <= count["stores"] <= 7 * 3  # 3 PD members, polled every 2s at first and later every 4s
     pd_kinds = {"leader", "etcd", "members", "health", "check", "regions", "operators", "schedulers", "config"}
     assert pd_kinds <= set(count)
     assert {"metrics", "containers", "stats", "line", "tick", "source"} <= set(count)
