@@ -98,7 +98,7 @@ class PdQueries:
         except ResponseError:
             return []
         self._store_count = len(rows)
-        book = AddressBook(await self._list_instances())
+        book = AddressBook(await self.list_recent_instances())
         superseded_names = {str(store): f"store-{store}" for store in find_superseded(rows)}
         labels = reduce_labels(body)
         return [
@@ -114,7 +114,7 @@ class PdQueries:
         """Map components to their PD member names. The result is empty if PD does not respond."""
         body = await self._request_pd("/members")
         rows = body.get("members") if isinstance(body, dict) else None
-        members = [c for c in await self._list_instances() if c.role is Role.PD]
+        members = [c for c in await self.list_recent_instances() if c.role is Role.PD]
         names: dict[str, str] = {}
         for row in rows or ():
             if not isinstance(row, dict) or not row.get("name"):
@@ -214,7 +214,8 @@ class PdQueries:
         response = await self._lab.pd.request_any("GET", path)
         return response.body if response.ok else None
 
-    async def _list_instances(self) -> list[InstanceFacts]:
+    async def list_recent_instances(self) -> list[InstanceFacts]:
+        """Return the reachable instances from a list that all callers share for a few seconds."""
         return await self._lab.request_once("containers", self._lab.list_reachable, MEMBERS_CACHE_S)
 
 

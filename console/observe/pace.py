@@ -81,7 +81,7 @@ PERIODS: dict[Poll, Periods] = {
     Poll.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5, 10),
     Poll.INSTANCES: Periods(2.0, 2.0, 4.0, 8.0, 8.0),
     Poll.STATISTICS: Periods(2.0, 2.0, 4.0, 8.0, 8.0),
-    Poll.SSH_HOST: Periods(1.0, 1.0, 2.0, 8.0, 8.0),
+    Poll.SSH_HOST: Periods(1.0, 1.0, 2.0, 16.0, 16.0),
     Poll.TICK: Periods(0.25, 0.25, 0.25, 0.5, 0.5),
 }
 
@@ -111,7 +111,7 @@ class Pace:
         self._unchanged_count = 0  # consecutive responses with no change in health
         self._queue = RequestQueue()
         self._operator_idle = False
-        self.last_statement_at = -math.inf  # session time at which any TiDB server last showed a client's statement
+        self.sql_clients_until = -math.inf  # session time until which the TiDB servers count as having clients
         self._delayed_until: dict[str, float] = {}  # monotonic, by process
 
     async def repeat(

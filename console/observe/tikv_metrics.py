@@ -30,6 +30,7 @@ from .tidb_metrics import SqlTotals
 
 UNSERVED_PERIOD_S = 60.0
 SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that fast scrapes continue until a stall ends
+FIRST_SQL_RATES_S = 10.0  # fast scrapes at startup, to find out whether there are clients
 DEADLINE_S = 4.0  # a store on a busy host needs this long, and keeps working after a timeout
 PAGE_DEADLINE_FACTOR = 2  # the whole download may take this many deadlines
 PAGE_ROUND_TRIPS = 4  # per deadline; TCP slow start needs eight for a 2 MB page
@@ -271,7 +272,7 @@ class StoreMetricsSource:
         self._clock = clock
         self._emit = emit
         self._tls = tls
-        self._statements = 0.0  # at the last scrape of a TiDB server
+        self._statements: float | None = None  # at the last scrape of a TiDB server
         self._min_period_s = 0.0  # grows with the page of a TiDB server
         self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[Poll.STORE_METRICS].full)
 
@@ -287,7 +288,7 @@ class StoreMetricsSource:
 
     def _get_period(self) -> float:
         poll = Poll.STORE_METRICS
-        if self._kind == SQL_METRICS_KIND and self._clock.now() - self._pace.last_statement_at < SQL_CLIENT_MEMORY_S:
+        if self._kind == SQL_METRICS_KIND and self._clock.now() < self._pace.sql_clients_until:
             poll = Poll.SQL_METRICS
         return max(self._min_period_s, self._pace.get_period(poll, share=self._pace.get_share()))
 
@@ -297,7 +298,9 @@ class StoreMetricsSource:
     def _note_statements(self, statements: float, in_flight: float) -> None:
         """Speed up the scrapes of all TiDB servers while one has clients."""
         if in_flight or (statements and statements != self._statements):
-            self._pace.last_statement_at = self._clock.now()
+            may_be_old = self._statements is None and not in_flight  # the counter runs since the server started
+            until = self._clock.now() + (FIRST_SQL_RATES_S if may_be_old else SQL_CLIENT_MEMORY_S)
+            self._pace.sql_clients_until = max(until, self._pace.sql_clients_until)
         self._statements = statements
 
     async def _observe_once(self, connections: HttpConnections) -> None:

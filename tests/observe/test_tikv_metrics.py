@@ -6,7 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.observe.tikv_metrics import reduce_metrics
+from console.model.component import Role
+from console.observe.clock import Clock
+from console.observe.pace import Pace
+from console.observe.tikv_metrics import StoreMetricsSource, reduce_metrics
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.sim.wire.tikv.metrics import render_tikv_metrics
@@ -71,3 +74,15 @@ def test_simulated_page_has_all_metrics_that_distinguish_faults() -> None:
 def test_arbitrary_text_does_not_raise(text: str) -> None:
     assert all(isinstance(v, float) for v in reduce_metrics(text).values())
     reduce_metrics("tikv_grpc_msg_duration_seconds_sum{" + text)
+
+
+@pytest.mark.parametrize(("counts", "period_s"), [((7, 7), 5.0), ((7, 8), 1.0)], ids=["old statements", "clients"])
+def test_tidb_is_scraped_every_second_only_while_it_has_clients(counts, period_s) -> None:
+    clock = Clock()
+    source = StoreMetricsSource("tidb0", lambda: None, clock, print, pace=Pace(lambda: 1), role=Role.TIDB)
+    for count in counts:
+        source._note_statements(count, in_flight=0)
+        assert source._get_period() == 1.0
+
+    clock.zero -= 60
+    assert source._get_period() == period_s

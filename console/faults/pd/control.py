@@ -75,7 +75,8 @@ class _ControlPlaneFault(FaultKind[Lab, UndoT]):
     is_platform_independent: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:
-        reachable = [c for c in await lab.list_reachable() if c.role is Role.PD and c.build_url(PD_PORT)]
+        instances = await lab.pd_queries.list_recent_instances()
+        reachable = [c for c in instances if c.role is Role.PD and c.build_url(PD_PORT)]
         if reachable:
             return Availability(ok=True)
         return Availability(ok=False, reason="no PD member publishes port 2379 on a reachable address")

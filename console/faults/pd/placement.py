@@ -54,7 +54,8 @@ class _PlacementFault(FaultKind[Lab, UndoT]):
     is_platform_independent: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:
-        if not any(c.role is Role.PD and c.build_url(PD_PORT) for c in await lab.list_reachable()):
+        instances = await lab.pd_queries.list_recent_instances()
+        if not any(c.role is Role.PD and c.build_url(PD_PORT) for c in instances):
             return Availability(ok=False, reason="no PD member publishes port 2379 on a reachable address")
         try:
             replication = await pd_admin.request_pd(lab, "GET", "/config/replicate")
