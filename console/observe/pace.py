@@ -69,19 +69,20 @@ class Periods(NamedTuple):
     backoff: float
 
 
+# A change of rate can stretch one interval by half. Evidence expires after 15s, and stale sources abort a fault at 20s.
 PERIODS: dict[Poll, Periods] = {
     Poll.PUBLISHED_PORT: Periods(0.25, 0.5, 1.0, 2.0, 2.0),
-    Poll.ONLY_PORT: Periods(0.25, 0.25, 0.5, 1.0, 2.0),
+    Poll.ONLY_PORT: Periods(0.25, 0.25, 0.5, 2.0, 3.0),
     Poll.OWN_ADDRESS: Periods(0.5, 1.0, 1.0, 2.0, 2.0),
-    Poll.ROUND_ROBIN: Periods(0.25, 0.25, 0.25, 0.5, 1.5),
-    Poll.STORE_METRICS: Periods(5.0, 5.0, 5.0, 10.0, 20.0),
+    Poll.ROUND_ROBIN: Periods(0.25, 0.25, 0.25, 0.5, 0.5),
+    Poll.STORE_METRICS: Periods(5.0, 5.0, 5.0, 10.0, 10.0),
     Poll.SQL_METRICS: Periods(1.0, 1.0, 1.0, 2.0, 2.0),
     Poll.PD_MEMBER: Periods(0.5, 1.0, 2.0, 4.0, 4.0),
     Poll.PD_STORES: Periods(1, 1, 2, 4, 4),
-    Poll.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5, 10),
+    Poll.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5, 5),
     Poll.INSTANCES: Periods(2.0, 2.0, 4.0, 8.0, 8.0),
     Poll.STATISTICS: Periods(2.0, 2.0, 4.0, 8.0, 8.0),
-    Poll.SSH_HOST: Periods(1.0, 1.0, 2.0, 16.0, 16.0),
+    Poll.SSH_HOST: Periods(1.0, 1.0, 2.0, 8.0, 8.0),
     Poll.TICK: Periods(0.25, 0.25, 0.25, 0.5, 0.5),
 }
 
@@ -158,9 +159,9 @@ class Pace:
     def _note_timing(self, name: str, response: Mapping[str, Any]) -> None:
         if is_timeout(response):
             self.deadlines.record_timeout(name)
-        elif not is_answered(response) or time.monotonic() < self._delayed_until.get(name, 0.0):
+        elif not is_answered(response):
             self.deadlines.exclude(name)
-        else:
+        elif time.monotonic() >= self._delayed_until.get(name, 0.0):
             self.deadlines.record_response(name, response.get("rtt_ms", 0.0) / 1000)
             if self.deadlines.is_late(name) and not self._is_crowded():
                 self.suspect(name)

@@ -237,7 +237,7 @@ class PdMemberProbe:
 
     async def _request_stores(self) -> None:
         lists_all = self._store_list.take_turn(
-            self._clock.now(), has_answered=self._has_answered, is_idle=self._pace.poll_rate is PollRate.IDLE
+            self._clock.now(), has_answered=self._has_answered, is_idle=self._pace.poll_rate >= PollRate.IDLE
         )
         self._has_answered = await self._request_all(STORE_POLLS if lists_all else SHORT_STORE_POLLS)
         self._health.period_s = self._get_poll_period()

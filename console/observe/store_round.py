@@ -57,7 +57,7 @@ class RoundRobinProbe:
         suspects = sorted(name for name in {*self._list_suspects(), *self._pace.unhealthy} if name in self._urls)
         due = sorted(suspects, key=lambda name: self._requested_at.get(name, 0.0))[:SUSPECTS_PER_BEAT]
         self._waiting = self._waiting or list(self._urls)[::-1]
-        in_turn = 1 if self._pace.poll_rate is PollRate.IDLE else STORES_PER_BEAT
+        in_turn = 1 if self._pace.poll_rate >= PollRate.IDLE else STORES_PER_BEAT
         due += [self._waiting.pop() for _ in range(min(in_turn, len(self._waiting)))]
         for name in due:
             self._requested_at[name] = self._clock.now()

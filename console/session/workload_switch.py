@@ -41,10 +41,9 @@ class WorkloadSwitch:
         """Start or stop the workload, and return a one-line message. `request` applies only to the built-in one."""
         if self._load_tool is not None:
             return await self._set_load_tool(self._load_tool, on=on, request=request)
-        lab = self._actor.lab
         try:
-            instances = await lab.wait_for("the server list").retry(lab.list_instances)
-            generators = [each.service for each in instances if each.role is Role.LOAD]
+            is_stopping_builtin = not on and self._builtin_load.is_running  # this must work while a host is down
+            generators = [] if is_stopping_builtin else await self._list_generators()
             if not generators:
                 message = await self._set_builtin_load(on, request or LoadRequest())
             elif request is None:
@@ -56,6 +55,11 @@ class WorkloadSwitch:
         self._note_action(message)
         self._changed()
         return message
+
+    async def _list_generators(self) -> list[str]:
+        lab = self._actor.lab
+        instances = await lab.wait_for("the server list").retry(lab.list_instances)
+        return [each.service for each in instances if each.role is Role.LOAD]
 
     async def _set_load_tool(self, tool: LoadToolController, *, on: bool, request: LoadRequest | None) -> str:
         name = tool.command.name

@@ -202,6 +202,13 @@ async def test_operator_input_wakes_idle_pollers() -> None:
     poller.cancel()
 
 
+@pytest.mark.parametrize("poll", Poll)
+def test_longest_gap_between_polls_keeps_evidence_fresh(poll: Poll) -> None:
+    clock = Clock()
+    period_s = max(PERIODS[poll])
+    assert max(clock.get_next_due(began, period_s) - began for began in range(1000, 1100)) <= 15
+
+
 def test_fixed_pace_has_full_share_and_no_delay() -> None:
     assert FIXED_PACE.get_share() == 1.0
     assert FIXED_PACE.choose_first_delay(PORT) == 0.0

@@ -290,7 +290,6 @@ class _HostWatch:
         except PlatformError:
             await self._publish(host, self._list_unobservable(host))
             raise
-        health.period_s = self._publisher.health.period_s = max(ANSWER_DEADLINE_S, self._get_period(host))
         health.report_ok()
         await self._publish(host, [unit.facts for unit in shown_units])
         present = [unit for unit in shown_units if self._lab.inventory.is_present(unit.facts.id)]
