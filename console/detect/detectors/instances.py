@@ -15,11 +15,13 @@ from console.model.crash import CRASH_SIGNALS, Crash, EndReason
 from console.model.health.component_health import MAX_EVENT_DELAY_S
 from console.model.health.membership import is_leftover, is_stranger
 from console.model.incident import Finding
+from console.model.observation import PLATFORM, Reach
 from console.model.vocabulary import FaultType, Symptom
 
 RESTART_S = 6.0  # without command events, a graceful exit followed by a start this soon is a restart
 MAX_STOPPING_S = 65.0  # from SIGTERM to exit; a store first transfers its leaders, for up to 25s
 PD_FIRST_RESPONSE_S = 5.0  # session time by which a responsive PD has listed its stores
+MAX_POLL_DELAY_S = 8.0  # a probe deadline, a polling interval and an SSH deadline
 _DOWN_STATES = ("exited", "dead", "removed", "created")
 _EXITED_TEXT = "exited"
 _REMOVED_TEXT = "was removed"
@@ -73,7 +75,7 @@ class InstanceDetector(Detector):
         network_event_at = _find_latest(events, "connect", "disconnect")
         network_changed_at = network_event_at if cluster.t - network_event_at < MOMENT_S else cluster.t
         for symptom, fault, is_present, t in (
-            (Symptom.PAUSED, pause, instance.state == "paused", instance.since),
+            (Symptom.PAUSED, pause, instance.state == "paused", _date_pause_change(instance, cluster)),
             (Symptom.RESTARTING, FaultType.CRASH_LOOP, is_restarting, instance.since),
             (Symptom.OOM, FaultType.MEMORY, instance.oom and is_down, instance.since),
             (Symptom.NO_NETWORK, FaultType.PARTITION, is_partitioned, network_changed_at),
@@ -147,6 +149,18 @@ class InstanceDetector(Detector):
             return False
         is_awaiting_pd = cluster.t < PD_FIRST_RESPONSE_S and all(store.pd is None for store in cluster.stores.values())
         return is_awaiting_pd or is_leftover(cluster, instance.service)
+
+
+def _date_pause_change(instance: Instance, cluster: Cluster) -> float:
+    """Return when an instance was paused or resumed.
+
+    A host that is polled over SSH reports a pause seconds after the probe timeout that prompted the poll.
+    """
+    probe = cluster.get_port_probe(instance.service)
+    is_polled = f"{PLATFORM}@{instance.host}" in cluster.sources
+    if not is_polled or instance.state != "paused" or probe.reach is not Reach.SILENT:
+        return instance.since
+    return probe.since if 0 < instance.since - probe.since <= MAX_POLL_DELAY_S else instance.since
 
 
 def _clear_previous_exit(instance: Instance, ledger: Ledger) -> None:
