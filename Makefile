@@ -71,6 +71,9 @@ test: .venv/dev.stamp ## Run the quick tests (slow tests: ARGS=--rest, ARGS=--lo
 test-kernel: .venv/dev.stamp ## Test faults in a Debian guest under QEMU (FAULTS="cpu loss")
 	@CHAOS_FAULTS="$(FAULTS)" $(BIN)/python -m pytest -v --no-header --tb=short -m "" --timeout 1800 tests/kernel $(ARGS)
 
+test-real: .venv/dev.stamp ## Test the CLI against your PD, TiKV and TiDB binaries (PROGRAMS=DIR)
+	@CHAOS_PROGRAMS="$(PROGRAMS)" $(BIN)/python -m pytest -v --no-header --tb=short --timeout 900 tests/real $(ARGS)
+
 check: .venv/dev.stamp ## Check lint, formatting, types and import contracts
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
@@ -128,4 +131,4 @@ lock: ## Update lock files after editing pyproject.toml (requires uv)
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements.lock --group dev -o requirements-dev.lock pyproject.toml
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements-dev.lock --group build -o requirements-build.lock
 
-.PHONY: FORCE help run demo test test-kernel check cov crash soak bench bystander fuzz eval-quick library library-live screenshots nettools lock
+.PHONY: FORCE help run demo test test-kernel test-real check cov crash soak bench bystander fuzz eval-quick library library-live screenshots nettools lock

@@ -22,7 +22,8 @@ from tests.tools.run import DEADLINE_VARIABLE, OUT_OF_TIME
 settings.register_profile("console", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("console")
 
-collect_ignore = ["kernel"]  # These tests boot a virtual machine, so they run only when their path is given.
+# These tests boot a virtual machine or need real servers, so they run only when their path is given.
+collect_ignore = ["kernel", "real"]
 
 RECORDS = Path(__file__).parent / "records"
 TIMEOUT_REPEAT_S = 20.0
