@@ -28,6 +28,7 @@ FULL_PACE_PROCESSES = 24  # up to this many processes are polled at the `PERIODS
 QUEUED_ANSWER_S = 0.25  # responses queued behind a metrics scrape arrive within this time
 CALM_AFTER_ANSWERS = 100  # responses, across all processes, for which a change speeds up the cluster-wide polls
 SUSPECT_ANSWERS = 12  # a process's own responses, for which a slow or failed one speeds up its probes
+LOSS_SUSPECT_ANSWERS = 72  # after a retransmission; mild loss needs samples throughout its detector's 12s window
 
 # Responses per process, about 12s worth, needed to learn a baseline before polling can slow down.
 LEARNING_ANSWERS = 120
@@ -153,6 +154,8 @@ class Pace:
         was_overloaded = self.deadlines.is_overloaded
         self._note_timing(name, response)
         self._note_health(name, response)
+        if response.get("resent"):
+            self.suspect(name, LOSS_SUSPECT_ANSWERS)
         if was_overloaded and not self.deadlines.is_overloaded:
             self._wake_all()
 
@@ -179,11 +182,11 @@ class Pace:
             self.resume_full_pace()
             self._down ^= {name}
 
-    def suspect(self, name: str) -> None:
-        """Probe one process at the full rate for a while."""
+    def suspect(self, name: str, answers: int = SUSPECT_ANSWERS) -> None:
+        """Probe one process at the full rate for at least this many responses."""
         if self.get_rate(name) not in (PollRate.FULL, PollRate.BACKOFF):
             self._wake_all()
-        self._suspects[name] = SUSPECT_ANSWERS
+        self._suspects[name] = max(answers, self._suspects.get(name, 0))
 
     def forget(self, name: str) -> None:
         """Stop counting a process that has left the cluster as unhealthy."""

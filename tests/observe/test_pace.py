@@ -128,6 +128,14 @@ def test_polling_backs_off_while_most_servers_are_slow(bad_response: dict[str, o
     assert pace.poll_rate is PollRate.CALM
 
 
+def test_retransmission_keeps_the_full_rate_for_longer() -> None:
+    pace = Pace(count_processes=lambda: 3)
+    learn_healthy_baseline(pace)
+    for response in [HEALTHY_ANSWER | {"resent": 1}, SLOW_ANSWER, *[HEALTHY_ANSWER] * 2 * SUSPECT_ANSWERS]:
+        pace.note_response("tikv1", response)
+        assert pace.get_rate("tikv1") is PollRate.FULL
+
+
 def test_known_failure_halves_the_polls() -> None:
     pace = Pace(count_processes=lambda: 3)
     for _ in range(LEARNING_ANSWERS):
