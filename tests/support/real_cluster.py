@@ -54,7 +54,8 @@ class Server:
 
     def start(self) -> None:
         self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        resource.prlimit(self.process.pid, resource.RLIMIT_DATA, (MEMORY_LIMIT_BYTES, MEMORY_LIMIT_BYTES))
+        with contextlib.suppress(PermissionError):  # the user already has a lower limit
+            resource.prlimit(self.process.pid, resource.RLIMIT_DATA, (MEMORY_LIMIT_BYTES, MEMORY_LIMIT_BYTES))
 
     def find_process(self) -> psutil.Process | None:
         """Return the current process, which is not `process` if a revert has restarted the server."""
