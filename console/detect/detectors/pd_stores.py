@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping
 
 from console.detect.ledger import Detector, Ledger
-from console.detect.symptoms import SYMPTOMS, Kind, Signal
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, Kind, Signal
 from console.model.cluster import Cluster, PdStore
 from console.model.health.component_health import MAX_BUSY_HEARTBEAT_AGE_S
 from console.model.health.health_problems import is_joining, is_tombstone
@@ -57,7 +57,7 @@ class PdStoreDetector(Detector):
                 continue
             # Leaders can leave over several polls, so compare with the counts from before the first one left.
             left_at, before = self._leader_departures.get(name, (-LEAVING_S, {}))
-            is_same_cause = t - left_at < LEAVING_S and left_at >= _find_failure_onset(name, ledger)
+            is_same_cause = t - left_at < LEAVING_S and left_at >= _find_failure_onset(name, ledger) - MOMENT_S
             before = before if is_same_cause else self._leaders
             self._leader_departures[name] = t, before
             if not count:
@@ -70,7 +70,7 @@ class PdStoreDetector(Detector):
 def _find_failure_onset(name: str, ledger: Ledger) -> float:
     """Return when a store went down or lost contact with its peers, or minus infinity if it has not.
 
-    Leaders that moved away before this time did not move because of the failure.
+    A graceful shutdown transfers leaders just before this time. Any earlier transfer has another cause.
     """
     findings = (f for f in ledger.active.values() if f.component == name and f.is_strong)
     onsets = (f.onset for f in findings if SYMPTOMS[f.symptom].indicates in (Kind.OUTAGE, Kind.PEER_LINK))
