@@ -9,6 +9,7 @@ from collections.abc import Callable
 from enum import IntEnum, auto
 
 from console.model.domains import find_failed_domain
+from console.model.incident import PRESENT_AT_START_S
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
@@ -177,6 +178,11 @@ def reject_earlier(episode: Episode, cause: Cause, _t: float) -> Relation | None
     early_s = root.finding.onset - episode.finding.onset
     if episode.is_remainder:
         return Relation.NO_MATCH if early_s > AFTERMATH_S or episode.end <= root.finding.onset else None
+
+    # A cause that predates the session may be older than it looks, while PD dates a missing heartbeat exactly.
+    is_start_unknown = root.finding.onset < PRESENT_AT_START_S and episode.finding.component in cause.components
+    if is_start_unknown and episode.end > root.finding.onset:
+        return None
 
     began_too_early = early_s > max(root.row.timing.slack_s, episode.row.timing.slack_s)
     if began_too_early or _was_seen_before(episode, root) or _has_ended_before(episode, root):

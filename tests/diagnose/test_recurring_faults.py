@@ -94,3 +94,15 @@ def test_ambiguous_packet_loss_mentions_bandwidth_cap() -> None:
     last = Simulation(seed=2).inject("loss", "tikv1", seconds=30)[-1]
     assert last.confidence < SURE_CONFIDENCE
     assert last.narrative.endswith("It may also be a bandwidth cap.")
+
+
+def test_pause_long_before_the_session_is_one_incident() -> None:
+    world = World(ClusterSpec(seed=1))
+    world.advance(WARMUP_S)
+    ACT_BY_NAME["pause"](world, [c for c in world.engine.containers.values() if c.service == "tikv1"], 1.0)
+    world.advance(world.now + 60)
+
+    pipeline = DiagnosisPipeline()
+    SimObserver(world, pipeline.feed)
+    world.advance(world.now + 10)
+    assert [each.diagnosis.fault for each in pipeline.diagnosed] == [FaultType.PAUSE]

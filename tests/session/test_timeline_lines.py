@@ -55,6 +55,6 @@ def test_losing_the_pd_leader_is_one_event_and_explains_why_rawkv_continues() ->
 
 @pytest.mark.thorough
 def test_late_detection_of_client_impact_is_noted_at_its_onset() -> None:
-    """The impact of packet loss takes seconds to confirm. Its line is dated at the onset and states the delay."""
-    texts = [event.text for event in play("loss tikv0", 20)[-1].timeline if event.text.startswith("clients")]
+    """A slowdown takes seconds to confirm. Its line is dated at the onset and states the delay."""
+    texts = [event.text for event in play("bandwidth tikv0", 20)[-1].timeline if event.text.startswith("clients")]
     assert re.fullmatch(r"clients \w+ \(detected \ds later\)", texts[0])
