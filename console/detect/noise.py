@@ -145,7 +145,7 @@ class Noise:
     def _is_distorted_by_host(self, signal: Signal, name: str) -> bool:
         if signal in _NETWORK_SIGNALS:
             # Without TCP path statistics, delays are the only network signal, so they must still be used.
-            return self._cluster.get_probe(name, "direct").path_ms is not None
+            return self._cluster.get_path_probe(name).path_ms is not None
         return signal in _SLOWED_BY_HOST
 
     @cached_property

@@ -221,7 +221,7 @@ class DiagnosisPipeline:
 
         The cluster's later state may reflect unrelated faults. An inferred diagnosis is therefore kept if its cause has
         ended and there is no new evidence. It is also kept if it had high confidence, and the new ranking names another
-        cause or no longer has high confidence.
+        cause or no longer has high confidence. Once another fault overlaps it, only a better diagnosis replaces it.
         """
         if previous_result is None or incident.facts or previous_result.incident.components != incident.components:
             return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
@@ -239,7 +239,14 @@ class DiagnosisPipeline:
         is_weaker = has_other_cause or best.confidence < SURE_CONFIDENCE
         if before.confidence >= SURE_CONFIDENCE and is_weaker:
             return before.hypotheses
+        is_worse = best.fault == FaultType.UNKNOWN or best.confidence < before.confidence
+        if before.fault != FaultType.UNKNOWN and is_worse and self._has_later_overlap(incident):
+            return before.hypotheses
         return hypotheses
+
+    def _has_later_overlap(self, incident: Incident) -> bool:
+        ended = math.inf if incident.ended is None else incident.ended
+        return any(other.is_confirmed and incident.began < other.began < ended for other in self.detection.incidents)
 
 
 def affects_clients(incident: Incident) -> bool:

@@ -43,7 +43,6 @@ MAX_UNSURE_CONFIDENCE = 0.5  # cap for a brief symptom seen by one source
 _CAP_BY_SOURCE_COUNT = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # a hypothesis must score higher to beat `unknown`
 SILENT_CRASH_SCORE = -1.0  # relative to 0 for a kill; most crashes leave a crash log, but kills never do
-MAX_LOOKALIKE_LEAD = 1.0  # maximum lead over an indistinguishable fault; equal to one weak clue
 MAX_HYPOTHESES = 4
 MAX_LINES = 6  # of evidence, per hypothesis
 MAX_JOINT_COMPONENTS = 6  # components of a joint failure that are diagnosed individually
@@ -53,7 +52,6 @@ HOST_COMPONENT = "host"  # component name for the busy-host diagnosis
 REASSURING_CLUES = frozenset(
     (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
 )
-_THIN_LINK_FAULTS = (FaultType.LOSS, FaultType.BANDWIDTH)  # both leave a low and nearly constant rate
 _OUTAGE_FAULTS = (
     FaultType.KILL,
     FaultType.CRASH,
@@ -245,8 +243,18 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
         for signature in signatures.values():
             if signature.holds_for(evidence.role):
                 scored.append(score_signature(signature, evidence))
-    scored.append(_score_unknown(signatures[FaultType.UNKNOWN], _find_main_evidence(evidences)))
-    return sorted(_narrow_lookalike_gap(scored), key=lambda s: -s.score)
+    unknown = _score_unknown(signatures[FaultType.UNKNOWN], _find_main_evidence(evidences))
+    best = max([unknown, *scored], key=lambda s: s.score)
+    if _is_guess(best):  # the runner-up fits even less, so it must not win instead
+        unknown = replace(_score_unknown(unknown.signature, best.evidence), score=best.score + UNKNOWN_SCORE)
+    return sorted([*scored, unknown], key=lambda s: -s.score)
+
+
+def _is_guess(scored: ScoredSignature) -> bool:
+    """Return whether a fault fits only symptoms that have many causes, such as slow responses."""
+    needed_clues = scored.signature.needs_any
+    firm_clues = scored.evidence.clues.keys() - scored.evidence.weak
+    return bool(needed_clues) and firm_clues.isdisjoint(needed_clues)
 
 
 def _find_main_evidence(evidences: list[Evidence]) -> Evidence:
@@ -267,24 +275,6 @@ def _score_unknown(signature: Signature, evidence: Evidence) -> ScoredSignature:
         if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].strength < EvidenceStrength.HINT:
             lines.append(line)
     return ScoredSignature(signature, evidence, UNKNOWN_SCORE, tuple(lines[:MAX_LINES]))
-
-
-def _narrow_lookalike_gap(scored_signatures: list[ScoredSignature]) -> list[ScoredSignature]:
-    """Keep the scores of packet loss and bandwidth cap close together if the evidence fits both."""
-    best = max(scored_signatures, key=lambda s: s.score)
-    if best.signature.fault not in _THIN_LINK_FAULTS:
-        return scored_signatures
-    is_weakly_capped = Symptom.CAPPED in best.evidence.weak and Symptom.CAPPED in best.evidence.clues
-    if not is_weakly_capped:
-        return scored_signatures
-    min_score = best.score - MAX_LOOKALIKE_LEAD
-    adjusted = []
-    for scored in scored_signatures:
-        if scored.evidence is best.evidence and scored.signature.fault in _THIN_LINK_FAULTS:
-            adjusted.append(replace(scored, score=max(scored.score, min_score)))
-        else:
-            adjusted.append(scored)
-    return adjusted
 
 
 def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature:

@@ -490,6 +490,11 @@ class Cluster(Struct, frozen=True):
         probes = self.get_probes(name)
         return probes.get("status") or probes.get("ping", NEVER_PROBED)
 
+    def get_path_probe(self, name: str) -> Probe:
+        """Return the probe with the best TCP statistics. A published port may belong to a proxy."""
+        direct = self.get_probe(name, "direct")
+        return self.get_port_probe(name) if direct.path_ms is None else direct
+
     @property
     def is_tool_down(self) -> bool:
         """Whether workload metrics are missing because the user's load tool failed."""

@@ -53,7 +53,7 @@ class DirectProbe:
         self._emit = emit
         self._tls = tls
         self._has_ever_responded = False
-        self._direct_connection = HeldConnection(name, path, clock, pace.deadlines, tls, measures_path=True)
+        self._direct_connection = HeldConnection(name, path, clock, pace.deadlines, tls, samples_path=True)
         self._published_connection = HeldConnection(name, path, clock, pace.deadlines, tls)
         self._pace = pace
         self.is_responding = False  # whether the last direct request got a response

@@ -17,8 +17,10 @@ HANDSHAKE_WORK_S = 1.0
 HANDSHAKE_ROUND_TRIPS = 2  # for TLS 1.2
 MAX_HANDSHAKE_FACTOR = 4
 MAX_AGE_S = 30.0  # a server that is out of file descriptors, or whose certificate has expired, fails only new clients
-MAX_PATH_AGE_S = 3.0  # the kernel's minimum round-trip time cannot rise during a connection
-SAME_PATH_MS = 1.5  # a response this close to the fastest one shows that the path has not become longer
+MAX_PATH_AGE_S = 3.0  # for frequent samples of the round-trip time, which show queueing
+PATH_CHANGE_RATIO = 2.0
+MIN_PATH_CHANGE_MS = 10.0  # a smaller change is measured within `MAX_AGE_S`
+MIN_SLOW_RESPONSES = 8  # in a row; a busy server still responds quickly now and then
 
 
 class HeldConnection:
@@ -27,8 +29,12 @@ class HeldConnection:
     Only a new connection can tell a closed port from a paused process or a partition. One is opened immediately if the
     server closes the old one, and by the next probe after a timeout.
 
+    Results include the kernel's `resent` and `path_ms`. The latter is a minimum, which cannot rise, and only the TCP
+    handshake measures it without the server's working time. A path that seems to have changed therefore also gets a new
+    connection.
+
     Args:
-        measures_path: Add `resent` and `path_ms` to the results, if the kernel provides them.
+        samples_path: Reconnect every few seconds, unless that needs a TLS handshake.
     """
 
     def __init__(
@@ -39,20 +45,20 @@ class HeldConnection:
         deadlines: Deadlines,
         tls: TlsAccess = NO_TLS,
         *,
-        measures_path: bool = False,
+        samples_path: bool = False,
     ) -> None:
         self._server = server
         self._path = path
         self._clock = clock
         self._deadlines = deadlines
-        self._measures_path = measures_path
+        self._samples_path = samples_path
         self._connection = probe.Connection(tls, keep_alive=True)
         self._handshake_factor = 1  # doubles with each timeout, because an abandoned handshake wastes the server's CPU
         self._url = ""
         self._opened_at = -math.inf
-        self._path_confirmed_at = -math.inf
         self._fastest_ms = math.inf
-        self._reported_resent = 0
+        self._slow_count = 0
+        self._first_path_ms = 0.0
 
     @property
     def handshake_s(self) -> float:
@@ -83,37 +89,33 @@ class HeldConnection:
         self._connection.close()
 
     def _is_reusable(self, url: str) -> bool:
-        now = time.monotonic()
-        if self._measures_path and now - self._path_confirmed_at > MAX_PATH_AGE_S:
-            return False
-        return self._connection.is_open and url == self._url and now - self._opened_at <= MAX_AGE_S
+        max_age_s = MAX_PATH_AGE_S if self._samples_path and url.startswith("http://") else MAX_AGE_S
+        return self._connection.is_open and url == self._url and time.monotonic() - self._opened_at <= max_age_s
 
     def _reset(self, url: str) -> None:
         self.close()
         self._url = url
-        self._opened_at = self._path_confirmed_at = time.monotonic()
+        self._opened_at = time.monotonic()
         self._fastest_ms = math.inf
-        self._reported_resent = 0
+        self._slow_count = 0
+        self._first_path_ms = 0.0
 
     async def _exchange(self) -> dict[str, Any]:
         deadline_s = self._deadlines.compute(self._server, self._clock.to_real_seconds(PROBE_WORK_S))
         response = await self._connection.send_request(self._url, self._path, deadline_s, self.handshake_s)
-        if not self._measures_path:
-            return response
-        if self._url.startswith("https://"):  # without TLS, reconnecting is cheap, and more precise
-            self._confirm_path(response["rtt_ms"])
-        return response | self._take_tcp_statistics()
-
-    def _confirm_path(self, rtt_ms: float) -> None:
-        self._fastest_ms = min(self._fastest_ms, rtt_ms)
-        if rtt_ms <= self._fastest_ms + SAME_PATH_MS:
-            self._path_confirmed_at = time.monotonic()
-
-    def _take_tcp_statistics(self) -> dict[str, Any]:
-        """Return the retransmissions since the last call, and the minimum round-trip time."""
         info = self._connection.tcp_info
         if info is None or info.path_ms is None:
-            return {}
-        resent = max(0, info.resent - self._reported_resent)
-        self._reported_resent = info.resent
-        return {"resent": resent, "path_ms": info.path_ms}
+            return response
+        self._expire_if_path_changed(response["rtt_ms"], info.path_ms)
+        return response | {"resent": info.resent, "path_ms": info.path_ms}
+
+    def _expire_if_path_changed(self, rtt_ms: float, path_ms: float) -> None:
+        self._fastest_ms = min(self._fastest_ms, rtt_ms)
+        self._first_path_ms = self._first_path_ms or path_ms
+        self._slow_count = self._slow_count + 1 if _is_much_longer(rtt_ms, self._fastest_ms) else 0
+        if self._slow_count >= MIN_SLOW_RESPONSES or _is_much_longer(self._first_path_ms, path_ms):
+            self.expire()
+
+
+def _is_much_longer(ms: float, other_ms: float) -> bool:
+    return ms > max(PATH_CHANGE_RATIO * other_ms, other_ms + MIN_PATH_CHANGE_MS)

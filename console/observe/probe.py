@@ -19,7 +19,7 @@ from console.boundary.http_request import encode_request, parse_url
 from console.tikv.address import PROBE_USER_AGENT, get_health_headers
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TLS_ALERT, TlsAccess, is_name_mismatch
 
-from .tcp_info import TcpInfo, read_tcp_info
+from .tcp_info import SIMULATED_PATH_HEADER, TcpInfo, parse_simulated_path, read_tcp_info
 
 BAD_ANSWER = "BadAnswer"
 BAD_TLS = "BadTls"  # the handshake failed because one side rejected the other's certificate
@@ -60,7 +60,8 @@ class Connection:
         self._tls = tls
         self._keep_alive = keep_alive  # keep the connection open between requests
         self._http: HttpConnection | None = None
-        self.tcp_info: TcpInfo | None = None  # the connection's statistics at the end of the latest request
+        self._total_resent = 0
+        self.tcp_info: TcpInfo | None = None  # counts the retransmissions of the latest request only
 
     @property
     def is_open(self) -> bool:
@@ -72,6 +73,7 @@ class Connection:
         if self._http is not None:
             self._http.close()
             self._http = None
+        self._total_resent = 0
 
     async def send_request(
         self, url: str, path: str, deadline_s: float, handshake_s: float | None = None
@@ -96,10 +98,20 @@ class Connection:
         except (OSError, ValueError, EOFError) as error:
             response = _describe_failure(error, self._http, url)
         response["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
-        self.tcp_info = None if self._http is None else read_tcp_info(self._http.transport)
+        self.tcp_info = None if self._http is None else self._take_tcp_info(self._http)
         if not self.is_open:
             self.close()
         return response
+
+    def _take_tcp_info(self, connection: HttpConnection) -> TcpInfo | None:
+        if SIMULATED_PATH_HEADER in connection.response.headers:
+            return parse_simulated_path(connection.response.headers[SIMULATED_PATH_HEADER])
+        total = read_tcp_info(connection.transport)
+        if total is None:
+            return None
+        resent = total.resent - self._total_resent
+        self._total_resent = total.resent
+        return TcpInfo(resent, total.path_ms)
 
     async def _read_response(self, connection: HttpConnection, deadline: float) -> dict[str, Any]:
         head = await connection.read_head(deadline - time.perf_counter())

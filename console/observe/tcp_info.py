@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import socket
 import struct
-from ipaddress import ip_address
 
 from msgspec import Struct
 
@@ -18,19 +18,22 @@ from msgspec import Struct
 _RESENT_OFFSET = 100
 _MIN_RTT_OFFSET = 148
 _STRUCT_BYTES = 152
+# The kernel cannot measure a simulated network, so the simulator sends `RETRANSMISSIONS RTT_MS` in this header.
+SIMULATED_PATH_HEADER = "x-simulated-path"
+_SIMULATED_PATH = re.compile(r"([0-9]) ([0-9]{1,6}\.[0-9]{3})")
 
 
 class TcpInfo(Struct, frozen=True):
     """The kernel's statistics for one TCP connection."""
 
-    resent: int = 0  # total retransmitted segments
+    resent: int = 0  # retransmitted segments
     path_ms: float | None = None  # minimum round-trip time of the network path
 
 
 def read_tcp_info(transport: asyncio.Transport) -> TcpInfo | None:
-    """Return the TCP statistics of an open connection.
+    """Return the TCP statistics of an open connection, or None on systems other than Linux.
 
-    Returns None on systems other than Linux, and for loopback connections, which do not measure the remote network.
+    Through a proxy or tunnel, they cover only the first hop.
     """
     option = getattr(socket, "TCP_INFO", None)
     if option is None or transport.is_closing():
@@ -39,8 +42,6 @@ def read_tcp_info(transport: asyncio.Transport) -> TcpInfo | None:
     if sock is None:
         return None
     with contextlib.suppress(OSError, ValueError):
-        if ip_address(sock.getpeername()[0]).is_loopback:
-            return None
         raw = sock.getsockopt(socket.IPPROTO_TCP, option, _STRUCT_BYTES)
         if len(raw) < _STRUCT_BYTES:
             return None
@@ -48,3 +49,9 @@ def read_tcp_info(transport: asyncio.Transport) -> TcpInfo | None:
         (min_rtt_us,) = struct.unpack_from("=I", raw, _MIN_RTT_OFFSET)
         return TcpInfo(resent, round(min_rtt_us / 1000, 3) if min_rtt_us < 0xFFFFFFFF else None)
     return None
+
+
+def parse_simulated_path(header: str) -> TcpInfo | None:
+    """Return the simulator's statistics for one request, or None if the header is absent or invalid."""
+    match = _SIMULATED_PATH.fullmatch(header)
+    return None if match is None else TcpInfo(int(match[1]), float(match[2]))

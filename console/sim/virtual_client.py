@@ -6,7 +6,6 @@ the simulation.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Coroutine
 from typing import Any, TypedDict, cast
 
@@ -14,11 +13,10 @@ from aiohttp import web
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.event_queue import TimelineWait
-from console.sim.physics.network.fabric import NetworkPath, draw_wire_delay, get_steady_delay
+from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
 from console.sim.physics.sql.server import SQL_STATUS_PORT, TidbServer
 from console.sim.physics.store.raw_data import RawRequest, RawResponse
-from console.sim.physics.store.service import BYTES_OUT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
@@ -26,6 +24,7 @@ from console.sim.wire.http import WireRequest, WireResponse
 from console.sim.wire.listener import PortState
 from console.sim.wire.pd.server import PdPort
 from console.sim.wire.reachability import find_port_state
+from console.sim.wire.tcp_statistics import draw_tcp_statistics
 from console.sim.wire.tidb import TidbStatusPort
 from console.sim.wire.tikv.server import StatusPort
 
@@ -39,10 +38,6 @@ HICCUP_SHARE = 4e-4
 HICCUP_S = 0.03
 WAKEUPS_PER_HALF_TRIP = 2  # processes that must be scheduled in sequence in each direction
 SYN_RETRY_S = 1.0
-PATH_MS = 0.05  # kernel-to-kernel latency over the engine's bridge
-MAX_RESENT = 2  # maximum retransmissions per request
-MAX_QUEUE_S = 0.175  # longest round trip under the bandwidth cap in tests/records/tikv_session_quiet_host
-FULL_SHARE = 0.9  # packets start to queue above this fraction of a bandwidth cap
 
 
 class WorldClock(SimClock):
@@ -227,7 +222,7 @@ class VirtualClient:
     ) -> None:
         def handle_outcome(outcome: Outcome) -> None:
             if not self.published:
-                outcome.update(self._measure_path(container, port))
+                outcome["resent"], outcome["path_ms"] = draw_tcp_statistics(self.world, container, port, self._rng)
             on_end(outcome)
 
         pending = _PendingRequest(self.world, deadline_s, handle_outcome)
@@ -274,25 +269,6 @@ class VirtualClient:
 
     def _get_port_state(self, container: SimContainer, port: int) -> PortState:
         return find_port_state(self.world, container, port, self.published)[0]
-
-    def _measure_path(self, container: SimContainer, port: int) -> Outcome:
-        """Return the kernel's TCP statistics for the connection, as in `console/observe/held_connection.py`."""
-        path = self.world.fabric.find_path(None, container, port)
-        resent = 0
-        while path.up and resent < MAX_RESENT and self._rng.random() < path.loss:
-            resent += 1
-        noise_factor = self._rng.lognormvariate(0.0, ROUND_TRIP_SIGMA) if self.world.spec.noise > 0 else 1.0
-        delay_s = get_steady_delay(path) + self._draw_queue_wait(container, path)
-        return {"resent": resent, "path_ms": round(PATH_MS * noise_factor + delay_s * 1000, 3)}
-
-    def _draw_queue_wait(self, container: SimContainer, path: NetworkPath) -> float:
-        """Sample a packet's queuing delay in seconds. It is 0 unless the store is near its bandwidth cap."""
-        if path.rate_in == math.inf:
-            return 0.0
-        store_ids = [store_id for store_id, node in self.world.stores.items() if node.container is container]
-        served_ops = sum(self.world.workload.served_ops.get(store_id, 0.0) for store_id in store_ids)
-        is_near_cap = served_ops * BYTES_OUT >= FULL_SHARE * path.rate_in
-        return self._rng.uniform(0.0, MAX_QUEUE_S) if is_near_cap else 0.0
 
     def _draw_round_trip(self) -> float:
         waited_s = sum(self._draw_host_wait() for _ in range(WAKEUPS_PER_HALF_TRIP))

@@ -11,6 +11,7 @@ import re
 import pytest
 
 from console.model.exit_codes import ExitCode
+from console.observe import probe
 from console.settings import get_config_path
 from console.sim.server import SimServer
 from console.storage import Database
@@ -75,6 +76,16 @@ async def test_short_command_does_not_record_and_defers_tickets_to_console(
     tickets = json.loads(run_command("tickets", "list", "--json", with_engine=False).stdout)
     # If a console is open, creating the ticket is left to it.
     assert bool(tickets) == (not is_console_open)
+
+
+async def test_probe_measures_the_simulated_network(server, run_command):
+    inject_into_tikv1(run_command, "latency")
+    path_ms = {}
+    for name, port in server.call(lambda w: [(s.name, s.container.ports[20180]) for s in w.stores.values()]):
+        connection = probe.Connection()
+        await connection.send_request(f"http://127.0.0.1:{port}", "/status", deadline_s=20)
+        path_ms[name] = connection.tcp_info.path_ms
+    assert path_ms["tikv0"] < 1 < 50 <= path_ms["tikv1"]
 
 
 HOUR_S = 3600

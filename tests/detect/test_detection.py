@@ -162,11 +162,10 @@ def test_component_found_later_joins_the_same_incident(detection: Detection, str
     assert set(incident.find_detection_times()) == {"workload", "probe"}
 
 
-def test_missing_client_output_is_blamed_on_the_client(detection: Detection, stream: Stream) -> None:
+def test_missing_client_output_alone_opens_no_incident(detection: Detection, stream: Stream) -> None:
     stream.broken["ycsb", "line"] = None
-    incident = get_only(feed_all(detection, stream.run(30, 38)))
-    assert incident.components == ("ycsb",)
-    assert [finding.symptom for finding in incident.findings] == ["no-lines"]
+    assert feed_all(detection, stream.run(30, 38)) == ()
+    assert [finding.symptom for finding in detection.active_findings] == ["no-lines"]
 
 
 def test_graceful_workload_stop_opens_no_incident(detection: Detection, stream: Stream) -> None:

@@ -82,7 +82,7 @@ def get_diagnosis(pipeline: DiagnosisPipeline) -> tuple[str, str]:
 
 
 @pytest.mark.thorough
-def test_constant_response_delay_is_diagnosed_as_latency() -> None:
+def test_constant_response_delay_alone_has_an_unknown_cause() -> None:
     stream = ScrapedStream()
     pipeline = start_pipeline(stream, healthy_s=60)
 
@@ -90,7 +90,7 @@ def test_constant_response_delay_is_diagnosed_as_latency() -> None:
     stream.ops = 200
     feed_all(pipeline, stream.run(60, 80))
 
-    assert get_diagnosis(pipeline) == ("latency", "tikv1")
+    assert get_diagnosis(pipeline) == ("unknown", "tikv1")
     assert get_only(pipeline).incident.began == pytest.approx(60, abs=1.0)
 
 
@@ -225,15 +225,16 @@ def test_zero_limits_are_diagnosed_as_scheduling_stopped_until_restored() -> Non
 
 
 @pytest.mark.thorough
-def test_intermittent_port_is_diagnosed_as_flapping() -> None:
+@pytest.mark.parametrize(("error", "fault"), [("ConnectTimeout", "flapping"), ("ReadTimeout", "unknown")])
+def test_intermittent_port_is_flapping_only_if_connecting_fails(error: str, fault: str) -> None:
     stream = Stream()
     pipeline = start_pipeline(stream, healthy_s=30)
 
-    silent = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}
+    silent = {"error": error, "msg": "", "rtt_ms": 500.0}
     for turn in range(4):  # 4s down, 5s up
         stream.broken["tikv1", "status"] = silent
         feed_all(pipeline, stream.run(30 + turn * 9, 34 + turn * 9))
         stream.broken["tikv1", "status"] = OK_ANSWER
         feed_all(pipeline, stream.run(34 + turn * 9, 39 + turn * 9))
 
-    assert get_diagnosis(pipeline) == ("flapping", "tikv1")
+    assert get_diagnosis(pipeline) == (fault, "tikv1")

@@ -21,10 +21,9 @@ QUIET_S = 30.0
 
 
 class Simulation:
-    """A simulated cluster without kernel RTT or retransmission counters, as in the live simulator."""
-
-    def __init__(self, seed: int = 1) -> None:
-        self.pipeline = DiagnosisPipeline()
+    def __init__(self, seed: int = 1, *, has_tcp_statistics: bool = True, blind: bool = False) -> None:
+        self._has_tcp_statistics = has_tcp_statistics
+        self.pipeline = DiagnosisPipeline(blind=blind)
         self._diagnoses: list[Diagnosis] = []
         self._world = World(ClusterSpec(seed=seed, stores=3, regions=12, target=3000))
         self._world.advance(WARMUP_S)
@@ -32,7 +31,7 @@ class Simulation:
         self._world.advance(self._world.now + QUIET_S)
 
     def _feed(self, obs: Observation) -> None:
-        if obs.kind == "direct":
+        if obs.kind == "direct" and not self._has_tcp_statistics:
             obs = replace(obs, data={k: v for k, v in obs.data.items() if k not in ("resent", "path_ms")})
         if self.pipeline.feed(obs):
             self._diagnoses += [j.diagnosis for j in self.pipeline.diagnosed if not j.diagnosis.is_over]
@@ -89,11 +88,22 @@ def test_packet_loss_with_steady_rate_is_not_diagnosed_as_cap(seed: int, severit
     assert FaultType.BANDWIDTH not in {diagnosis.fault for diagnosis in diagnoses}
 
 
-def test_ambiguous_packet_loss_mentions_bandwidth_cap() -> None:
-    """Loss and a cap can both leave a low, steady send rate. Without kernel counters, neither can be ruled out."""
-    last = Simulation(seed=2).inject("loss", "tikv1", seconds=30)[-1]
-    assert last.confidence < SURE_CONFIDENCE
-    assert last.narrative.endswith("It may also be a bandwidth cap.")
+@pytest.mark.parametrize(("fault", "noun"), [("loss", "packet loss"), ("latency", "added latency")])
+def test_network_fault_is_only_a_possibility_without_tcp_statistics(fault: str, noun: str) -> None:
+    diagnoses = Simulation(seed=2, has_tcp_statistics=False).inject(fault, "tikv1", seconds=30)
+    assert {diagnosis.fault for diagnosis in diagnoses} == {FaultType.UNKNOWN}
+    assert "; cause unknown." in diagnoses[-1].narrative
+    assert f"It may be {noun}" in diagnoses[-1].narrative
+
+
+@pytest.mark.parametrize(("fault", "after_s"), [("latency", 5), ("loss", 8), ("disk-slow", 14)])
+def test_second_fault_keeps_the_first_diagnosis(fault: str, after_s: float) -> None:
+    simulation = Simulation()
+    first = simulation.inject(fault, "tikv1", seconds=after_s)[-1]
+    assert (first.fault, first.confidence < SURE_CONFIDENCE) == (fault, True)
+
+    simulation.inject("kill", "tikv0", seconds=12)
+    assert [each.diagnosis.fault for each in simulation.pipeline.diagnosed] == [fault, FaultType.KILL]
 
 
 def test_pause_long_before_the_session_is_one_incident() -> None:
@@ -106,3 +116,7 @@ def test_pause_long_before_the_session_is_one_incident() -> None:
     SimObserver(world, pipeline.feed)
     world.advance(world.now + 10)
     assert [each.diagnosis.fault for each in pipeline.diagnosed] == [FaultType.PAUSE]
+
+
+def test_silent_client_is_diagnosed_once_the_stores_get_fewer_requests() -> None:
+    assert Simulation(blind=True).inject("pause", "ycsb", seconds=15)[-1].fault == FaultType.CLIENT_PAUSED

@@ -137,3 +137,22 @@ async def test_paused_tls_server_is_silent_and_not_unreachable():
         url = f"https://127.0.0.1:{listener.getsockname()[1]}"
         response = await probe.Connection().send_request(url, "/status", 20.0, handshake_s=0.05)
     assert HttpResponse.parse(response).reach is Reach.SILENT
+
+
+@pytest.mark.skipif(not hasattr(socket, "TCP_INFO"), reason="it needs Linux")
+@pytest.mark.parametrize(
+    ("response_ms", "connection_count"),
+    [pytest.param([1] + [60] * 20, 2, id="constant delay"), pytest.param([1, 60, 90] * 7, 1, id="busy server")],
+)
+async def test_path_is_measured_again_only_after_a_lasting_delay(server, response_ms, connection_count, monkeypatch):
+    times = iter(response_ms)
+    send_request = probe.Connection.send_request
+
+    async def send_with_time(*args):
+        return await send_request(*args) | {"rtt_ms": next(times)}
+
+    monkeypatch.setattr(probe.Connection, "send_request", send_with_time)
+    with contextlib.closing(HeldConnection("tikv0", "/status", Clock(), Deadlines(), server.tls)) as connection:
+        for _ in response_ms:
+            assert {"resent", "path_ms"} <= (await connection.send_request(server.url)).keys()
+    assert len(server.count_requests()) == connection_count

@@ -230,7 +230,14 @@ def _evaluate_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> 
     elif _can_read_output(instance, cluster, last_output + 2 * period_s) and not ledger.noise.is_unusable(
         Signal.PERFORMANCE
     ):
-        ledger.report(Symptom.NO_LINES, name, last_summary + period_s / 2)
+        ledger.report(Symptom.NO_LINES, name, last_summary + period_s / 2, is_strong=_has_traffic_fallen(cluster))
+
+
+def _has_traffic_fallen(cluster: Cluster) -> bool:
+    """Return whether the stores confirm that a silent client has stopped. Otherwise, only its output may be missing."""
+    rates = [store.metrics.rates.get("grpc_n") if store.metrics else None for store in cluster.stores.values()]
+    reported_ops = median(interval.ops for interval in cluster.workload.intervals[-THROUGHPUT_TUNING.warm_up :])
+    return None not in rates and sum(filter(None, rates)) < THROUGHPUT_TUNING.ratio * reported_ops
 
 
 def _find_load_instance(cluster: Cluster) -> Instance | None:

@@ -13,6 +13,7 @@ from .metrics import FRESH_SCRAPE_S
 MAX_SCRAPE_GAP_S = 8.0  # a longer gap between scrapes could hide a pause of the whole process
 MIN_RISING_SCORE = 2  # a healthy store has a slow score of 1
 MIN_BEHIND_S = 8.0  # the PD leader writes every 3s, and a partitioned member drops its leader within 6s
+MAX_STATUS_AGE_S = 6.5  # a member is polled every 4s, or 6s when the rate changes
 
 
 class HungDiskDetector(Detector):
@@ -68,6 +69,8 @@ class HungDiskDetector(Detector):
         if name not in self._lagging_members or self._lagging_members[name][0] != member.applied:
             self._lagging_members[name] = (member.applied, cluster.t)
             ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Signal.MEMBERS)
+        if cluster.t - probe.at > MAX_STATUS_AGE_S and not cluster.sparse:  # it may have advanced unobserved
+            self._lagging_members[name] = (member.applied, cluster.t)
         _, since = self._lagging_members[name]
         if probe.reach is Reach.OK and probe.at - max(since, probe.since) >= MIN_BEHIND_S:
             ledger.report(Symptom.DISK_HANGS, name, member.applied_at, signal=Signal.MEMBERS, is_extreme=True)

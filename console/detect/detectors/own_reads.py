@@ -23,10 +23,10 @@ class OwnReadsDetector(Detector):
         self._stalled_store: str | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the latest round if it is new. If the probes have stopped, clear the findings."""
+        """Evaluate the latest round if it is new. Missing rounds end no finding, unless the probes are paused."""
         latest = cluster.reads.find_present_round(cluster.t)
         if latest is None:
-            if not ledger.noise.is_unusable(Signal.READS):
+            if cluster.reads.pause_reason:
                 self._stalled_store = None
                 ledger.clear_all(self.raises)
         elif self._samples.take("round", latest.t):

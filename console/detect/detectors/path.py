@@ -6,7 +6,7 @@ These signals do not depend on process speed or host load (docs/facts/diagnosis.
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from statistics import median
 
@@ -17,9 +17,11 @@ from console.model.cluster import Cluster, Probe
 from console.model.component import SERVER_ROLES
 from console.model.vocabulary import Symptom
 
-PATH_LENGTH = Tuning(ratio=5.0, least=1.5, run=3, warm_up=10, window=120)
+PATH_LENGTH = Tuning(ratio=2.0, least=1.5, run=3, warm_up=10, window=120)
 RESEND_WINDOW_S = 12.0
-MIN_RESENT = 3  # a healthy path has no retransmissions
+MIN_RESENT = 3  # a healthy bridge has no retransmissions
+MIN_REMOTE_RESENT = 6  # a published port may be behind a link that always loses a few packets
+SHARED_LOSS_FACTOR = 3  # times the retransmissions to a typical other server
 # Added latency is nearly constant: at 50ms, 19 of 20 samples were 46-54ms. Queueing delay varies: under a bandwidth
 # cap, 8 of 19 samples deviated.
 QUEUE_DEVIATION = 0.25
@@ -31,12 +33,16 @@ MIN_DEVIATING_SHARE = 0.3
 class _Path:
     length: Baseline = field(default_factory=lambda: Baseline(PATH_LENGTH))
     resent: int = 0
+    excess_ms: float = 0.0  # by how much the latest response exceeded the usual round-trip time
     resends: deque[float] = field(default_factory=deque)  # time of each retransmission
     long_lengths: list[float] = field(default_factory=list)  # distinct samples since the round-trip time rose
 
 
 class PathDetector(Detector):
-    """Detects packet loss, latency and queueing on direct probe connections, if the OS provides TCP statistics."""
+    """Detects packet loss, latency and queueing on probe connections, if the OS provides TCP statistics.
+
+    Loss or delay that most other servers share is on the console's own link, so it is not reported.
+    """
 
     raises = (Symptom.RESENDS, Symptom.FAR, Symptom.QUEUED)
     reads = (Symptom.CAPPED,)
@@ -46,24 +52,48 @@ class PathDetector(Detector):
         self._paths: dict[str, _Path] = defaultdict(_Path)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Evaluate the new direct probe result of each server."""
-        for name in (*cluster.stores, *cluster.members):
-            probe = cluster.get_probe(name, "direct")
-            if probe.path_ms is not None and self._samples.take(name, probe.at):
-                _evaluate_losses(name, self._paths[name], probe, ledger)
-                if probe.reach.answered:
-                    _evaluate_length(name, self._paths[name], probe.at, probe.path_ms, ledger)
+        """Evaluate the new probe result of each server."""
+        for name in cluster.probes:
+            probe = cluster.get_path_probe(name)
+            if probe.path_ms is None or not self._samples.take(name, probe.at):
+                continue
+            path = self._paths[name]
+            is_direct = probe is not cluster.get_port_probe(name)
+            _count_resends(name, path, probe, ledger)
+            if not probe.reach.answered:
+                continue
+            if len(path.resends) >= MIN_RESENT:
+                self._report_loss(name, is_direct, ledger)
+            path.excess_ms = (probe.rtt_ms or 0.0) - (path.length.expected or probe.path_ms)
+            if is_direct or not self._is_delay_shared(name, probe.path_ms):
+                _evaluate_length(name, path, probe.at, probe.path_ms, ledger)
+
+    def _report_loss(self, name: str, is_direct: bool, ledger: Ledger) -> None:
+        resends = self._paths[name].resends
+        own_count: float = len(resends)
+        if not is_direct:
+            own_count -= SHARED_LOSS_FACTOR * self._find_typical(name, lambda other: len(other.resends))
+        if own_count >= MIN_RESENT:
+            ledger.report(Symptom.RESENDS, name, resends[0], is_strong=is_direct or own_count >= MIN_REMOTE_RESENT)
+
+    def _is_delay_shared(self, name: str, path_ms: float) -> bool:
+        length = self._paths[name].length
+        if length.expected is None or not length.deviates(path_ms):
+            return False
+        return self._find_typical(name, lambda other: other.excess_ms) > (path_ms - length.expected) / 2
+
+    def _find_typical(self, name: str, measure: Callable[[_Path], float]) -> float:
+        """Return the median over the paths to all other servers."""
+        return median([measure(path) for other, path in self._paths.items() if other != name] or [0.0])
 
 
-def _evaluate_losses(name: str, path: _Path, probe: Probe, ledger: Ledger) -> None:
+def _count_resends(name: str, path: _Path, probe: Probe, ledger: Ledger) -> None:
     path.resends += [probe.at] * min(MIN_RESENT, probe.resent - path.resent)
     path.resent = probe.resent
     while path.resends and path.resends[0] < probe.at - RESEND_WINDOW_S:
         last_at = path.resends.popleft()
         if not path.resends:
             ledger.clear(Symptom.RESENDS, name, last_at)
-    if len(path.resends) >= MIN_RESENT and probe.reach.answered:
-        ledger.report(Symptom.RESENDS, name, path.resends[0])
 
 
 def _evaluate_length(name: str, path: _Path, t: float, ms: float, ledger: Ledger) -> None:

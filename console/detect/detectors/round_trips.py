@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from statistics import median
+from statistics import median, median_low
 
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger, Samples
@@ -88,10 +88,11 @@ class RoundTripDetector(Detector):
         if not fresh:  # The console was suspended after these responses.
             return
         shares = sorted((target.late_share for target in fresh), reverse=True)
+        common_ms = median_low(target.recent[-1][1] for target in fresh)
         for name in answered_probes:
             target = self._targets[name]
             if target.late or ledger.active:
-                _evaluate_delay(name, target, median(shares), cluster, ledger)
+                _evaluate_delay(name, target, common_ms, cluster, ledger)
                 is_worst = target.late_share == shares[0]
                 other_shares = shares[1:] if is_worst else shares
                 _evaluate_lateness(name, target, max(other_shares, default=0.0), fresh, ledger)
@@ -108,15 +109,21 @@ def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
     return TIMEOUT_MS if is_single and not ledger.noise.is_unusable(Signal.TIMEOUT, name) else None
 
 
-def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:
+def _evaluate_delay(name: str, target: _Target, common_ms: float, cluster: Cluster, ledger: Ledger) -> None:
     """Report a process whose responses are all delayed by about the same amount.
 
     If TCP round-trip statistics are available for the process, this finding can only support an incident, not open one.
+
+    Args:
+        common_ms: The median of all processes' latest response times. A delay that most share is not reported.
     """
     series = target.series
     if not series.is_unusual or not series.deviates(series.values[-1]):
         ledger.clear(Symptom.DELAYED, name, target.answered_at)
-    elif series.level - min(series.values) < MAX_EVEN_SPREAD * series.level and common_share < 1 - MIN_LATE_SHARE:
+    elif (
+        series.level - min(series.values) < MAX_EVEN_SPREAD * series.level
+        and common_ms * ROUND_TRIP.ratio < series.level
+    ):
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
         is_strong = cluster.get_probe(name, "direct").path_ms is None
         ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, is_strong=is_strong)

@@ -62,6 +62,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         noun: The fault's name in a sentence, as in a list of alternatives.
         during: The headline while the cause is active.
         after: The headline after the cause has ended.
+        needs_any: Without one of these clues, the fault is only a possible cause of an `unknown` diagnosis.
         commands: Commands for the user to copy. They are never run.
         confirm: How to confirm the diagnosis manually.
         probe: The read-only check that the console can run to confirm it.
@@ -79,6 +80,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     prior: float = 0.0
     weights: Mapping[str, float] = {}
     missing: Mapping[str, tuple[float, float]] = {}  # (weight, seconds until the clue counts as missing)
+    needs_any: tuple[str, ...] = ()
     severity: Literal["info", "warning", "critical"] = "warning"
     commands: tuple[str, ...] = ()  # each is an `Action` or a pd-ctl command
     risks: tuple[str, ...] = ()
@@ -134,7 +136,7 @@ def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, A
         signature.adapt_to(signature.when)  # raises if an override or a command is invalid
     except (KeyError, ValueError) as error:
         raise ValueError(f"signature {fault}: {error}") from error
-    if unknown := {*signature.weights, *signature.missing, *signature.when} - CLUE_WORDS:
+    if unknown := {*signature.weights, *signature.missing, *signature.needs_any, *signature.when} - CLUE_WORDS:
         raise ValueError(f"signature {fault}: {', '.join(sorted(unknown))} is neither a Symptom nor a Clue")
     return signature
 

@@ -25,11 +25,14 @@ from console.util.own_process import allow_files_for
 from .clock import SimClock
 from .listener import PortListener
 from .reachability import PortUpdater
+from .tcp_statistics import draw_tcp_statistics
 from .tidb import TidbStatusPort
 
 RequestHandler = Callable[[PortListener, web.BaseRequest], Awaitable[web.StreamResponse]]
 KEEPALIVE_S = 75.0
 HTTP2_PREFACE = b"PRI "
+PROBE_USER_AGENT = "chaos-console-probe"
+SIMULATED_PATH_HEADER = "X-Simulated-Path"  # read by `observe/tcp_info.py`
 SUBNET_TRIES = 40
 PUBLISHED_HOST = "127.0.0.1"
 # `allow_files_for` budgets 4 files per store. Serving one takes 12: four ports, each with two sockets and a connection.
@@ -167,8 +170,8 @@ class Ports:
             self._open_sql_status_ports(server)
 
     def _open_sql_status_ports(self, server: TidbServer) -> None:
-        handle = TidbStatusPort(self.clock, server).handle
         container = server.container
+        handle = self._add_tcp_statistics(TidbStatusPort(self.clock, server).handle, container, SQL_STATUS_PORT)
         published = _Port(PUBLISHED_HOST, 0, self._tls, handle_http=handle)
         container.ports[SQL_STATUS_PORT] = self._register(published, container, SQL_STATUS_PORT).port
         if self._direct:
@@ -196,13 +199,13 @@ class Ports:
 
             return TimestampService(self.clock, member, listener)
 
-        handle = PdPort(self.world, self.clock, member).handle
+        handle = self._add_tcp_statistics(PdPort(self.world, self.clock, member).handle, member.container, CLIENT_PORT)
         opened = _Port(host, port, self._tls, handle_http=handle, create_grpc_service=create_service)
         return self._register(opened, member.container, CLIENT_PORT)
 
     def _open_store_ports(self, node: StoreNode) -> None:
-        handle = StatusPort(self.world, self.clock, node).handle
         container = node.container
+        handle = self._add_tcp_statistics(StatusPort(self.world, self.clock, node).handle, container, STATUS_PORT)
         container.ports[STATUS_PORT] = self._open_status_port(handle, container, PUBLISHED_HOST, 0).port
         container.ports[STORE_PORT] = self._open_grpc_port(node, PUBLISHED_HOST, 0).port
         if self._direct:
@@ -221,6 +224,18 @@ class Ports:
     def _open_status_port(self, handle: RequestHandler, container: SimContainer, host: str, port: int) -> PortListener:
         opened = _Port(host, port, self._tls, handle_http=handle)
         return self._register(opened, container, STATUS_PORT)
+
+    def _add_tcp_statistics(self, handle: RequestHandler, container: SimContainer, port: int) -> RequestHandler:
+        rng = self.world.kernel.chance("tcp statistics")
+
+        async def handle_request(listener: PortListener, request: web.BaseRequest) -> web.StreamResponse:
+            response = await handle(listener, request)
+            if request.headers.get("User-Agent") == PROBE_USER_AGENT:
+                resent, path_ms = draw_tcp_statistics(self.world, container, port, rng)
+                response.headers[SIMULATED_PATH_HEADER] = f"{resent} {path_ms:.3f}"
+            return response
+
+        return handle_request
 
     def _register(self, opened: _Port, container: SimContainer, container_port: int) -> PortListener:
         """Make the port follow the state of the container's port, and return its listener."""
