@@ -419,7 +419,10 @@ async def _undo_once(lab: Lab, kind: FaultKind[Any, Any], undo: Undo) -> None:
 
 
 async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> list[Check]:
-    """Poll until all checks have passed for `stable_s` or the deadline expires, and return the last checks."""
+    """Poll until all checks have passed for `stable_s` or one fails after the deadline. Return the last checks.
+
+    A target that is healthy at the deadline must still complete `stable_s`, because it may be in a crash loop.
+    """
     deadline = read_loop_time() + pace.verify_s
     healthy_since: float | None = None
     while True:
@@ -434,9 +437,9 @@ async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, 
                 return checks
         else:
             healthy_since = None
-        has_final_failure = any(not check.ok and check.final for check in checks)
-        if now >= deadline or has_final_failure:
-            return checks
+            has_final_failure = any(not check.ok and check.final for check in checks)
+            if now >= deadline or has_final_failure:
+                return checks
         await asyncio.sleep(pace.poll_s)
 
 
