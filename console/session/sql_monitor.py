@@ -171,7 +171,7 @@ class SqlMonitor:
     async def _probe_login(self, address: str) -> tuple[ConnectResult, str]:
         if not await self._may_log_in():
             self._report_login_problem(NO_PASSWORD)
-            return ConnectResult.ACCEPTED, ""
+            return self._login_result
         self._access.reload_credentials()
         result = await self._access.probe_login(address)
         self._report_login_problem(self._access.login_problem)

@@ -62,6 +62,7 @@ class SqlAccess:
         self._login_lock = asyncio.Lock()
         self._inspection_lock = asyncio.Lock()
         self._slow_login: asyncio.Task[_LoginResult] | None = None
+        self._last_result: _LoginResult = (ConnectResult.ACCEPTED, "")
         self._has_logged_in = False
         self._is_cluster_verified = False
         self._is_blocked = False
@@ -90,6 +91,7 @@ class SqlAccess:
 
         TiDB enforces `max_connections` only after the greeting, so `read_greeting` cannot detect that limit.
         A slow login continues in the background, and the next call waits for it instead of starting another.
+        While no login can be attempted, the last result holds, so an outage does not appear to end.
         """
         with contextlib.suppress(sql_errors.SqlSetupError):  # This is not timed, because it may wait for PD or Vault.
             await self._load_credentials()
@@ -100,7 +102,8 @@ class SqlAccess:
         finally:
             if not login.done():
                 self._slow_login = login
-        return login.result() if login.done() else (ConnectResult.LOGIN_HANGS, "")
+        self._last_result = login.result() if login.done() else (ConnectResult.LOGIN_HANGS, "")
+        return self._last_result
 
     async def probe_direct_login(self, address: str) -> ConnectResult | None:
         """Log in at a TiDB server, for comparison with the endpoint. Return None if that could lock the account.
@@ -161,7 +164,7 @@ class SqlAccess:
             return ConnectResult.LOGIN_HANGS, ""
         except Exception as error:  # noqa: BLE001 - as above
             if self.login_problem:
-                return ConnectResult.ACCEPTED, ""
+                return self._last_result
             code = sql_errors.classify_error(error)
             return _RESULT_BY_CODE.get(code, ConnectResult.REJECTED), code
 
@@ -239,6 +242,7 @@ class SqlAccess:
         elif code not in (*_RESULT_BY_CODE, *sql_errors.OVERLOAD_CODES):
             record.rejection = f"{login} was rejected on {time.strftime('%Y-%m-%d %H:%M')} {cause}; {RETRY_ADVICE}"
             self._block_logins(record.rejection)
+            self._last_result = (ConnectResult.ACCEPTED, "")  # The server has processed a login.
 
     def _block_logins(self, problem: str) -> None:
         self._is_blocked = True

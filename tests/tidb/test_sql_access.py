@@ -213,3 +213,16 @@ async def test_rejected_direct_login_is_never_repeated(log_in: AsyncMock) -> Non
     await access.probe_login(ADDRESS)
     assert [await access.probe_direct_login(ADDRESS) for _ in range(3)] == [ConnectResult.ACCEPTED, None, None]
     assert log_in.call_count == 3
+
+
+async def test_login_outage_lasts_until_a_login_succeeds(log_in: AsyncMock, tmp_path: Path, monkeypatch) -> None:
+    log_in.side_effect = [TimeoutError, TimeoutError, Mock(ensure_closed=AsyncMock())]
+    pd = Mock(request_any=AsyncMock(return_value=Mock(body={"header": {"cluster_id": 7}})))
+    access = SqlAccess(SqlSettings(), pd, history=LoginHistory(tmp_path, pd))
+    for _ in range(4):
+        assert await access.probe_login(ADDRESS) == (ConnectResult.LOGIN_HANGS, "")
+    assert log_in.call_count == 2
+
+    monkeypatch.setenv(SQL_PASSWORD_VARIABLE, "second-password")
+    access.reload_credentials()
+    assert await access.probe_login(ADDRESS) == (ConnectResult.ACCEPTED, "")

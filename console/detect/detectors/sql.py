@@ -84,8 +84,11 @@ class SqlTrafficDetector(Detector):
                     onset = self._slow_since if symptom is Symptom.SQL_STUCK else None
                     ledger.report(symptom, None, onset or rates.began, value=round(value, 1))
             self._learn(rates, ledger)
+            self._clear_absent_symptoms(cluster.t, ledger)
+
+    def _clear_absent_symptoms(self, now: float, ledger: Ledger) -> None:
         for symptom, seen in list(self._last_seen.items()):
-            if cluster.t - seen >= CLEAR_AFTER_S:
+            if now - seen >= CLEAR_AFTER_S:
                 ledger.clear(symptom, None, seen)
                 del self._last_seen[symptom]
 
@@ -230,9 +233,11 @@ class SqlEndpointDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         latest = cluster.sql.find_round(cluster.t)
+        if latest is None:  # Only a successful probe ends an outage.
+            return
         failed = [each for each in cluster.sql.rounds if each.has_failed]
         last_two = cluster.sql.rounds[-2:]
-        if latest is None or not any(each.has_failed for each in last_two):
+        if not any(each.has_failed for each in last_two):
             ledger.clear(Symptom.SQL_ENDPOINT_DOWN, None, failed[-1].t if failed else cluster.t)
             return
         is_hung = sum(each.seconds for each in last_two if each.has_failed) >= MIN_ENDPOINT_DOWN_S
