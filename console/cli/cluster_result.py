@@ -121,6 +121,7 @@ def _measurement_to_data(measurement: ScenarioMeasurement) -> dict[str, Any]:
         rejoin_outage_s = rejoin.at_least_s or None
     return {
         "outage_s": _round_optional(measurement.outage_s),
+        "slow_tail_s": _round_optional(measurement.slow_tail_s),
         "recovery_s": _round_optional(measurement.recovery_s),
         "blocked_s": _round_optional(measurement.blocked_s),
         "fault_s": _round_optional(measurement.reverted_s),

@@ -136,7 +136,7 @@ def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
         earlier_checks = _add_earlier_check(earlier_checks, before)
         before = None
     cluster = add_check_interval(cluster, state, obs.t)
-    check = _continue_check(before or CheckState(state.run), state)
+    check = _continue_check(before or CheckState(state.run, launched=obs.t), state)
     return replace(cluster, consistency=check, earlier_checks=earlier_checks)
 
 
@@ -163,6 +163,7 @@ def _continue_check(old_state: CheckState, state: CheckState) -> CheckState:
         ticks=(*old_state.ticks, *state.ticks)[-MAX_CHECK_TICKS:],
         was_stale=old_state.was_stale or is_stale,
         recorded=recorded,
+        launched=old_state.launched,
     )
 
 

@@ -72,6 +72,7 @@ _JAVA_YCSB_PREFIXES = ("YCSB Client", "Command line:", "Loading workload", "Star
 _KNOWN_PREFIXES = _GO_YCSB_PREFIXES + _JAVA_YCSB_PREFIXES
 _THROUGHPUT_PATTERN = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # from other load tools
 _SAME_INTERVAL_S = 0.5  # a client prints one line per operation type, in quick succession
+_MAX_PERIOD_ERROR = 0.2  # the fraction of its period by which a punctual report can be early or late
 _MAX_INTERVAL_S = 300.0
 _MAX_BURST_GAP_S = 5.0  # the same error starts a new burst after a gap this long
 
@@ -204,7 +205,7 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
         # A sysbench or Java YCSB report, which is a single row.
         earlier_intervals = load.intervals
         previous = _find_previous_interval(load, earlier_intervals)
-        interval = _start_elapsed_interval(previous, t, row.elapsed_s or 0.0)
+        interval = _start_elapsed_interval(load, previous, t, row.elapsed_s or 0.0)
     return replace(
         _set_intervals(load, [*earlier_intervals, _add_row(interval, row)]),
         last_summary=t,
@@ -254,9 +255,25 @@ def _start_go_tpc_interval(load: Workload, previous: TrafficSample | None, t: fl
     return _build_empty_interval(t, seconds, idle_s=seconds)
 
 
-def _start_elapsed_interval(previous: TrafficSample | None, t: float, elapsed_s: float) -> TrafficSample:
-    """Return an empty interval that ends at `t`, and starts at the previous report or the tool's start."""
+def _find_regular_period(load: Workload, since: float) -> float | None:
+    """Return the report period, if most of the latest reports since that time agree on one."""
+    lengths = [interval.seconds for interval in load.intervals[-MIN_BASELINE_INTERVALS:] if interval.t > since]
+    period_s = _estimate_report_period(load)
+    regular_count = sum(abs(seconds - period_s) <= _MAX_PERIOD_ERROR * period_s for seconds in lengths)
+    return period_s if regular_count > MIN_BASELINE_INTERVALS / 2 else None
+
+
+def _start_elapsed_interval(
+    load: Workload, previous: TrafficSample | None, t: float, elapsed_s: float
+) -> TrafficSample:
+    """Return an empty interval that ends at `t`, and starts at the previous report or the tool's start.
+
+    A report covers one period even if it arrives late, in a burst, or after lost reports.
+    """
     seconds = elapsed_s if previous is None else min(t - previous.t, elapsed_s)
+    period_s = _find_regular_period(load, since=t - elapsed_s)
+    if period_s is not None and abs(seconds - period_s) > _MAX_PERIOD_ERROR * period_s:
+        seconds = period_s
     return _build_empty_interval(t, min(_MAX_INTERVAL_S, max(seconds, 0.0)))
 
 

@@ -276,6 +276,7 @@ class CheckProcess:
             violated_at=violated_at,
             not_done=recorder.outcomes[OperationOutcome.NOT_DONE],
             longest_gap_s=round(recorder.longest_gap_s, 2),
+            longest_unwritten_s=round(recorder.longest_unwritten_s, 2),
             ticks=(recorder.take_tick(),),
         )
 

@@ -33,11 +33,13 @@ from .keys import RETRY_S, format_prefix
 from .tick_lanes import draw_lanes
 from .workloads import WORKLOADS
 from .workloads.base import READ, Context, Key, KeyValueClient, Request, Response, TransactionClient, Workload
+from .write_gap import WriteGap
 
 CLIENT_GROUPS = 3  # each group uses every third range
 MAX_JITTER_S = 0.004
 MAX_OPERATIONS = 500_000  # per check, because all operations are kept in memory
 EARLIER_KEY_WEIGHT = 10  # relative weight of reads that pick a random earlier key; see `Workload.weights`
+MAX_UNWRITTEN_S = 5.0  # after this long, the next request to a range is a write instead of a random operation
 FORMER_LEADER_PERIOD_S = 1.0  # between reads from a former leader, per range
 
 
@@ -60,11 +62,12 @@ class _Step(NamedTuple):
 
 
 _REGISTER_READ = _Step(WORKLOADS[Model.REGISTER], READ)
+_REGISTER_WRITE = _Step(WORKLOADS[Model.REGISTER], "write")
 
 
 class _KeyRange(Struct, eq=False):
     prefix: bytes
-    written_at: float
+    gap: WriteGap
     keys: list[Key] = field(default_factory=list)
     current_keys: dict[Model, Key] = field(default_factory=dict)
     # After a failed write, only reads are sent until one succeeds, because each unknown outcome weakens the check.
@@ -103,7 +106,9 @@ class Recorder:
         self._weight_by_step = _list_steps(workloads)
         self._now = now
         self._sinks = sinks
-        self._ranges = [_KeyRange(format_prefix(part, run_id, is_encoded=sql is None), now()) for part in range(parts)]
+        self._ranges = [
+            _KeyRange(format_prefix(part, run_id, is_encoded=sql is None), WriteGap(now())) for part in range(parts)
+        ]
         self._shared_keys = {
             workload.model: Key(workload.model.value, b"", workload)
             for workload in workloads
@@ -120,7 +125,12 @@ class Recorder:
         self._is_stopping = False
         self.outcomes = Counter[OperationOutcome]()
         self.served: set[str] = set()  # the servers that served an operation since this was last cleared
-        self.longest_gap_s = 0.0
+        self.longest_unwritten_s = 0.0
+
+    @property
+    def longest_gap_s(self) -> float:
+        """The longest write outage of any key range."""
+        return max(key_range.gap.longest_s for key_range in self._ranges)
 
     async def record(self) -> None:
         """Send requests until `stop` is called or the history reaches `MAX_OPERATIONS`."""
@@ -133,7 +143,7 @@ class Recorder:
 
     def stop(self) -> None:
         """Stop each client after its current request."""
-        self._update_longest_gap()
+        self._update_longest_unwritten()
         self._is_stopping = True
 
     async def read_all(self, timeout_s: float) -> int:
@@ -191,7 +201,7 @@ class Recorder:
         """Return a summary of the operations since the last call."""
         began = self._ticked_at
         self._ticked_at = self._now()
-        self._update_longest_gap()
+        self._update_longest_unwritten()
         finished = self._tick_operations
         self._tick_operations = []
         pending = [operation for _, operation in self._pending_by_client.values()]
@@ -217,10 +227,10 @@ class Recorder:
         self.served.clear()
         return servers
 
-    def _update_longest_gap(self) -> None:
+    def _update_longest_unwritten(self) -> None:
         if not self._is_stopping:
-            oldest_write = min(key_range.written_at for key_range in self._ranges)
-            self.longest_gap_s = max(self.longest_gap_s, self._now() - oldest_write)
+            oldest_write = min(key_range.gap.written_at for key_range in self._ranges)
+            self.longest_unwritten_s = max(self.longest_unwritten_s, self._now() - oldest_write)
 
     async def _run_client(self, client: int) -> None:
         random = self.context.random
@@ -233,6 +243,8 @@ class Recorder:
             key_range = own_ranges[interval_number % len(own_ranges)]
             if key_range.is_unreachable:
                 step = _REGISTER_READ
+            elif not key_range.gap.is_failing and self._now() - key_range.gap.written_at > MAX_UNWRITTEN_S:
+                step = _REGISTER_WRITE
             else:
                 step = random.choices(list(self._weight_by_step), weights=list(self._weight_by_step.values()))[0]
 
@@ -269,22 +281,29 @@ class Recorder:
         is_first_in_group = client < CLIENT_GROUPS
         may_ask_former_leader = is_first_in_group and read_loop_time() > key_range.next_former_leader_read
 
+        sent = self._now()
         response = await self._send(client, Request(key, READ, None, may_ask_former_leader=may_ask_former_leader))
         if response.is_from_former_leader:
             key_range.next_former_leader_read = read_loop_time() + FORMER_LEADER_PERIOD_S
         if response.result.outcome is OperationOutcome.DONE:
             key_range.is_unreachable = False
+            key_range.gap.note_read(self._now())
+        elif response.result.error and not response.is_from_former_leader:
+            key_range.gap.note_failure(sent, self._now(), is_write=False)
 
     async def _write_in_range(self, client: int, key_range: _KeyRange, step: _Step) -> None:
         key = self._open_key(key_range, step.workload)
         key.writes += 1
+        sent = self._now()
         response = await self._send(client, Request(key, step.function, self._generate_value(step, key)))
         if response.result.outcome is OperationOutcome.DONE:
-            self._update_longest_gap()
-            key_range.written_at = self._now()
+            self._update_longest_unwritten()
+            key_range.gap.note_commit(sent, self._now())
         elif response.result.outcome is OperationOutcome.UNKNOWN:
             key.unknown_writes += 1
         key_range.is_unreachable = bool(response.result.error)
+        if key_range.is_unreachable:
+            key_range.gap.note_failure(sent, self._now(), is_write=True)
 
     async def _send(self, client: int, request: Request) -> Response:
         """Send a request, and record its invocation and its completion."""

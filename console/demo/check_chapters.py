@@ -6,6 +6,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from console.faults.write_consent import suggest_config_remedy
+from console.impact.reference_rates import is_check_in_baseline
+from console.impact.thresholds import RELEARN_S
 from console.model.consistency import CELL_BY_FUNCTION, CheckRequest, CheckState, Verdict, format_counts
 from console.model.exit_codes import ExitCode
 from console.model.session_api import RefusedError
@@ -45,6 +47,12 @@ class ConsistencyChapters:
         except RefusedError as refusal:
             self._stage.print_line(f"consistency check skipped: {refusal}")
             self._session.report_action(f"consistency check skipped: {refusal}")
+
+    async def wait_for_baseline(self) -> None:
+        """Wait until the baseline includes the check's load, which would otherwise count as the fault's impact."""
+        if not is_check_in_baseline(self._session.cluster):
+            self._stage.show_caption("Measuring the baseline with the consistency check running.")
+            await self._stage.wait_until(lambda: is_check_in_baseline(self._session.cluster), RELEARN_S)
 
     async def start_check(self, part: ScriptChapter) -> int | None:
         """Run the chapter that starts the check. Return an exit code if the check is refused."""

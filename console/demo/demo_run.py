@@ -270,6 +270,7 @@ def _build_run(session: Session, demo: DemoRun, demo_end: DemoEnd, recording: Pa
         advice=tuple(advice),
         recovery_s=fault.recovery_s,
         outage_s=outage_s,
+        slow_tail_s=None if impact is None or outage_s is None else round(impact.slow_tail_s, 1),
         outage=outage,
         periods=() if impact is None else impact.periods,
         steady_before=fault.steady_before,

@@ -309,6 +309,7 @@ class GuidedDemo:
             await self._check.start_in_background()
         await self._stage.wait_for_presenter(chapter, next_step="injects the fault")
         if not expected_refusal:
+            await self._check.wait_for_baseline()
             self._stage.show_caption(f"Now: {self._describe_fault(chapter)}")
         later_chapters = self._chapters[self._stage.index + 1 :]
         will_ask_for_guess = any(each.does is ChapterAct.GUESS for each in later_chapters)

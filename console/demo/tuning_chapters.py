@@ -65,6 +65,8 @@ class TuningChapters:
         else:
             settings_name = "tuned" if self._is_tuned else "default"
             result = f"With the {settings_name} settings, simulated clients stalled for {format_duration(stalled_s)}."
+            if record is not None and record.impact.slow_tail_s:
+                result += f" They were slow for another {format_duration(record.impact.slow_tail_s)}."
             self._stage.show_caption(result)
             self._stage.print_line(result)
         await self._stage.wait_for_presenter(part)

@@ -106,6 +106,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         explained=_describe_diagnoses(state),
         recovery_s=recovery,
         outage_s=outage_s,
+        slow_tail_s=None if state.impact is None or outage_s is None else round(state.impact.slow_tail_s, 1),
         outage=outage,
         tso_stall_s=setting.tso_stall_s,
         periods=() if state.impact is None else state.impact.periods,

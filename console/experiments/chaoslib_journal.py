@@ -66,6 +66,7 @@ def _build_facts(run: Run) -> RunFacts:
         "why": run.why,
         "outage": run.outage,
         "outage_s": run.outage_s,
+        "slow_tail_s": run.slow_tail_s,
         "tso_stall_s": run.tso_stall_s,
         "periods": [period.to_data(start) for period in run.periods],
         "criteria": [

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
+from console.impact.thresholds import MIN_MISSED_S
 from console.model.application import Verification
 from console.model.cluster import Cluster
 from console.model.election_settings import RaftSettings
@@ -33,6 +34,7 @@ from .run_conditions import describe_unreliable_monitoring
 _CRITERION_PATTERN = re.compile(
     r"(?P<metric>[a-z_]+)\s*(?P<op><=|>=|<|>|=)\s*(?P<value>[0-9.]+|[A-Za-z0-9.]+)\s*(?P<unit>%|ms|s)?"
 )
+_LOST_SAMPLES = "client impact was not measured during a part of the fault"
 _NO_CLIENT = "store metrics cannot show worst-case client impact; `y` starts a workload"
 TOOL_WAS_DOWN = "the load tool was down"
 
@@ -123,6 +125,8 @@ class Criterion(Struct, frozen=True):
         value = metric.read_stall(stalled_s)
         explanation = f"{metric.help}; read probes stalled for {stalled_s:.0f}s"
         passed = _compare(value, self.op, self.value)
+        if passed and _has_lost_samples(measures):
+            return self._build_unmeasured(_LOST_SAMPLES)
         return CriterionVerdict(str(self), _format_value(value, metric.unit), passed, explanation)
 
     def _build_unmeasured(self, reason: str) -> CriterionVerdict:
@@ -135,6 +139,8 @@ class Criterion(Struct, frozen=True):
             return TOOL_WAS_DOWN
         if metric.is_worst_case and not is_counted_by_client(measures.samples):
             return _NO_CLIENT
+        if metric.is_worst_case and _has_lost_samples(measures):
+            return _LOST_SAMPLES
         return self._find_stale_coverage_reason(measures)
 
     def _find_stale_coverage_reason(self, measures: RunMeasures) -> str:
@@ -160,13 +166,18 @@ def is_counted_by_client(samples: Sequence[Sample]) -> bool:
     return all(sample.counted_by != Source.STORES for sample in samples if sample.ops is not None)
 
 
+def _has_lost_samples(measures: RunMeasures) -> bool:
+    """Return whether a gap in the samples could hide a stall. The pauses between load steps are intended."""
+    return measures.impact.unmeasured_s > MIN_MISSED_S and not measures.loads
+
+
 def _find_longest_probe_stall(measures: RunMeasures) -> float | None:
     """Return the duration of the longest read probe stall, or None if there was none.
 
     Read probe stalls are recorded only if client traffic was not measured or could have missed them.
     """
     stalls = measures.impact.select(ImpactType.STALLED)
-    return max((stall.seconds for stall in stalls if stall.source is Source.PROBES), default=None)
+    return max((stall.seconds - stall.unmeasured_s for stall in stalls if stall.source is Source.PROBES), default=None)
 
 
 def parse_criterion(text: str) -> Criterion:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from console.impact.thresholds import MAX_TRICKLE_S, UNEXPLAINED_SHARE
-from console.impact.words import describe_impact
+from console.impact.thresholds import MAX_TRICKLE_S, MIN_MISSED_S, UNEXPLAINED_SHARE
+from console.impact.words import describe_impact, format_length
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.impact_summary import ImpactSummary
 from console.model.run_behaviour import format_number
@@ -36,7 +36,8 @@ def summarize_outage(impact: ImpactSummary | None) -> tuple[float | None, str]:
     is_measured = impact.stalled_s is not None and impact.source is not Source.PROBES
     outage_s = None
     if outage is not None:
-        outage_s = round(outage.seconds, 1)
+        is_bound = outage.is_end_unknown or impact.unmeasured_s > MIN_MISSED_S
+        outage_s = None if is_bound else round(outage.seconds, 1)
     elif is_measured:
         outage_s = 0.0
     if is_measured and not impact.periods:
@@ -52,7 +53,9 @@ def describe_outage(impact: ImpactSummary | None) -> list[str]:
     if outage is None:
         return []
     effect = "stalled" if outage.type is ImpactType.STALLED else "slowed"
-    line = f"{outage.source.subject} {effect} for {outage.seconds:.0f}s"
+    line = f"{outage.source.subject} {effect} for {format_length(outage)}"
+    if impact.slow_tail_s:
+        line += f", then slowed for {impact.slow_tail_s:.0f}s"
     if not impact.missed_operations or not outage.baseline_ops:
         return [f"{line}; client operations were not counted"]
     missed = format_number(float(round(impact.missed_operations)))

@@ -206,7 +206,15 @@ def _summarize_fault(
         has_tidb=impact.has_tidb,
         latest_ops=latest_ops,
         baseline_ops=baseline_ops,
+        unmeasured_s=_measure_lost_time(measurement, fault, impact),
     )
+
+
+def _measure_lost_time(measurement: Measurement | None, fault: FaultSpan, impact: ClientImpact) -> float:
+    """Return how much of a fault has no samples. The load tool's downtime is reported separately."""
+    periods = measurement.periods if measurement is not None and measurement is impact.probes else impact.periods
+    holes = [period for period in periods if period.type is ImpactType.UNKNOWN or _is_client_stopped(period)]
+    return sum(measure_overlap(hole.span, fault.span) for hole in holes)
 
 
 def _list_impact(impact: ClientImpact) -> list[ImpactPeriod]:
@@ -256,6 +264,10 @@ def _confirm_recovery(own: Sequence[ImpactPeriod], fault: FaultSpan, impact: Cli
     ended = find_recovery(own, impact, fault.began)
     if any(period.is_ongoing and period.ended <= ended for period in own):
         return None
+    if any(
+        period.is_end_unknown and period.ended <= ended and not _is_measured_again(period, impact) for period in own
+    ):
+        return None
     is_disrupted = any(period.type is not ImpactType.HIGH_LATENCY for period in own)
     for period in _list_impact(impact):  # The impact may continue under another fault.
         is_minor = is_disrupted and period.type in (ImpactType.HIGH_LATENCY, ImpactType.FAILING)
@@ -264,6 +276,14 @@ def _confirm_recovery(own: Sequence[ImpactPeriod], fault: FaultSpan, impact: Cli
                 return None
             ended = period.ended
     return ended if _is_service_back(impact, ended) else None
+
+
+def _is_measured_again(period: ImpactPeriod, impact: ClientImpact) -> bool:
+    """Return whether a period's source came back after its samples had stopped."""
+    measurement = impact.probes if period.source is Source.PROBES else impact.traffic
+    if measurement is None or measurement.source is not period.source:
+        return False
+    return any(each.type is ImpactType.UNKNOWN and each.ended > period.ended for each in measurement.periods)
 
 
 def _is_service_back(impact: ClientImpact, since: float) -> bool:

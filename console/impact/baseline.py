@@ -23,11 +23,14 @@ from .thresholds import (
     BASELINE_S,
     CATCH_UP_S,
     DEGRADED_SHARE,
+    IMMEDIATE_ONSET_S,
+    MAX_JITTER_S,
     MAX_MISSING_SAMPLES,
     MIN_BASELINE_INTERVALS,
     MIN_BASELINE_S,
     MIN_BASELINE_SAMPLES,
     MIN_CLIENT_OPS,
+    RELEARN_S,
     STALL_SHARE,
 )
 
@@ -83,9 +86,29 @@ class _BaselineLearner(Struct):
     _fault_ended: float = -math.inf
     _is_recovering: bool = False
     _resumed_ops: float | None = None  # becomes the baseline once servers count traffic, since a client may start later
+    _former: Baseline = Baseline()  # from before a gap in the samples
+    _load_changed: float = -math.inf
+    _harmless_until: float = -math.inf  # until then, samples are learned despite a fault
 
     def copy(self) -> _BaselineLearner:
         return replace(self, _samples=self._samples.copy())
+
+    def restart(self) -> _BaselineLearner:
+        """Return a learner for a client that may have been restarted at a different rate."""
+        return _BaselineLearner(self._source, _former=self.baseline if self.baseline.ops else self._former)
+
+    def note_fault(self) -> None:
+        """Go back to the former baseline if a fault leaves no time to learn a new one."""
+        if self.baseline.ops is None:
+            self.baseline = self._former
+
+    def note_load_change(self, last: RatedSample, fault: Period | None) -> None:
+        """Learn the rate again from the samples after `last`, unless an active fault may be affecting clients."""
+        if fault is not None:
+            if last.share <= DEGRADED_SHARE or last.ended - fault.began < IMMEDIATE_ONSET_S:
+                return
+            self._harmless_until = min(fault.ended, last.ended + RELEARN_S)
+        self._load_changed = last.ended
 
     def resume_history(self, samples: Sequence[TrafficSample], faults: Sequence[Period]) -> None:
         """Restore the baseline if the samples from before a fault have been discarded.
@@ -126,7 +149,8 @@ class _BaselineLearner(Struct):
         if not has_enough:
             return
         is_starting = self.baseline.ops is None or seconds <= 2 * UPDATE_PERIOD_S
-        if is_starting or sample.ended - self._updated_at >= UPDATE_PERIOD_S:
+        is_relearning = sample.began - self._load_changed <= RELEARN_S
+        if is_starting or is_relearning or sample.ended - self._updated_at >= UPDATE_PERIOD_S:
             self._update_baseline()
 
     def _is_abnormal(self, sample: RatedSample) -> bool:
@@ -138,6 +162,8 @@ class _BaselineLearner(Struct):
         is_stalled = sample.share < STALL_SHARE and not self._source.is_server_side
         if self.baseline.ops is None:
             return is_stalled  # if the session began during a fault, there are no better samples
+        if sample.ended <= self._harmless_until:
+            return is_stalled
         if sample.is_in_fault:
             self._fault_ended = sample.ended
             self._is_recovering = True
@@ -162,11 +188,16 @@ class _BaselineLearner(Struct):
         while len(samples) > MIN_BASELINE_SAMPLES and seconds - samples[0].seconds >= BASELINE_S:
             seconds -= samples.popleft().seconds
         self._updated_at = samples[-1].ended
-        ops = median(sample.ops for sample in samples)
+        current = [sample for sample in samples if sample.ended > self._load_changed]
+        if sum(sample.seconds for sample in current) < MIN_BASELINE_S:
+            if self.baseline.ops is not None and len(current) < len(samples):
+                return
+            current = list(samples)
+        ops = median(sample.ops for sample in current)
         if self._source.is_server_side and ops < MIN_CLIENT_OPS:
             self.baseline = Baseline()
             return
-        latencies = [sample.latency_ms for sample in samples if sample.latency_ms is not None]
+        latencies = [sample.latency_ms for sample in current if sample.latency_ms is not None]
         errors = sum(sample.failures for sample in samples)
         self.baseline = Baseline(
             ops, median(latencies) if latencies else None, errors / seconds, _measure_dispersion(samples, ops)
@@ -202,6 +233,7 @@ def rate_samples(
     restarts: Sequence[float] = (),
     *,
     is_truncated: bool = False,
+    load_changes: tuple[float, ...] = (),
 ) -> list[list[RatedSample]]:
     """Pair each sample with its baseline, and group the results into runs of consecutive samples.
 
@@ -213,6 +245,7 @@ def rate_samples(
         restarts: The times at which the load tool failed. A new run starts at each of them, but the baseline is kept,
             because the tool is restarted with the same command.
         is_truncated: Whether older samples have been discarded.
+        load_changes: When the console added load of its own, oldest first. The baseline is then learned again.
     """
     learner = _BaselineLearner(source)
     if is_truncated and samples:
@@ -220,7 +253,7 @@ def rate_samples(
     state = _RatingState(learner, tuple(faults))
     runs: list[list[RatedSample]] = [[]]
     for rate, chunk in memoize_by_chunk(_rate_chunk, samples, series=(source, fixed_baseline)):
-        (continued, *started), state = rate(chunk, state, source, fixed_baseline, tuple(restarts))
+        (continued, *started), state = rate(chunk, state, source, fixed_baseline, tuple(restarts), load_changes)
         runs[-1] += continued
         runs += map(list, started)  # copies, because the originals are cached
     return [run for run in runs if run]
@@ -232,6 +265,7 @@ def _rate_chunk(
     source: Source,
     fixed_baseline: Baseline | None,
     restarts: Sequence[float],
+    load_changes: Sequence[float],
 ) -> tuple[list[list[RatedSample]], _RatingState]:
     """Return the runs and the new state. The first run continues the previous chunk, and any run can be empty."""
     runs: list[list[RatedSample]] = [[]]
@@ -246,17 +280,23 @@ def _rate_chunk(
 
         # Continue the current run, or start a new one after a restart or missing data.
         max_gap_s = 0.0 if fixed_baseline else (MAX_MISSING_SAMPLES - 1) * sample.seconds
-        if previous is None or _has_restart_between(restarts, previous.ended, sample.t):
+        if previous is not None and previous.is_in_fault and previous.share <= DEGRADED_SHARE:
+            max_gap_s = min(max_gap_s, MAX_JITTER_S)
+        if previous is None or _has_time_between(restarts, previous.ended, sample.t):
             runs.append([])
         elif began - previous.ended <= max_gap_s + _TIME_TOLERANCE_S:
             began = previous.ended  # stretch or trim the sample so that the run has no gaps or overlaps
         else:
             runs.append([])
             if not previous.is_in_fault and not is_in_fault:
-                learner = _BaselineLearner(source)  # the client was restarted, possibly at a different rate
+                learner = learner.restart()
         if sample.t <= began:
             continue
 
+        if is_in_fault:
+            learner.note_fault()
+        if previous is not None and _has_time_between(load_changes, previous.ended, sample.t):
+            learner.note_load_change(previous, pending_faults[0] if is_in_fault else None)
         baseline = fixed_baseline or learner.baseline
         latency_ms = None if sample.mean_us is None else sample.mean_us / 1000
         share = _calculate_share(sample.ops, baseline, source)
@@ -277,9 +317,9 @@ def _rate_chunk(
     return runs, _RatingState(learner, tuple(pending_faults), previous)
 
 
-def _has_restart_between(restarts: Sequence[float], since: float, until: float) -> bool:
-    """Return whether any of the sorted restart times is at or after `since`, and before `until`."""
-    return bisect_left(restarts, since) < bisect_left(restarts, until)
+def _has_time_between(times: Sequence[float], since: float, until: float) -> bool:
+    """Return whether any of the sorted times is at or after `since`, and before `until`."""
+    return bisect_left(times, since) < bisect_left(times, until)
 
 
 def _calculate_share(ops: float, baseline: Baseline, source: Source) -> float:

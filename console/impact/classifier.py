@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Sequence
-from itertools import dropwhile, pairwise
+from itertools import dropwhile, pairwise, takewhile
 from statistics import median
 
 from console.model.application import Period
 from console.model.error_codes import count_errors, sum_error_codes
-from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, subtract_periods
 from console.util.structs import replace
 
 from .baseline import RatedSample
-from .stalls import Samples, find_stalls, select_inside, select_overlapping
+from .stalls import Samples, bridge_stalls, find_stalls, select_inside, select_overlapping
 from .thresholds import (
     DEGRADED_SHARE,
     ERROR_RATE_RATIO,
@@ -30,22 +30,31 @@ from .thresholds import (
 
 
 def classify_samples(
-    runs: Sequence[Samples], source: Source, probe_stalls: Sequence[Period] = ()
+    runs: Sequence[Samples], source: Source, probe_stalls: Sequence[Period] = (), restarts: Sequence[float] = ()
 ) -> list[ImpactPeriod]:
     """Return the periods of impact, oldest first. Periods that have not ended by the last sample are ongoing.
 
     Args:
         runs: The result of `rate_samples`. The time between two runs is classified as unknown.
+        restarts: The times at which the load tool failed.
     """
     periods = list[ImpactPeriod]()
-    for run in runs:
-        run_periods = _classify_run(run, source, probe_stalls)
-        if run is not runs[-1]:
-            run_periods = [replace(period, is_ongoing=False) for period in run_periods]
+    holes = [Period(earlier[-1].ended, later[0].began) for earlier, later in pairwise(runs)]
+    joined = bridge_stalls(runs, restarts)
+    for run in joined:
+        run_periods = [_mark_unmeasured(period, holes) for period in _classify_run(run, source, probe_stalls)]
+        if run is not joined[-1]:
+            run_periods = [period.cut_off() for period in run_periods]
         periods += run_periods
-    for earlier, later in pairwise(runs):
-        periods.append(ImpactPeriod(ImpactType.UNKNOWN, source, earlier[-1].ended, later[0].began))
+    periods += [ImpactPeriod(ImpactType.UNKNOWN, source, *hole) for hole in holes]
     return sorted(periods, key=lambda period: period.began)
+
+
+def _mark_unmeasured(period: ImpactPeriod, holes: Sequence[Period]) -> ImpactPeriod:
+    unmeasured = tuple(clip_periods(holes, period.span))
+    gaps = tuple(subtract_periods(period.gaps, unmeasured))
+    is_start_unknown = any(hole.ended == period.began for hole in holes)
+    return replace(period, unmeasured=unmeasured, gaps=gaps, is_start_unknown=is_start_unknown)
 
 
 def _classify_run(samples: Samples, source: Source, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
@@ -65,7 +74,9 @@ def _find_stall_periods(samples: Samples, source: Source, probe_stalls: Sequence
     now = samples[-1].ended
     periods = []
     for stall in find_stalls(samples, probe_stalls):
-        period = _build_period(ImpactType.STALLED, source, samples, stall.span)
+        # A probe that passes shows no throughput, so it does not shorten a stall.
+        served = () if source in (Source.PROBES, Source.APPLICATION) else stall.served
+        period = _build_period(ImpactType.STALLED, source, samples, stall.span, served)
         periods.append(replace(period, gaps=stall.gaps, is_ongoing=stall.span.ended >= now))
     return periods
 
@@ -74,9 +85,7 @@ def _find_slowdowns(samples: Samples, source: Source, excluded: Sequence[ImpactP
     now = samples[-1].ended
     periods = []
     for part, limits in _split_around(samples, excluded):
-        for group in _group_samples(part, lambda sample: sample.share <= RECOVERED_SHARE, HOLD_S):
-            if not _is_slowdown(group):
-                continue
+        for group in _list_slow_groups(part, follows_stall=limits.began > samples[0].began):
             # A sample at the edge of a stall belongs to neither period, so extend the slowdown over it.
             began = limits.began if group[0] is part[0] else group[0].began
             ended = limits.ended if group[-1] is part[-1] else group[-1].ended
@@ -84,6 +93,17 @@ def _find_slowdowns(samples: Samples, source: Source, excluded: Sequence[ImpactP
             is_ongoing = limits.ended >= now and now - ended < HOLD_S
             periods.append(replace(period, is_ongoing=is_ongoing))
     return periods
+
+
+def _list_slow_groups(samples: Samples, *, follows_stall: bool) -> Iterator[Samples]:
+    """Yield the samples of each slowdown. The slow tail of a stall counts even if it would be noise on its own."""
+    for group in _group_samples(samples, lambda sample: sample.share <= RECOVERED_SHARE, HOLD_S):
+        if _is_slowdown(group):
+            yield group
+        elif follows_stall and group[0] is samples[0]:
+            tail = list(takewhile(lambda sample: sample.share <= DEGRADED_SHARE, group))
+            if len(tail) > 1:
+                yield tail
 
 
 def _find_high_latency(samples: Samples, source: Source, excluded: Sequence[ImpactPeriod]) -> list[ImpactPeriod]:
@@ -182,12 +202,17 @@ def _has_excess_errors(sample: RatedSample) -> bool:
 
 
 def _build_period(
-    impact_type: ImpactType, source: Source, samples: Samples, span: Period | None = None
+    impact_type: ImpactType,
+    source: Source,
+    samples: Samples,
+    span: Period | None = None,
+    served: tuple[Period, ...] = (),
 ) -> ImpactPeriod:
     """Build a period from the metrics of the samples within `span`, which defaults to the span of all samples."""
     span = span or Period(samples[0].began, samples[-1].ended)
     overlapping = select_overlapping(samples, span)
-    inside = select_inside(overlapping, span)
+    served_ends = {each.ended for each in served}
+    inside = [sample for sample in select_inside(overlapping, span) if sample.ended not in served_ends]
     latencies = [sample.latency_ms for sample in inside if sample.latency_ms is not None]
     mean_ops = 0.0
     if inside:
@@ -206,4 +231,5 @@ def _build_period(
         error_codes=error_codes,
         baseline_ms=overlapping[0].baseline.latency_ms,
         latency_ms=median(latencies) if latencies else None,
+        served=served,
     )

@@ -24,6 +24,7 @@ from . import sources
 from .baseline import Baseline, RatedSample, rate_samples
 from .caching import Memoized
 from .classifier import classify_samples
+from .reference_rates import list_load_changes
 from .thresholds import (
     GAP_SHARE,
     HOLD_S,
@@ -66,6 +67,7 @@ class ClientImpact(Struct, frozen=True):
     shown: Measurement | None = None  # the measurement that views display as the current state
     is_traffic_live: bool = False  # a client is running, and its samples are fresh
     has_tidb: bool = False
+    load_changes: tuple[float, ...] = ()  # see `list_load_changes`
 
     def find_ongoing(self, impact_type: ImpactType) -> ImpactPeriod | None:
         """Return the ongoing period of a type, if there is one."""
@@ -85,7 +87,7 @@ class ClientImpact(Struct, frozen=True):
         kept = set()  # such as a TSO outage, which outlives the samples of a stopped workload
         for period in earlier:
             if period.began < starts.get(period.source, math.inf):
-                expired.append(replace(period, is_ongoing=False))
+                expired.append(period.cut_off())
             else:
                 kept.add(period)
         expired_until = max((period.ended for period in expired), default=-math.inf)
@@ -143,6 +145,7 @@ def measure_impact(cluster: Cluster, faults: FaultTimes) -> ClientImpact:
         shown=probes if shows_probes else traffic,
         is_traffic_live=is_live,
         has_tidb=has_tidb,
+        load_changes=list_load_changes(cluster),
     )
 
 
@@ -190,7 +193,7 @@ def classify_probes(rounds: Sequence[ReadRound]) -> tuple[ImpactPeriod, ...]:
     for period in classify_samples(timestamps, Source.PROBES):
         if period.type is ImpactType.STALLED:
             is_fresh = rounds[-1].t - period.ended <= MAX_MISSING_SAMPLES * rounds[-1].seconds
-            periods.append(replace(period, type=ImpactType.BLOCKED, is_ongoing=period.is_ongoing and is_fresh))
+            periods.append(replace(period if is_fresh else period.cut_off(), type=ImpactType.BLOCKED))
     return tuple(sorted(periods, key=lambda period: period.began))
 
 
@@ -228,7 +231,7 @@ def _measure_traffic(cluster: Cluster, faults: FaultTimes, probe_periods: Sequen
     stall_types = (ImpactType.STALLED, ImpactType.BLOCKED) if source is Source.TIDB else (ImpactType.STALLED,)
     probe_stalls = tuple(period.span for period in probe_periods if period.type in stall_types)
     restarts = tuple(downtime.began for downtime in _list_downtimes(cluster))
-    return _measure_intervals(intervals, source, faults, probe_stalls, restarts)
+    return _measure_intervals(intervals, source, faults, probe_stalls, restarts, list_load_changes(cluster))
 
 
 def _list_downtimes(cluster: Cluster) -> tuple[ToolDowntime, ...]:
@@ -257,17 +260,21 @@ def _measure_intervals(
     faults: FaultTimes,
     probe_stalls: Sequence[Period],
     restarts: Sequence[float],
+    load_changes: tuple[float, ...],
 ) -> Measurement | None:
     convert = sources.convert_store_counters if source is Source.STORES else sources.convert_reports
-    samples = convert(intervals)
-    runs = rate_samples(samples, source, faults, restarts=restarts, is_truncated=len(intervals) >= MAX_INTERVALS)
+    samples = convert(sources.drop_averages(intervals, source) if source.is_conclusive else intervals)
+    is_truncated = len(intervals) >= MAX_INTERVALS
+    runs = rate_samples(
+        samples, source, faults, restarts=restarts, is_truncated=is_truncated, load_changes=load_changes
+    )
     if not runs:
         return None
 
     if source is Source.STORES:
         periods = [period for period in classify_samples(runs, source) if _is_seen_by_all_stores(period, samples)]
     else:
-        periods = classify_samples(runs, source, probe_stalls)
+        periods = classify_samples(runs, source, probe_stalls, restarts)
     if source.is_server_side:
         interpreted = list[ImpactPeriod]()
         for period in periods:
@@ -356,7 +363,7 @@ def _build_silence_period(traffic: Measurement, now: float) -> ImpactPeriod:
 def _end_unless_live(periods: Sequence[ImpactPeriod], *, is_live: bool) -> tuple[ImpactPeriod, ...]:
     if is_live:
         return tuple(periods)
-    return tuple(replace(period, is_ongoing=False) for period in periods)
+    return tuple(period.cut_off() for period in periods)
 
 
 @Memoized
@@ -414,4 +421,8 @@ def _merge_stalls(probed: ImpactPeriod, counted: Sequence[ImpactPeriod]) -> Impa
     ended = max(probed.ended, counted[-1].ended)
     if ended - began <= probed.seconds + MIN_MISSED_S:
         return probed
-    return replace(counted[0], began=began, ended=ended, is_ongoing=probed.is_ongoing or counted[-1].is_ongoing)
+    is_ongoing = probed.is_ongoing or counted[-1].is_ongoing
+    last = max(probed, counted[-1], key=lambda period: period.ended)
+    return replace(
+        counted[0], began=began, ended=ended, is_ongoing=is_ongoing, is_end_unknown=last.is_end_unknown, served=()
+    )

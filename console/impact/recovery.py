@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -56,9 +56,11 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
 
     window: Period
     stalls: list[Period]
+    served: list[Period]  # The brief recoveries within the stalls.
     disruptions: list[Period]  # Includes the stalls.
     failures: list[Period]  # The disruptions that no slowdown explains: errors, and seconds without any completion.
     unmeasured: list[Period]
+    lost: list[Period]  # The unmeasured periods that no restart of the tool explains.
     possible_disruptions: list[Period]  # The unmeasured periods, and the errors that may form a series with them.
     errors: int
     error_codes: ErrorCodes
@@ -67,7 +69,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     @property
     def outage(self) -> Bounds:
         """The longest stall."""
-        return _find_longest(self.stalls, self.unmeasured, MIN_MISSED_S)
+        return _find_longest(self.stalls, self.unmeasured, MIN_MISSED_S, excluded=self.served)
 
     @property
     def interruption(self) -> Bounds:
@@ -97,13 +99,13 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     def resumed_s(self) -> float | None:
         """The time until service was seen to be back, or None if it was not.
 
-        Unlike the upper bound of `recovery`, this ignores an unmeasured period between two periods of normal service.
+        Unlike the upper bound of `recovery`, this ignores a restart of the tool between two periods of normal service.
         """
         if math.isinf(self.recovery.at_most_s):
             return None
         latest_start = self.window.began + max(self.recovery.at_least_s, IMMEDIATE_ONSET_S)
         spans = merge_periods([*self.disruptions, *self.unmeasured], MIN_MISSED_S)
-        return self._find_end_s(span for span in spans if span.began <= latest_start)
+        return self._find_end_s([*self.lost, *(span for span in spans if span.began <= latest_start)])
 
     def _find_end_s(self, spans: Iterable[Period]) -> float:
         return max((span.ended - self.window.began for span in spans), default=0.0)
@@ -115,24 +117,28 @@ def measure_service(impact: ClientImpact, window: Period, required_ops: float) -
     if samples and window.began < samples[-1].t < window.ended <= samples[-1].t + samples[-1].seconds + HOLD_S:
         window = Period(window.began, samples[-1].t)  # The next report is not due yet.
     periods = list_client_periods(impact, window)
-    stalls = [period.span for period in periods if period.type is ImpactType.STALLED]
+    stalls = [span for period in periods if period.type is ImpactType.STALLED for span in period.observed]
     errors = _list_errors(periods, samples, window)
     error_spans = _list_error_spans(periods, errors)
     disruptions = [*error_spans, *_list_losses(periods, samples, required_ops)]
     gaps = [gap for period in periods for gap in period.gaps if gap.seconds >= HOLD_S]
     gaps += [period.span for period in periods if _is_tool_blocked(period)]
 
-    unmeasured = list_unmeasured(samples, window)
+    bridged = clip_periods((span for period in periods for span in period.unmeasured), window)
+    unmeasured = merge_periods([*list_unmeasured(samples, window), *bridged])
     doubtful = [gap for gap in unmeasured if not _is_quick_rerun(gap, periods, disruptions)]
     chains = merge_periods([*doubtful, *(each.span for each in errors)], MAX_RECURRENCE_GAP_S)
     possible_disruptions = [chain for chain in chains if any(measure_overlap(chain, gap) for gap in doubtful)]
+    restarts = [period.span for period in periods if period.tool_failure is not None]
     error_count = sum(each.total for each in errors)
     return ServiceRecord(
         window=window,
         stalls=clip_periods(stalls, window),
+        served=clip_periods((span for period in periods for span in period.served), window),
         disruptions=clip_periods(disruptions, window),
         failures=clip_periods([*gaps, *error_spans], window),
         unmeasured=unmeasured,
+        lost=[gap for gap in unmeasured if not any(measure_overlap(gap, restart) for restart in restarts)],
         possible_disruptions=clip_periods(possible_disruptions, window),
         errors=error_count,
         error_codes=sum_error_codes((each.codes for each in errors), total=error_count),
@@ -145,6 +151,7 @@ def find_recovery(periods: Sequence[ImpactPeriod], impact: ClientImpact, fault_b
 
     A disruption that begins after `FAILOVER_S`, and follows stable service, is separate impact. A test reverts its
     fault before that can happen. If nothing was disrupted, the milder impact counts instead, such as high latency.
+    Unmeasured time during the failover may hide a disruption, so the recovery is never placed before it.
     """
     samples = list_client_samples(impact)
     client_periods = [period for period in periods if period.source is Source.CLIENT]
@@ -156,11 +163,17 @@ def find_recovery(periods: Sequence[ImpactPeriod], impact: ClientImpact, fault_b
 
     first, *later = sorted(disruptions or [period.span for period in periods])
     ended = first.ended
-    for span in sorted([*later, *_list_hangs(samples, since=fault_began)]):
+    holes = _list_holes(impact, {period.source for period in periods})
+    for span in sorted([*later, *holes, *_list_hangs(samples, since=fault_began)]):
         if span.began > max(ended + MAX_RECURRENCE_GAP_S, fault_began + FAILOVER_S):
             break
         ended = max(ended, span.ended)
     return ended
+
+
+def _list_holes(impact: ClientImpact, sources: Collection[Source]) -> list[Period]:
+    periods = [period for each in (impact.traffic, impact.probes) if each is not None for period in each.periods]
+    return [period.span for period in periods if period.type is ImpactType.UNKNOWN and period.source in sources]
 
 
 def _list_hangs(samples: Sequence[TrafficSample], since: float) -> list[Period]:
@@ -204,9 +217,15 @@ def _is_quick_rerun(gap: Period, periods: Sequence[ImpactPeriod], disruptions: S
     return any(failure is not None and failure.is_finished for failure in failures)
 
 
-def _find_longest(measured: Sequence[Period], possible: Sequence[Period], max_gap_s: float) -> Bounds:
-    at_least_s = find_longest_s(merge_periods(measured, max_gap_s))
-    return Bounds(at_least_s, find_longest_s(merge_periods([*measured, *possible], max_gap_s)))
+def _find_longest(
+    measured: Sequence[Period], possible: Sequence[Period], max_gap_s: float, excluded: Sequence[Period] = ()
+) -> Bounds:
+    def measure_longest(spans: Sequence[Period]) -> float:
+        merged = merge_periods(spans, max_gap_s)
+        lengths = (span.seconds - sum(measure_overlap(span, each) for each in excluded) for span in merged)
+        return max(lengths, default=0.0)
+
+    return Bounds(measure_longest(measured), measure_longest([*measured, *possible]))
 
 
 def _list_losses(
@@ -216,7 +235,7 @@ def _list_losses(
     losses = []
     for period in periods:
         if period.type is ImpactType.STALLED:
-            losses.append(period.span)
+            losses += period.observed
         elif period.type is ImpactType.DEGRADED:
             losses += _list_shortfalls(period, samples, required_ops)
         elif _is_tool_blocked(period):

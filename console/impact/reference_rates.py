@@ -9,16 +9,53 @@ from __future__ import annotations
 from collections.abc import Sequence
 from statistics import median
 
-from console.model.cluster import Cluster, Workload
+from console.model.application import Period
+from console.model.cluster import Cluster, TrafficSample, Workload
 from console.model.experiment import Sample
 from console.util.finite_number import parse_int
 
-from .thresholds import BASELINE_INTERVALS, MAX_STUCK_SHARE, MIN_BASELINE_INTERVALS, RECENT_BASELINE_S
+from .thresholds import (
+    BASELINE_INTERVALS,
+    MAX_STUCK_SHARE,
+    MIN_BASELINE_INTERVALS,
+    MIN_BASELINE_S,
+    RECENT_BASELINE_S,
+    RELEARN_S,
+)
+
+
+def list_load_changes(cluster: Cluster) -> tuple[float, ...]:
+    """Return when each data check began to create its keys, and when it began to send requests, oldest first."""
+    times = []
+    for check in filter(None, (*cluster.earlier_checks, cluster.consistency)):
+        if check.launched is not None:
+            times.append(check.launched)
+        if check.recorded is not None:
+            times.append(check.recorded[0])
+    return tuple(sorted(times))
+
+
+def is_check_in_baseline(cluster: Cluster) -> bool:
+    """Return whether the data check, if one is running, has run for long enough to be part of a baseline."""
+    check = cluster.consistency
+    if check is None or not check.is_running:
+        return True
+    return check.recorded is not None and cluster.t - check.recorded[0] >= RELEARN_S
+
+
+def select_baseline(
+    samples: Sequence[TrafficSample], window: Period, load_changes: Sequence[float]
+) -> list[TrafficSample]:
+    """Return the samples in the window. Those from before the last load change are used only if no later one exists."""
+    inside = [sample for sample in samples if window.began < sample.t <= window.ended]
+    changed = max((t for t in load_changes if t <= window.ended - MIN_BASELINE_S), default=window.began)
+    return [sample for sample in inside if sample.t > changed] or inside
 
 
 def measure_baseline_ops(cluster: Cluster) -> float | None:
-    """Return the client's median throughput over the last minute."""
-    rates = [interval.ops for interval in cluster.workload.intervals if cluster.t - interval.t <= RECENT_BASELINE_S]
+    """Return the client's median throughput over the last minute, or since the data check started."""
+    window = Period(cluster.t - RECENT_BASELINE_S, cluster.t)
+    rates = [each.ops for each in select_baseline(cluster.workload.intervals, window, list_load_changes(cluster))]
     return median(rates) if rates else None
 
 

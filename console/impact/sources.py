@@ -14,21 +14,46 @@ from statistics import median_low
 
 from console.model.application import ApplicationState, Period
 from console.model.cluster import TrafficSample
-from console.model.impact_periods import clip_periods, merge_periods
+from console.model.impact_periods import Source, clip_periods, merge_periods
 from console.model.reads import ReadRound
 from console.util.structs import replace
 
 from .caching import memoize_by_chunk
-from .thresholds import MAX_APP_SILENCE_S, MAX_MISSING_SAMPLES, MIN_MISSED_S, MIN_STEADY_OPS, STEADY_S
+from .thresholds import (
+    GAP_SHARE,
+    MAX_APP_SILENCE_S,
+    MAX_JITTER_S,
+    MAX_MISSING_SAMPLES,
+    MIN_MISSED_S,
+    MIN_STEADY_OPS,
+    STEADY_S,
+)
 
 AVAILABLE_OPS = 100.0
 INSTANT_S = 0.001  # the duration of a sample that represents one failed probe
+_MAX_REPORT_PERIODS = 2.5  # a longer sample spans at least two missing reports
+_MAX_SCRAPE_PERIODS = 6.0  # scrapes are less regular than reports, because the sum waits for the slowest server
 
 
 def is_steady_traffic(intervals: Sequence[TrafficSample]) -> bool:
     """Return whether the latest server-side samples have enough traffic to measure an outage."""
     recent = [interval.ops for interval in intervals if interval.t > intervals[-1].t - STEADY_S]
     return bool(recent) and median_low(recent) >= MIN_STEADY_OPS
+
+
+def drop_averages(intervals: Sequence[TrafficSample], source: Source) -> list[TrafficSample]:
+    """Drop each report that spans missing ones, unless it shows a stall throughout.
+
+    A cumulative counter gives only the mean for that time, in which a client that catches up can hide an outage.
+    """
+    max_periods = _MAX_SCRAPE_PERIODS if source.is_server_side else _MAX_REPORT_PERIODS
+    kept = list(intervals[:2])
+    for older, previous, interval in zip(intervals, intervals[1:], intervals[2:], strict=False):
+        period_s = max(1.0, older.seconds, previous.seconds)
+        is_average = interval.seconds - interval.idle_s > max_periods * period_s
+        if not is_average or interval.ops <= GAP_SHARE * previous.ops:
+            kept.append(interval)
+    return kept
 
 
 def convert_reports(intervals: Sequence[TrafficSample]) -> list[TrafficSample]:
@@ -119,10 +144,17 @@ def _convert_rounds(rounds: Sequence[ReadRound]) -> list[TrafficSample]:
     return samples
 
 
+def _is_interrupted(last: ReadRound, following: ReadRound) -> bool:
+    """Return whether the time between two rounds is unmeasured. During a stall, one missing round is enough."""
+    if last.is_stall or last.is_timestamp_stall:
+        return following.t - last.t > following.seconds + MAX_JITTER_S
+    return following.t - last.t > MAX_MISSING_SAMPLES * following.seconds
+
+
 def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list[TrafficSample]:
     if not rounds:
         return []
-    breaks = [(last, each) for last, each in pairwise(rounds) if each.t - last.t > MAX_MISSING_SAMPLES * each.seconds]
+    breaks = [(last, each) for last, each in pairwise(rounds) if _is_interrupted(last, each)]
     starts = [rounds[0].t, *(each.t for _, each in breaks)]  # a first round shows availability only at its end
     ends = [*(last.t for last, _ in breaks), rounds[-1].t]
     measured = map(Period, starts, ends)

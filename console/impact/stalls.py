@@ -12,18 +12,21 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from operator import attrgetter
 
 from msgspec import Struct
 
 from console.model.application import Period
 from console.model.impact_periods import measure_overlap
+from console.util.structs import replace
 
 from .baseline import RatedSample
 from .thresholds import (
     DEGRADED_SHARE,
     GAP_SHARE,
+    HOLD_S,
+    MAX_BRIDGED_S,
     MAX_NOISE_STALL_S,
     MAX_TRICKLE_S,
     MIN_COARSE_SAMPLE_S,
@@ -41,6 +44,7 @@ class Stall(Struct, frozen=True):
 
     span: Period
     gaps: tuple[Period, ...]
+    served: tuple[Period, ...] = ()  # those recoveries
 
 
 def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]:
@@ -54,9 +58,11 @@ def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]
     for low in _list_low_runs(samples):
         gaps = _list_gaps(samples[low.start : low.stop])
         span = _estimate_span(samples, low)
-        if previous and not _has_resumed(samples[previous.stop : low.start]):  # extend the previous stall
+        between = samples[previous.stop : low.start]
+        if previous and not _has_resumed(between, is_gap_next=bool(gaps)):  # extend the previous stall
             last = stalls[-1]
-            stalls[-1] = Stall(Period(last.span.began, span.ended), (*last.gaps, *gaps))
+            served = (*last.served, *_list_served(between))
+            stalls[-1] = Stall(Period(last.span.began, span.ended), (*last.gaps, *gaps), served)
         elif gaps or _is_brief_dip(samples, low):
             stalls.append(Stall(span, gaps))
         previous = low if gaps else range(0)
@@ -67,6 +73,32 @@ def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]
 
     significant = [stall for stall in stalls if _is_significant(stall, samples)]
     return sorted(significant, key=lambda stall: stall.span)
+
+
+def bridge_stalls(runs: Sequence[Samples], restarts: Sequence[float]) -> list[Samples]:
+    """Join each run that ends in a stall to the next one, because only observed success ends a stall.
+
+    An empty sample fills the time between them. Runs stay apart if the load tool was down, since it sent no requests.
+    """
+    joined = list(runs[:1])
+    for earlier, later in pairwise(runs):
+        began = earlier[-1].ended
+        ended = later[0].began
+        was_restarted = any(began <= t < later[0].ended for t in restarts)
+        if was_restarted or ended - began > MAX_BRIDGED_S or not _is_stall_open(joined[-1], later[0]):
+            joined.append(later)
+            continue
+        filler = replace(earlier[-1], began=began, ended=ended, ops=0.0, share=0.0, errors=0, error_codes=())
+        joined[-1] = [*joined[-1], filler, *later]
+    return joined
+
+
+def _is_stall_open(run: Samples, following: RatedSample) -> bool:
+    if run[-1].share >= STALL_SHARE:
+        return False
+    if _is_gap(run[-1]) and _is_gap(following):
+        return True
+    return any(stall.span.ended >= run[-1].ended for stall in find_stalls(run, ()))
 
 
 def select_overlapping(samples: Samples, span: Period) -> Samples:
@@ -102,12 +134,14 @@ def _list_low_runs(samples: Samples) -> Iterator[range]:
     """Yield the index ranges of consecutive samples whose throughput is below `STALL_SHARE` of the baseline.
 
     Stretches in which throughput stays above `GAP_SHARE` for longer than `MAX_TRICKLE_S` are excluded, because clients
-    were still being served.
+    were still being served. After a lasting gap, however, only reaching `STALL_SHARE` ends the stall.
     """
     for low in _find_runs(index for index, sample in enumerate(samples) if sample.share < STALL_SHARE):
         start = low.start
         for trickle in _find_runs(index for index in low if not _is_gap(samples[index])):
             if len(trickle) > 1 and samples[trickle[-1]].ended - samples[trickle[0]].began > MAX_TRICKLE_S:
+                if any(gap.seconds >= HOLD_S for gap in _list_gaps(samples[start : trickle.start])):
+                    break
                 if start < trickle.start:
                     yield range(start, trickle.start)
                 start = trickle.stop
@@ -120,8 +154,19 @@ def _list_gaps(samples: Samples) -> tuple[Period, ...]:
     return tuple(Period(samples[run[0]].began, samples[run[-1]].ended) for run in runs)
 
 
-def _has_resumed(samples: Samples) -> bool:
-    """Return whether clients completed enough work in these samples to separate two stalls."""
+def _list_served(samples: Samples) -> Iterator[Period]:
+    """Yield the time in which clients were served. A coarse sample also includes a part of the stall."""
+    for sample in samples:
+        if sample.seconds >= MIN_COARSE_SAMPLE_S:
+            yield Period(sample.began + sample.missed_s, sample.ended)
+        elif sample.share >= STALL_SHARE:
+            yield Period(sample.began, sample.ended)
+
+
+def _has_resumed(samples: Samples, *, is_gap_next: bool) -> bool:
+    """Return whether these samples separate a stall from the low samples that follow them."""
+    if not is_gap_next and sum(sample.seconds for sample in samples) >= HOLD_S:
+        return True  # a dip in the slow tail
     return any(work_s >= MIN_RESUMED_S for work_s in accumulate(each.seconds - each.missed_s for each in samples))
 
 
@@ -159,8 +204,8 @@ def _estimate_span(samples: Samples, low: range) -> Period:
         return Period(began, samples[-1].ended)
 
     after = samples[low.stop : low.stop + 2]
-    ended = samples[last].ended
-    ended += sum(sample.missed_s for sample in samples[last + 1 : low.stop])
+    final = samples[low[-1]]
+    ended = final.ended if last == low[-1] else final.began + final.missed_s
     ended += _measure_edge(after)
     return Period(began, ended)
 

@@ -10,6 +10,7 @@ MAX_INTERVALS = 900  # samples kept; at one per second, this covers the longest 
 BASELINE_S = 30.0  # window of the median, which follows a load change within half this time
 MIN_BASELINE_SAMPLES = 3  # the minimum for a median to ignore one outlier
 MIN_BASELINE_S = 4.5  # fewer samples suffice if they span this long, because each is already an average
+RELEARN_S = 10.0  # how long the data check must have run before a baseline includes its load
 CATCH_UP_S = 120.0  # for this long after a fault, a rate-limited client may run faster to make up for lost time
 MIN_CLIENT_OPS = 1.0  # server counters below this rate reflect health checks and monitoring, not a client
 MIN_STEADY_OPS = 5.0  # minimum traffic that can replace a workload; at this rate, a 2s stall is significant
@@ -25,7 +26,7 @@ MAX_STUCK_SHARE = 0.2  # a client is stuck below this; requests to healthy store
 # Stalls
 GAP_SHARE = 0.05  # at or below this, nothing counts as served; a few requests always avoid the failed regions
 STALL_SHARE = 0.3  # a stall continues below this, because regions elect their leaders one at a time
-MAX_TRICKLE_S = 5.0  # staying below `STALL_SHARE` for longer without a gap counts as a severe slowdown
+MAX_TRICKLE_S = 5.0  # staying below `STALL_SHARE` for longer is a severe slowdown, unless it follows a lasting gap
 MIN_RESUMED_S = 3.0  # two stalls with less baseline work than this between them count as one outage
 MIN_MISSED_S = 1.5  # minimum missed work for a stall or slowdown; a busy host can cost a client a full second
 MIN_MISSED_OPERATIONS = 8  # with random arrivals, there is a 1 in 3,000 chance of a gap this large
@@ -57,6 +58,8 @@ FAILOVER_S = 25.0  # longer than a leader lease plus an election, so any disrupt
 
 # Missing data
 MAX_MISSING_SAMPLES = 3  # a longer gap in a source's samples counts as unmeasured
+MAX_JITTER_S = 0.75  # the same limit while throughput is low, because the next sample would backdate the recovery
+MAX_BRIDGED_S = 60.0  # a stall continues through this much unmeasured time; after more, its end is unknown
 MAX_APP_SILENCE_S = 2.0  # maximum time without a passing probe; while one is pending, the next is sent after 1s
 MAX_RETURN_S = 30.0  # a client that resumes later than this after a fault was probably restarted
 

@@ -54,7 +54,7 @@ def label_period(period: ImpactPeriod) -> str:
         return f"hung {format_duration(period.seconds)}"
     if period.type is ImpactType.HIGH_LATENCY:  # Without "for", the duration would read as the latency.
         return f"{_LABEL_BY_TYPE[period.type]} for {format_duration(period.seconds)}"
-    return f"{_LABEL_BY_TYPE[period.type]} {format_duration(period.seconds)}"
+    return f"{_LABEL_BY_TYPE[period.type]} {format_length(period)}"
 
 
 def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_clients: bool = True) -> str:
@@ -79,7 +79,7 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
 
     text = f"{subject} {', '.join(effects)}".strip() if effects else _summarize_no_impact(summary, subject)
     if blocked is not None:
-        outage = f"transactions blocked for {_format_length(blocked, is_final=is_final)}"
+        outage = f"transactions blocked for {format_length(blocked, is_final=is_final)}"
         text = outage if summary.is_shared and not effects else f"{outage}, {text}"
     if summary.is_shared:
         text += " (shared)"
@@ -103,9 +103,12 @@ def _is_raw_only(summary: ImpactSummary) -> bool:
     return is_blocked_only and summary.is_complete and summary.source in (Source.CLIENT, Source.CHECK, Source.PROBES)
 
 
-def _format_length(period: ImpactPeriod, *, is_final: bool) -> str:
-    bound = " or more" if period.is_ongoing and not is_final else ""
-    return format_duration(period.seconds) + bound
+def format_length(period: ImpactPeriod, *, is_final: bool = True) -> str:
+    """Format a period's duration, as a bound if samples are missing, or if it is ongoing and not final."""
+    duration = format_duration(period.seconds)
+    if period.is_start_unknown or period.is_end_unknown or (period.is_ongoing and not is_final):
+        return f"{duration} or more"
+    return f"up to {duration}" if period.unmeasured and not period.is_ongoing else duration
 
 
 def _list_effects(summary: ImpactSummary, *, is_final: bool) -> list[str]:
@@ -115,7 +118,7 @@ def _list_effects(summary: ImpactSummary, *, is_final: bool) -> list[str]:
     latency = summary.find_longest(ImpactType.HIGH_LATENCY)
     if stall is not None:
         about = "about " if stall.source is Source.STORES else ""
-        effects.append(f"stalled {about}{_format_length(stall, is_final=is_final)}")
+        effects.append(f"stalled {about}{format_length(stall, is_final=is_final)}")
     if slowdown is not None and stall is not None:
         effects.append(label_period(slowdown))
     elif slowdown is not None:
@@ -185,7 +188,7 @@ def _describe_effects(summary: ImpactSummary, *, is_open: bool) -> list[str]:
     sentences = list[str]()
     stalls = summary.select(ImpactType.STALLED)
     if stalls:
-        has_recovered = is_open and not summary.is_ongoing
+        has_recovered = is_open and not summary.is_ongoing and not summary.is_end_unknown
         sentences.append(_describe_stalls(stalls, source, mentions_recovery=has_recovered))
 
     slowdowns = summary.select(ImpactType.DEGRADED)
@@ -301,10 +304,12 @@ def _format_stalls(stalls: list[ImpactPeriod]) -> str:
     stall = stalls[-1]
     if not stall.is_ongoing:
         stall = max(stalls, key=lambda period: period.seconds)
-    length = format_duration(stall.seconds)
+    length = format_length(stall)
     details = list[str]()
     if stall.baseline_ops and stall.mean_ops >= MIN_TRICKLE_SHARE * stall.baseline_ops:
         details.append(f"averaging {stall.mean_ops / stall.baseline_ops:.0%} of baseline")
+    if stall.unmeasured:
+        details.append(f"{format_duration(stall.unmeasured_s)} not measured")
     if len(stalls) > 1:
         total_s = sum(period.seconds for period in stalls)
         details.append(f"{format_duration(total_s)} total")

@@ -122,7 +122,9 @@ class CheckState(Struct, frozen=True):
     oracles: tuple[OracleResult, ...] = ()  # set when the check ends
     is_cluster_gone: bool = False  # the cluster was replaced, so no keys are left to clean up
     waiting: str = ""  # the latest transient failure that delayed the start
+    longest_unwritten_s: float = 0.0  # like `longest_gap_s`, but including time in which no write was attempted
     # The fold derives the following fields from earlier states.
+    launched: float | None = None  # when the check was requested; `began` moves on until it is recording
     was_stale: bool = False  # stale reads were enabled before any violation was found
     recorded: tuple[float, float] | None = None  # start and end of client activity
 

@@ -432,6 +432,7 @@ class Run(Struct, frozen=True):
     outage_s: float | None = None  # longest time with no successful operation; None if not measured
     outage: str = ""  # outage summary shown next to the verdict
     periods: tuple[ImpactPeriod, ...] = ()  # periods of client impact
+    slow_tail_s: float | None = None  # the slowdown that directly followed that outage; None if not measured
     tso_stall_s: float | None = None  # longest time that transactions were blocked; None if not measured
     check: CheckState | None = None  # the consistency check, with its verdict for the fault period
     crashes: tuple[Crash, ...] = ()  # any server crash rejects the hypothesis

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from enum import StrEnum
 
 from msgspec import Struct
+
+from console.util.structs import replace
 
 from .application import Period
 from .error_codes import ErrorCodes
@@ -74,11 +77,28 @@ class ImpactPeriod(Struct, frozen=True):
     tool_failure: ToolFailure | None = None  # why there was no traffic, if the console runs the load tool
     is_continuation: bool = False  # the later part of a period that was split at an injection
     has_hung: bool = False  # a test found that requests hung
+    served: tuple[Period, ...] = ()  # the brief recoveries within a stall, which do not count toward its duration
+    unmeasured: tuple[Period, ...] = ()  # the parts of a stall without samples, which make its duration an upper bound
+    is_start_unknown: bool = False  # the samples resumed at `began`, so the duration is a lower bound
+    is_end_unknown: bool = False  # the samples stopped at `ended`, so the duration is a lower bound
 
     @property
     def seconds(self) -> float:
         """The duration so far."""
-        return self.ended - self.began
+        return self.ended - self.began - sum(measure_overlap(each, self.span) for each in self.served)
+
+    @property
+    def unmeasured_s(self) -> float:
+        return sum(measure_overlap(each, self.span) for each in self.unmeasured)
+
+    @property
+    def observed(self) -> list[Period]:
+        """The parts that samples cover. Only these can fail a test."""
+        return subtract_periods([self.span], self.unmeasured)
+
+    def cut_off(self) -> ImpactPeriod:
+        """Return the period as it stands once its samples have stopped, which is not a recovery."""
+        return replace(self, is_ongoing=False, is_end_unknown=True) if self.is_ongoing else self
 
     @property
     def span(self) -> Period:
@@ -94,7 +114,7 @@ class ImpactPeriod(Struct, frozen=True):
         """The operations that would have completed at the baseline rate, but did not."""
         if self.type not in (ImpactType.STALLED, ImpactType.DEGRADED):
             return 0.0
-        return max(0.0, (self.baseline_ops or 0.0) - self.mean_ops) * self.seconds
+        return max(0.0, (self.baseline_ops or 0.0) - self.mean_ops) * (self.seconds - self.unmeasured_s)
 
     def to_data(self, zero: float = 0.0) -> dict[str, object]:
         """Return the JSON representation (docs/reference/workloads.md), with times relative to `zero`."""
@@ -115,6 +135,8 @@ class ImpactPeriod(Struct, frozen=True):
             "ended_s": round(self.ended - zero, 1),
             "duration_s": round(self.seconds, 1),
             "ongoing": self.is_ongoing,
+            "end_unknown": self.is_end_unknown,
+            "unmeasured_s": round(self.unmeasured_s, 1),
             "baseline_ops": baseline_ops,
             "mean_ops": mean_ops,
             "errors": self.errors,
@@ -133,6 +155,22 @@ def clip_periods(periods: Iterable[Period], limits: Period) -> list[Period]:
     """Return the parts of these periods that lie within the limits."""
     parts = (Period(max(period.began, limits.began), min(period.ended, limits.ended)) for period in periods)
     return [part for part in parts if part.seconds > 0]
+
+
+def subtract_periods(periods: Iterable[Period], holes: Iterable[Period]) -> list[Period]:
+    """Return the parts of these periods that lie outside all holes, oldest first."""
+    parts = list(periods)
+    for hole in holes:
+        parts = clip_periods(parts, Period(-math.inf, hole.began)) + clip_periods(parts, Period(hole.ended, math.inf))
+    return sorted(parts)
+
+
+def measure_slow_tail(stall: ImpactPeriod | None, periods: Iterable[ImpactPeriod], until: float = math.inf) -> float:
+    """Return the duration of the slowdown that directly follows a stall, or 0 if there is none."""
+    for period in periods:
+        if stall is not None and period.type is ImpactType.DEGRADED and period.began == stall.ended:
+            return measure_overlap(period.span, Period(stall.ended, until))
+    return 0.0
 
 
 def merge_periods(periods: Iterable[Period], max_gap_s: float = 0.0) -> list[Period]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from .error_codes import ErrorCodes, sum_error_codes
-from .impact_periods import ImpactPeriod, ImpactType, Source
+from .impact_periods import ImpactPeriod, ImpactType, Source, measure_slow_tail
 
 
 class ImpactSummary(Struct, frozen=True):
@@ -19,6 +19,7 @@ class ImpactSummary(Struct, frozen=True):
     latest_ops: float | None = None  # the current throughput, while the fault is active
     baseline_ops: float | None = None
     has_tidb: bool = False
+    unmeasured_s: float = 0.0  # the time during the fault for which the source has lost its samples
 
     def select(self, impact_type: ImpactType) -> list[ImpactPeriod]:
         return [period for period in self.periods if period.type is impact_type]
@@ -29,7 +30,19 @@ class ImpactSummary(Struct, frozen=True):
     @property
     def is_ongoing(self) -> bool:
         """Whether clients have not recovered yet, or are affected by later impact."""
-        return bool(self.periods) and (self.recovered is None or any(period.is_ongoing for period in self.periods))
+        if any(period.is_ongoing for period in self.periods):
+            return True
+        return bool(self.periods) and self.recovered is None and not self.is_end_unknown
+
+    @property
+    def is_end_unknown(self) -> bool:
+        """Whether the samples stopped during the impact, and no recovery has been observed since."""
+        return self.recovered is None and any(period.is_end_unknown for period in self.periods)
+
+    @property
+    def slow_tail_s(self) -> float:
+        """The duration of the slowdown that directly followed the longest stall."""
+        return measure_slow_tail(self.find_longest(ImpactType.STALLED), self.periods)
 
     @property
     def stalled_s(self) -> float | None:

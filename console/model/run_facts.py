@@ -61,6 +61,7 @@ class RunFacts(TypedDict, total=False):
     why: str
     outage: str  # description of the longest outage
     outage_s: float | None
+    slow_tail_s: float | None
     tso_stall_s: float | None  # the longest time in which transactions were blocked
     periods: list[dict[str, Any]]  # client impact periods (docs/reference/workloads.md); added in version 0.7.0
     criteria: list[CriterionFacts]

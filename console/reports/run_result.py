@@ -97,7 +97,7 @@ def build_run_chart(facts: RunFacts) -> ScenarioChart | None:
     periods = tuple(
         ImpactPeriod(ImpactType(each["type"]), Source(each["source"]), each["began_s"], each["ended_s"])
         for each in facts.get("periods", ())
-        if each["type"] == ImpactType.STALLED
+        if each["type"] in (ImpactType.STALLED, ImpactType.DEGRADED)
     )
     return ScenarioChart(
         source=Source.CLIENT,

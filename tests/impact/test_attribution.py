@@ -22,13 +22,13 @@ from .clusters import DURING_FAULT, FAULT_AT, build_cluster
 
 def test_overlapping_faults_share_a_stall_and_neither_recovers_early() -> None:
     """The stall begins with the kill. The slowdown fits both faults, so the later one gets it. It never ends."""
-    impact = measure_impact(build_cluster([0] * 14 + [10] * 23), DURING_FAULT)
+    impact = measure_impact(build_cluster([0] * 14 + [40] * 23), DURING_FAULT)
     spans = [FaultSpan("kill", FAULT_AT, is_exact=True), FaultSpan("latency", FAULT_AT + 5, is_exact=True)]
 
     summaries = summarize_faults(impact, spans)
 
     assert summarize_impact(summaries["kill"]) == "clients stalled 14s (shared)"
-    assert summarize_impact(summaries["latency"]) == "clients slowed by 90% for 23s (shared)"
+    assert summarize_impact(summaries["latency"]) == "clients slowed by 60% for 23s (shared)"
     assert [summary.recovered for summary in summaries.values()] == [None, None]
 
 

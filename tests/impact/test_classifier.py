@@ -4,8 +4,8 @@
 (100 ops/s at 1ms). `summarize` assumes a fault from then on. In `fold_rounds`, `{}` is a healthy read probe round.
 
 - A stall is throughput below 30%. Work that is missing from the samples at its edges adds to its length.
-- Two stalls merge if less than 3s of work separates them.
-- A trickle (above 5%, below 30%) that lasts more than 5s is a slowdown instead.
+- Two stalls merge if less than 3s of work separates them. The seconds between them do not count.
+- A trickle (above 5%, below 30%) that lasts more than 5s is a slowdown instead, unless it follows 4s at zero.
 - A slowdown averages at most 75% during a fault, or 50% without one. It ends after 4 samples above 80%.
 - Less than 1.5s of missed work is noise.
 """
@@ -50,16 +50,19 @@ NORMAL = [100] * 6
 @pytest.mark.parametrize(
     ("percents", "summary"),
     [
-        pytest.param([0] * 10 + [18, 0, 145, 23, 412, 510, 478], "clients stalled 14s", id="real kill"),
-        pytest.param([0] * 16 + [12, 62, 0, 0, 77, 227, 682], "clients stalled 20s", id="real pause"),
-        pytest.param([0] * 9 + [17, 2, 3, 25, 108, 0, 118, 727], "clients stalled 15s", id="real kill with a trickle"),
+        pytest.param([0] * 10 + [18, 0, 145, 23, 412, 510, 478], "clients stalled 13s", id="real kill"),
+        pytest.param([0] * 16 + [12, 62, 0, 0, 77, 227, 682], "clients stalled 19s", id="real pause"),
+        pytest.param([0] * 9 + [17, 2, 3, 25, 108, 0, 118, 727], "clients stalled 14s", id="real kill with a trickle"),
         pytest.param(
             [0] * 4 + [182, 400, 333, 102, 88, 8] + [0] * 4 + [210, 483],
             "clients stalled 5s",
             id="real flapping: the longer stall counts",
         ),
-        pytest.param([0] * 9 + [40, 35, 60, 0, 0, 0, 0, 0, 300], "clients stalled 17s", id="two stalls merge"),
+        pytest.param([0] * 9 + [40, 35, 60, 0, 0, 0, 0, 0, 300], "clients stalled 14s", id="two stalls merge"),
         pytest.param([0, 0, 0] + [10] * 60 + [100], "clients stalled 3s, slowed 60s", id="long trickle"),
+        pytest.param([0] * 9 + [15] * 7 + NORMAL, "clients stalled 16s", id="trickle after a lasting gap"),
+        pytest.param([0] * 9 + [40] * 5 + [25, 40] + NORMAL, "clients stalled 9s, slowed 7s", id="dip in the tail"),
+        pytest.param([0] * 9 + [60, 60] + NORMAL, "clients stalled 9s, slowed 2s", id="short tail"),
         pytest.param([70, 0, 12, 100, 100], "clients stalled 2s", id="0.3s + 1s + 0.88s missed"),
         pytest.param([45, 15, 40, 100, 100], "clients stalled 2s", id="0.55s + 0.85s + 0.6s missed"),
         pytest.param([50] * 5 + NORMAL, "clients slowed by 50% for 5s", id="half the baseline"),
@@ -125,14 +128,14 @@ def test_history_that_starts_in_a_fault_shows_no_false_impact(during_fault: list
 
 
 def test_brief_recovery_does_not_end_stall() -> None:
-    summary = summarize(build_cluster([0] * 9 + [40, 135, 60, 0]))  # (40 + 135 + 60) / 13 samples = 18%
-    assert describe_impact(summary, is_open=True) == "Clients have been stalled for 13s (averaging 18% of baseline)."
-    assert summarize_impact(summary, is_final=False) == "clients stalled 13s or more"
+    summary = summarize(build_cluster([0] * 9 + [40, 135, 60, 0]))
+    assert describe_impact(summary, is_open=True) == "Clients have been stalled for 10s."
+    assert summarize_impact(summary, is_final=False) == "clients stalled 10s or more"
 
 
-def test_ended_stall_includes_its_brief_recovery() -> None:
+def test_ended_stall_excludes_its_brief_recovery() -> None:
     ended = summarize(build_cluster([0] * 9 + [40, 135, 60, 0, *NORMAL]))
-    assert describe_impact(ended, is_open=False) == "Clients stalled for 13s (averaging 18% of baseline)."
+    assert describe_impact(ended, is_open=False) == "Clients stalled for 10s."
 
 
 @pytest.mark.parametrize(

@@ -64,3 +64,13 @@ def test_store_counters_report_no_false_stall_or_false_all_clear(records: Path) 
         # More than half of each reported period must lie within a real loss.
         for period in incident.impact.periods:
             assert any(measure_overlap(period.span, truth) > period.seconds / 2 for _, truth in expected)
+
+
+def test_sysbench_stall_excludes_its_slow_tail_and_the_load_of_the_data_check(records: Path) -> None:
+    """sysbench fell from 10 to about 7 transactions/s when the check started. It then had 13s below 30% of that."""
+    diagnosed = evaluate_record(read_record(records / "clients" / "sysbench_pd_leader_kill.jsonl.gz")).diagnosed
+    (impact,) = [each.impact for each in diagnosed if each.diagnosis.component == "pd1"]
+
+    assert impact.stalled_s == pytest.approx(13, abs=1.5)
+    assert impact.slow_tail_s > 0
+    assert impact.find_longest(ImpactType.STALLED).baseline_ops == pytest.approx(6.5, abs=1)

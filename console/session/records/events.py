@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from console.impact.fault_outcome import name_side_effect
 from console.impact.thresholds import RECOVERED_SHARE
+from console.impact.words import format_length
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState
 from console.model.fault_record import FaultRecord
@@ -129,9 +130,7 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
     source = "app" if period.source is Source.APPLICATION else "clients"
     subject = "transactions" if period.type is ImpactType.BLOCKED else period.source.subject
     wording = _WORDS_BY_IMPACT_TYPE[period.type]
-    end_text = wording.end_text.format(
-        duration=format_duration(period.seconds), errors=pluralize(period.errors, "error")
-    )
+    end_text = wording.end_text.format(duration=format_length(period), errors=pluralize(period.errors, "error"))
 
     # If a slowdown is adjacent to a stall, the stall's event marks the transition.
     stalls = record.impact.select(ImpactType.STALLED) if period.type is ImpactType.DEGRADED else []
@@ -143,7 +142,8 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
             began = min(record.detected, period.ended)
         start_text = f"{subject} {wording.start_text}{_describe_detection_delay(period, record)}"
         yield TimelineEvent(began, source, start_text, wording.start_tone)
-    if not period.is_ongoing and not _turns_into_throughput_loss(period, record):
+    has_ended = not period.is_ongoing and not period.is_end_unknown
+    if has_ended and not _turns_into_throughput_loss(period, record):
         yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good")
 
 

@@ -179,7 +179,10 @@ def add_healthy_time(record: FaultRecord) -> FaultRecord:
     if record.injections:
         ends.append(record.ended)
     if record.impact.periods:
-        ends.append(None if record.impact.is_ongoing else record.clients_recovered)
+        if record.impact.is_ongoing:
+            ends.append(None)
+        elif not record.impact.is_end_unknown:
+            ends.append(record.clients_recovered)
         ends += [period.ended for period in record.impact.periods]
     known_ends = [t for t in ends if t is not None]
     has_recovered = bool(record.incidents) and len(known_ends) == len(ends)

@@ -70,6 +70,7 @@ def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:
         "severity": diagnosis.severity,
         "hypotheses": [each.to_data() for each in diagnosis.hypotheses],
         "stalled_s": diagnosis.stalled_s,
+        "slow_tail_s": None if diagnosis.stalled_s is None else round(diagnosed.impact.slow_tail_s, 1),
         "periods": [period.to_data() for period in diagnosed.impact.periods],
         "narrative": diagnosis.narrative,
         "action": diagnosis.action,

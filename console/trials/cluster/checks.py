@@ -27,7 +27,7 @@ WRITES_CHECK = "writes-within-rto"
 READS_CHECK = "reads-within-rto"
 FAILOVER_CHECKS = (RECOVERY_CHECK, TRANSACTIONS_CHECK, HANG_CHECK, WRITES_CHECK)
 OUTAGE_CHECKS = (WRITES_CHECK, READS_CHECK)  # If these are unknown, they have still measured an outage.
-MAX_WRITE_INTERVAL_S = 10.0  # The data check writes to each range at random, which lengthens the gap around an outage.
+MAX_WRITE_INTERVAL_S = 10.0  # The data check normally attempts a write to each range within this time.
 _STATUS_STEP = "Run `chaos-console status`, and read the server logs."
 _WORKLOAD_STEP = "Keep the workload running: remove its time limit, and make it ignore errors."
 
@@ -196,12 +196,12 @@ def _check_transactions(evidence: ScenarioEvidence) -> CheckResult:
         return CheckResult(name, CheckStatus.UNKNOWN, "Transactions were not measured.")
 
     # If the data check kept committing SQL transactions, only the console had lost PD.
-    write_gap_s = evidence.data.write_gap_s if evidence.has_tidb else math.inf
-    if write_gap_s <= evidence.rto_s:
+    if evidence.has_tidb and max(evidence.data.write_gap_s, evidence.data.unwritten_s) <= evidence.rto_s:
         return CheckResult(name, CheckStatus.PASS)
     if (blocked_s := max(measurement.blocked_s, measurement.rejoin_blocked_s)) > evidence.rto_s:
         return _fail_rto(name, f"Transactions were blocked for {format_duration(blocked_s)}", evidence)
-    if evidence.scenario.scope is Scope.PD_LEADER and not evidence.is_tso_probed:
+    is_unprobed = evidence.scenario.scope is Scope.PD_LEADER and not evidence.is_tso_probed
+    if is_unprobed or measurement.max_blocked_s > evidence.rto_s:
         explanation = "The TSO probe did not run throughout the fault, so the PD failover was not measured."
         return CheckResult(name, CheckStatus.UNKNOWN, explanation, "Run `chaos-console doctor`.")
     return CheckResult(name, CheckStatus.PASS)
@@ -211,13 +211,14 @@ def _check_writes(evidence: ScenarioEvidence) -> CheckResult:
     """Check the data check's writes, because the workload may only read, or may avoid the regions that failed."""
     name = WRITES_CHECK
     gap_s = evidence.data.write_gap_s
-    if gap_s <= evidence.rto_s or math.isinf(gap_s):  # If it is unknown, so is `data-intact`.
-        return CheckResult(name, CheckStatus.PASS)
-    symptom = f"A key range of the data check committed no write for {format_duration(gap_s)}"
-    if gap_s > evidence.rto_s + MAX_WRITE_INTERVAL_S:
+    if evidence.rto_s < gap_s < math.inf:  # If it is unknown, so is `data-intact`.
+        symptom = f"A key range of the data check committed no write for {format_duration(gap_s)}"
         return _fail_rto(name, symptom, evidence)
-    explanation = f"{symptom}, which is too close to the RTO of {evidence.rto_s:g}s to judge."
-    return CheckResult(name, CheckStatus.UNKNOWN, explanation, REPLAY_STEP)
+    if evidence.data.unwritten_s > evidence.rto_s + MAX_WRITE_INTERVAL_S:
+        duration = format_duration(evidence.data.unwritten_s)
+        explanation = f"The data check attempted too few writes to a key range for {duration} to rule out an outage."
+        return CheckResult(name, CheckStatus.UNKNOWN, explanation, REPLAY_STEP)
+    return CheckResult(name, CheckStatus.PASS)
 
 
 def _check_read_probes(evidence: ScenarioEvidence) -> CheckResult:

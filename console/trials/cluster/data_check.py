@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from console.consistency.consent import MAX_RANGES
 from console.experiments.runs.harness import RunHarness
+from console.impact.reference_rates import is_check_in_baseline
 from console.model.application import Period
 from console.model.consistency import DATABASE_PREFIX, MAX_CHECK_RATE, CheckRequest, CheckState, Verdict
 from console.model.session_api import RefusedError
@@ -32,9 +33,9 @@ async def start_check(harness: RunHarness, baseline_ops: float) -> None:
 
 
 async def wait_for_check(harness: RunHarness, servers: Collection[str]) -> None:
-    """Wait until the check has written to these servers. Raises RefusedError if it cannot write at all.
+    """Wait until the check has written to these servers, and the baseline includes its load.
 
-    A timeout is not an error here. It is reflected in the check's verdict.
+    Raises RefusedError if it cannot write at all. A timeout is no error, but is reflected in the check's verdict.
     """
     check = harness.session.consistency
 
@@ -42,7 +43,8 @@ async def wait_for_check(harness: RunHarness, servers: Collection[str]) -> None:
         state = check.state
         if state is None or not state.is_running:
             return True
-        return len(state.ticks) >= WARM_UP_TICKS and set(state.unled).isdisjoint(servers)
+        is_warm = len(state.ticks) >= WARM_UP_TICKS and is_check_in_baseline(harness.session.cluster)
+        return is_warm and set(state.unled).isdisjoint(servers)
 
     await harness.wait_until(is_ready, READY_TIMEOUT_S * harness.clock.speed)
     state = check.state
@@ -64,7 +66,7 @@ def read_result(state: CheckState, fault: Period | None) -> DataResult:
     if fault is None or state.recorded is None:
         return result
     if state.recorded[1] >= fault.ended:
-        result = replace(result, write_gap_s=state.longest_gap_s)
+        result = replace(result, write_gap_s=state.longest_gap_s, unwritten_s=state.longest_unwritten_s)
         if analysis.verdict is Verdict.VALID and not state.is_running:
             return replace(result, verdict=DataVerdict.INTACT, detail="")
     return result

@@ -92,6 +92,8 @@ def explain_pass(evidence: ScenarioEvidence) -> str:
     if measurement.outage.at_least_s:
         limit = "up to " if measurement.outage.at_least_s < measurement.outage_s else ""
         effects.append(f"stalled for {limit}{format_duration(measurement.outage_s)}")
+        if measurement.slow_tail_s:
+            effects.append(f"were slow for another {format_duration(measurement.slow_tail_s)}")
     elif measurement.unmeasured_s:
         effects.append(f"were not measured for {format_duration(measurement.unmeasured_s)}")
     if evidence.longest_wait_s >= measurement.outage_s + MIN_HUNG_S:

@@ -14,7 +14,7 @@ from console.impact.recovery import list_client_periods
 from console.model.application import Period
 from console.model.component import SERVER_ROLES, natural_sort_key
 from console.model.health.component_health import evaluate_components
-from console.model.impact_periods import ImpactType
+from console.model.impact_periods import ImpactType, measure_slow_tail
 from console.observe.supervised_source import run_meanwhile
 from console.trials.progress import Phase, Progress
 from console.trials.runner import InconclusiveError
@@ -153,12 +153,17 @@ class MaintenanceTrial(ScenarioTrial):
         if since > began:
             self._measure_across_parts(began, Period(max(began, since - OVERLAP_S), self.session.now()))
         outages = {(outage.began_s, outage.type): outage for outage in evidence.command.outages}
-        for period in list_client_periods(self._watch.measure_impact(began), Period(since, self.session.now())):
+        periods = list_client_periods(self._watch.measure_impact(began), Period(since, self.session.now()))
+        for period in periods:
             if period.type in (ImpactType.STALLED, ImpactType.FAILING) and len(outages) < MAX_OUTAGES:
                 began_s = round(max(0.0, period.began - began), 1)
                 servers = self._list_servers_down(period.span)
                 outages[began_s, period.type] = MaintenanceOutage(
-                    began_s, round(period.seconds, 1), period.type, servers
+                    began_s,
+                    round(period.seconds, 1),
+                    period.type,
+                    servers,
+                    round(measure_slow_tail(period, periods), 1),
                 )
         evidence.command = replace(evidence.command, outages=tuple(outages.values()))
 

@@ -7,13 +7,21 @@ from collections.abc import Sequence
 
 from console.impact.attribution import summarize_span
 from console.impact.measurement import ClientImpact
-from console.impact.recovery import Bounds, find_longest_s, list_client_periods, list_client_samples, measure_service
-from console.impact.thresholds import BASELINE_S, RECOVERED_SHARE, UNEXPLAINED_SHARE
+from console.impact.recovery import (
+    Bounds,
+    find_longest_s,
+    list_client_periods,
+    list_client_samples,
+    list_unmeasured,
+    measure_service,
+)
+from console.impact.reference_rates import select_baseline
+from console.impact.thresholds import BASELINE_S, MIN_MISSED_S, RECOVERED_SHARE, UNEXPLAINED_SHARE
 from console.impact.words import summarize_impact
 from console.model.application import Period
 from console.model.cluster import TrafficSample
 from console.model.error_codes import sum_error_codes
-from console.model.impact_periods import ImpactType, clip_periods, measure_overlap
+from console.model.impact_periods import ImpactType, clip_periods, measure_overlap, measure_slow_tail, merge_periods
 from console.util.structs import replace
 
 from .results import ScenarioMeasurement
@@ -37,18 +45,22 @@ def measure_fault(
     samples = list_client_samples(impact)
     fault_samples = [sample for sample in samples if fault.began < sample.t <= fault.ended]
     final_samples = [sample for sample in fault_samples if sample.t > fault.ended - FINAL_WINDOW_S]
-    baseline_samples = [sample for sample in samples if fault.began - BASELINE_S < sample.t <= fault.began]
+    baseline_samples = select_baseline(samples, Period(fault.began - BASELINE_S, fault.began), impact.load_changes)
     expected_share = _find_expected_share(capacity, baseline_samples, final_samples)
     service = measure_service(impact, fault, RECOVERED_SHARE * expected_share * (baseline_ops or 0.0))
 
     periods = list_client_periods(impact, fault)
     downtimes = [period for period in periods if period.tool_failure is not None]
+    stalls = [period for period in periods if period.type is ImpactType.STALLED]
+    longest_stall = max(stalls, key=lambda period: period.seconds, default=None)
     return ScenarioMeasurement(
         is_felt=any(period.type not in _UNMEASURED_TYPES for period in periods),
         outage=service.outage if fault_samples else Bounds(0.0, fault.seconds),
+        slow_tail_s=measure_slow_tail(longest_stall, periods, until=fault.ended),
         failover=service.interruption if is_series else service.recovery,
         recovery_s=service.interruption.at_most_s if is_series else service.resumed_s,
         blocked_s=_find_longest_block_s(impact, fault),
+        max_blocked_s=_find_longest_possible_block_s(impact, fault),
         failure_s=max(service.failure_s, 0.0 if is_series else service.failed_until_s),
         probe_stall_s=_find_longest_probe_stall_s(impact, fault),
         unmeasured_s=sum(span.seconds for span in service.unmeasured),
@@ -84,6 +96,7 @@ def add_rejoin(
         probe_stall_s=max(measurement.probe_stall_s, _find_longest_probe_stall_s(impact, window)),
         settled_ops=statistics.fmean(settled) if settled and window.seconds >= FINAL_WINDOW_S else None,
         rejoin_blocked_s=_find_longest_block_s(impact, window),
+        max_blocked_s=max(measurement.max_blocked_s, _find_longest_possible_block_s(impact, window)),
         rejoin=summarize_impact(summary, names_clients=False) if periods else "",
         rejoin_outage=service.outage if is_finished else Bounds(service.outage.at_least_s),
         rejoin_interruption=service.interruption if is_finished else Bounds(service.interruption.at_least_s),
@@ -91,8 +104,16 @@ def add_rejoin(
 
 
 def _find_longest_block_s(impact: ClientImpact, window: Period) -> float:
-    blocks = (period.span for period in impact.periods if period.type is ImpactType.BLOCKED)
+    blocks = (span for period in impact.periods if period.type is ImpactType.BLOCKED for span in period.observed)
     return find_longest_s(clip_periods(blocks, window))
+
+
+def _find_longest_possible_block_s(impact: ClientImpact, window: Period) -> float:
+    """Return the longest TSO outage, including the adjacent time in which the probes did not report."""
+    blocks = [period.span for period in impact.periods if period.type is ImpactType.BLOCKED]
+    holes = list_unmeasured(() if impact.probes is None else impact.probes.samples, window)
+    chains = clip_periods(merge_periods([*blocks, *holes], MIN_MISSED_S), window)
+    return find_longest_s(chain for chain in chains if any(measure_overlap(chain, block) for block in blocks))
 
 
 def _find_longest_probe_stall_s(impact: ClientImpact, window: Period) -> float:
@@ -147,6 +168,8 @@ def keep_longest(measurement: ScenarioMeasurement, other: ScenarioMeasurement) -
         failover=_find_worst(measurement.failover, other.failover),
         recovery_s=max(measurement.recovery_s or 0.0, other.recovery_s or 0.0),
         blocked_s=max(measurement.blocked_s, other.blocked_s),
+        max_blocked_s=max(measurement.max_blocked_s, other.max_blocked_s),
+        slow_tail_s=max(measurement, other, key=lambda each: each.outage_s).slow_tail_s,
         failure_s=max(measurement.failure_s, other.failure_s),
         probe_stall_s=max(measurement.probe_stall_s, other.probe_stall_s),
     )

@@ -61,7 +61,8 @@ class DataResult(Struct, frozen=True):
     detail: str = ""  # the violation, or why nothing was checked
     operations: int = 0
     history: str = ""  # the directory of the recorded history
-    write_gap_s: float = math.inf  # the longest time in which a checked key range committed no write
+    write_gap_s: float = math.inf  # the longest write outage of a checked key range
+    unwritten_s: float = 0.0  # the longest time between two commits in a key range, even if no write was attempted
 
 
 class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
@@ -92,6 +93,8 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     rejoin_outage: Bounds = Bounds()
     rejoin_interruption: Bounds = Bounds()  # includes errors and severe slowdowns
     hung_connections: tuple[int, int] | None = None  # how many of how many, if any hung until the revert
+    slow_tail_s: float = 0.0  # the slowdown that directly followed the longest stall
+    max_blocked_s: float = 0.0  # the longest TSO outage, if it also covered the adjacent time without probes
 
     @property
     def outage_s(self) -> float:
@@ -124,6 +127,7 @@ class MaintenanceOutage(Struct, frozen=True):
     seconds: float
     type: ImpactType
     servers: tuple[str, ...]  # those that were down or restarting
+    slow_tail_s: float = 0.0
 
 
 class CommandResult(Struct, frozen=True):

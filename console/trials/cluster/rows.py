@@ -130,6 +130,8 @@ def _list_effects(measurement: ScenarioMeasurement) -> list[str]:
         effects.append("still failing")
     if measurement.outage_s:
         effects.append(f"stalled {_format_outage(measurement.outage)}")
+    if measurement.slow_tail_s:
+        effects.append(f"slowed {measurement.slow_tail_s:.0f}s")
     if measurement.blocked_s:
         effects.append(f"no TSO {measurement.blocked_s:.0f}s")
     if measurement.errors:

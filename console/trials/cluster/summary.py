@@ -78,8 +78,9 @@ def _describe_command(command: CommandResult) -> list[str]:
     for outage in command.outages:
         effect = "stalled" if outage.type is ImpactType.STALLED else "got errors"
         servers = f"{format_names(outage.servers) if outage.servers else 'no server'} down"
+        tail = f", and were slow for another {format_duration(outage.slow_tail_s)}" if outage.slow_tail_s else ""
         sentences.append(
-            f"At {outage.began_s:.0f}s, clients {effect} for {format_duration(outage.seconds)} ({servers})."
+            f"At {outage.began_s:.0f}s, clients {effect} for {format_duration(outage.seconds)} ({servers}){tail}."
         )
     return sentences
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from console.experiments.runs.harness import RunHarness
 from console.impact.recovery import list_client_samples
+from console.impact.reference_rates import select_baseline
 from console.impact.thresholds import MIN_CLIENT_OPS
 from console.model.application import Period
 from console.model.checklist import ScenarioChart
@@ -105,7 +106,9 @@ class ScenarioTrial(Trial):
     def _check_conditions(self) -> None:
         """Warn before the fault if its throughput cannot be judged. The trial can still find other failures."""
         overload = self._host.describe_overload()
-        conditions = check_baseline(list_client_samples(self._watch.measure_impact()), is_overloaded=bool(overload))
+        impact = self._watch.measure_impact()
+        samples = select_baseline(list_client_samples(impact), Period(-math.inf, math.inf), impact.load_changes)
+        conditions = check_baseline(samples, is_overloaded=bool(overload))
         self.evidence.conditions = replace(conditions, overload=overload)
         doubt = self.evidence.conditions.describe_doubt()
         if doubt and not self._has_warned:

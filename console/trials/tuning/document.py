@@ -94,7 +94,9 @@ def _describe_clients(side: TuningSide) -> str:
     if not outages:
         return "not measured"
     outage_s = statistics.median(outages)
-    return f"stalled {outage_s:.0f}s" if outage_s else "no stall"
+    tail_s = statistics.median(run.facts.get("slow_tail_s") or 0.0 for run in side.runs)
+    tail = f", slowed {tail_s:.0f}s" if tail_s else ""
+    return f"stalled {outage_s:.0f}s{tail}" if outage_s else "no stall"
 
 
 def _build_advice(report: TuningReport) -> Advice:

@@ -190,6 +190,7 @@ def _convert_side(side: TuningSide) -> dict[str, Any]:
                 "id": run.id,
                 "status": run.status,
                 "outage_s": run.outage_s,
+                "slow_tail_s": run.facts.get("slow_tail_s"),
                 "tso_stall_s": run.facts.get("tso_stall_s"),
                 "consistency": verdict,
                 "throughput": throughput,

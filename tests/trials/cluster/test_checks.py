@@ -283,3 +283,16 @@ def test_advice_for_stuck_clients_fits_the_load_balancer(platform, has_tiproxy, 
         balancer_advice=load_traits(platform).balancer_advice,
     )
     assert balancer in judgment.next_step
+
+
+@pytest.mark.parametrize(
+    ("gap_s", "unwritten_s", "verdict"), [(0.1, 9, "PASS"), (6, 9, "FAIL"), (0.1, 40, "INCONCLUSIVE")]
+)
+def test_only_failed_writes_miss_the_rto(gap_s, unwritten_s, verdict) -> None:
+    data = replace(INTACT, write_gap_s=gap_s, unwritten_s=unwritten_s)
+    assert judge(measure([100] * 30), rto_s=5, data=data).verdict == verdict
+
+
+def test_stall_and_slow_tail_are_reported_separately() -> None:
+    result = judge(measure([0] * 12 + [50] * 8 + [100] * 20))
+    assert result.explanation.startswith("Clients stalled for 12s and were slow for another 8s")
