@@ -50,9 +50,9 @@ class ConsistencyChapters:
 
     async def wait_for_baseline(self) -> None:
         """Wait until the baseline includes the check's load, which would otherwise count as the fault's impact."""
-        if not is_check_in_baseline(self._session.cluster):
+        if not is_check_in_baseline(self._session.view().cluster):
             self._stage.show_caption("Measuring the baseline with the consistency check running.")
-            await self._stage.wait_until(lambda: is_check_in_baseline(self._session.cluster), RELEARN_S)
+            await self._stage.wait_until(lambda: is_check_in_baseline(self._session.view().cluster), RELEARN_S)
 
     async def start_check(self, part: ScriptChapter) -> int | None:
         """Run the chapter that starts the check. Return an exit code if the check is refused."""

@@ -147,7 +147,7 @@ def test_stall_before_a_crash_ends_with_it() -> None:
     assert summary.missed_operations == 1000  # 10s at 100 ops/s
     assert summarize_impact(summary) == "clients stalled 10s or more, 1 error, load tool down 6s"
     assert describe_impact(summary, is_open=False) == (
-        "Clients stalled for 10s. 1 request failed (error 2013, lost connection). "
+        "Clients stalled for 10s or more. 1 request failed (error 2013, lost connection). "
         "The load tool was down for 6s (sysbench failed with signal SIGSEGV), which is not counted as an outage."
     )
 
