@@ -378,6 +378,8 @@ class GuidedDemo:
         if self._check.is_violated():
             await self._check.end_check()
             await self._stage.wait_until(self._is_fault_over, RECOVERY_TIMEOUT_S)
+        if not self._is_healthy() and self._is_fault_over():  # A new PD leader may still lack a store heartbeat.
+            await self._stage.wait_until(self._is_healthy, HEALTH_TIMEOUT_S)
 
         if results and not self._has_guess:
             self._stage.show_live_caption(self._describe_recovery)
