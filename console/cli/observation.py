@@ -98,6 +98,14 @@ async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_
     await session.wait_until(is_evaluated, timeout_s)
 
 
+async def wait_for_reachability(session: Observer, timeout_s: float) -> None:
+    """Wait until each unresponsive server is known to be down, or unreachable only from this host."""
+    from console.model.health.component_health import list_unreachable
+    from console.model.health.reachability import Reachability
+
+    await session.wait_until(lambda: not list_unreachable(session.cluster, Reachability.UNDECIDED), timeout_s)
+
+
 async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERDICT_S) -> None:
     """On a cluster with TiDB, wait until the SQL path looks healthy, or an incident on it has been explained."""
     from console.model.traffic_source import has_tidb

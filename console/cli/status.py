@@ -16,7 +16,13 @@ from console.model.cluster import Store
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionState
-from console.model.health.cluster_level import Level, describe_console_delay, list_open, list_reasons
+from console.model.health.cluster_level import (
+    Level,
+    describe_console_delay,
+    is_cluster_unreachable,
+    list_open,
+    list_reasons,
+)
 from console.model.health.component_health import (
     ComponentHealth,
     Condition,
@@ -41,6 +47,7 @@ from .observation import (
     MAX_JUDGING_S,
     check_answered,
     list_source_errors,
+    wait_for_reachability,
     wait_for_sql_verdict,
     wait_until_evaluated,
     wait_until_observed,
@@ -105,6 +112,8 @@ def status(
         emit_json(to_data(view))
     else:
         _print_status(view)
+    if is_cluster_unreachable(view.cluster):
+        return ExitCode.UNREACHABLE
     return ExitCode.OK if complete and view.level is Level.GREEN else ExitCode.CHECK_FAILED
 
 
@@ -123,6 +132,7 @@ async def _observe_cluster(options: Options, least_s: float, timeout_s: float, w
         await wait_for_sql_verdict(session, 2 * timeout_s)  # An endpoint is down after two timeouts.
         if workload:
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), _WORKLOAD_WAIT_S)
+        await wait_for_reachability(session, 3 * timeout_s)  # By default, long enough to miss a heartbeat.
         return session.view(), complete
 
 
@@ -322,7 +332,8 @@ def _build_server_row(name: str, server: dict[str, Any]) -> tuple[object, ...]:
 
 def _print_findings(view: View, data: Mapping[str, Any]) -> None:
     """Print the incidents, problems, notes and active faults, one per line."""
-    for incident in list_open(view.incidents):
+    incidents = [] if is_cluster_unreachable(view.cluster) else list_open(view.incidents)
+    for incident in incidents:
         verdict = view.verdicts.get(incident.id)
         if verdict:
             click.echo(f"incident: {verdict.fault} on {verdict.component}")

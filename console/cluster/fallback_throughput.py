@@ -28,7 +28,7 @@ from console.model.cluster import (
 from console.model.component import Role
 from console.model.consistency import CheckPhase, CheckState, CheckTick
 from console.model.error_codes import read_error_codes
-from console.model.health.component_health import Condition, evaluate_components, is_load_running
+from console.model.health.component_health import evaluate_components, is_load_running
 from console.model.traffic_source import has_tidb
 from console.util.structs import replace
 
@@ -191,7 +191,7 @@ def _is_client_reporting(cluster: Cluster, t: float) -> bool:
 def _list_current_metrics(cluster: Cluster, t: float) -> list[StoreMetrics]:
     """Return the current metrics of the stores that are not down."""
     store_health = evaluate_components(cluster, Role.STORE)
-    lost_stores = {health.name for health in store_health if health.condition is Condition.LOST}
+    lost_stores = {health.name for health in store_health if health.is_unresponsive}
     current_metrics = []
     for store in cluster.stores.values():
         if store.name in lost_stores or store.metrics is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from console.model.cluster import (
     NEVER_PROBED,
     Cluster,
+    Contact,
     Probe,
 )
 from console.model.observation import HttpResponse, Observation, Reach
@@ -14,12 +15,14 @@ from console.util.structs import replace
 SILENCE_S = 2.0
 NEW_RTT_WEIGHT = 0.05  # weight of a new sample in the round-trip time moving average
 MAX_DETAIL_LENGTH = 200
-_TIMED_OUT = (Reach.SILENT, Reach.UNREACHABLE)
+# How long requests must fail, without a response from any server, before contact is lost.
+MIN_NO_CONTACT_S = 0.5  # if every server's port has failed
+MAX_NO_CONTACT_S = 5.0  # otherwise, because probing every server of a large cluster takes much longer
 
 
 def find_request_start(t: float, response: HttpResponse) -> float:
     """Return the time that a response applies to: the start of the request for a timeout, otherwise `t`."""
-    if response.reach not in _TIMED_OUT:
+    if not response.reach.timed_out:
         return t
     waited_s = SILENCE_S if response.rtt_ms is None else response.rtt_ms / 1000
     return t - waited_s
@@ -32,7 +35,31 @@ def add_probe_response(cluster: Cluster, obs: Observation, endpoint: str, respon
         return cluster
     probes = cluster.get_probes(obs.src)
     probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, response)
-    return replace(cluster, probes={**cluster.probes, obs.src: {**probes, endpoint: probe}})
+    cluster = replace(cluster, probes={**cluster.probes, obs.src: {**probes, endpoint: probe}})
+    if endpoint == "tcp":  # the kernel accepts this connection, not the server
+        return cluster
+    return record_contact(cluster, obs.t, response.reach)
+
+
+def record_contact(cluster: Cluster, t: float, reach: Reach) -> Cluster:
+    """Update `Cluster.contact` with the outcome of a request to any server."""
+    if cluster.sparse:  # most responses are omitted
+        return cluster
+    contact = _update_contact(cluster, t, reach)
+    return cluster if contact is cluster.contact else replace(cluster, contact=contact)
+
+
+def _update_contact(cluster: Cluster, t: float, reach: Reach) -> Contact:
+    contact = cluster.contact
+    if reach.answered and contact.failing_since is not None:
+        return Contact(resumed_at=t if contact.is_lost else contact.resumed_at)
+    if not reach.lost or contact.is_lost:
+        return contact
+    if contact.failing_since is None:
+        return replace(contact, failing_since=t)
+    has_open_port = any(cluster.get_port_probe(name).reach.answered for name in cluster.probes)
+    needed_s = MAX_NO_CONTACT_S if has_open_port else MIN_NO_CONTACT_S
+    return replace(contact, is_lost=t - contact.failing_since >= needed_s)
 
 
 def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:

@@ -14,13 +14,14 @@ from console.model.cluster import (
     StoreMetrics,
 )
 from console.model.component import Role
-from console.model.observation import HttpResponse, Observation
+from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import name_by_address
 from console.tikv.names import guess_role
 from console.util.structs import replace
 
 from . import sql_evidence, sql_traffic
 from .fallback_throughput import add_sql_intervals, add_store_interval
+from .probes import record_contact
 
 # TiKV exports these counters only after their first event, so a missing counter means zero.
 _EVENT_COUNTERS = frozenset(("pd_failures", "errors", "disk_full_errors"))
@@ -30,6 +31,7 @@ def fold_metrics(cluster: Cluster, obs: Observation) -> Cluster:
     """Apply one store's `{series: value}` metrics. Failed scrapes are reported as source errors instead."""
     if not isinstance(obs.data, Mapping):
         return cluster
+    cluster = record_contact(cluster, obs.t, Reach.OK)
     store = cluster.stores.get(obs.src) or Store(obs.src)
     store = replace(store, metrics=_read_metrics(store.metrics, obs))
     return add_store_interval(add_store(cluster, store), obs.t)
@@ -41,6 +43,7 @@ def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     if obs.src not in cluster.sql_servers and obs.src not in cluster.instances:
         return cluster
+    cluster = record_contact(cluster, obs.t, Reach.OK)
     server = cluster.sql_servers.get(obs.src) or SqlServer()
     metrics = _read_metrics(server.metrics, obs)
     cluster = replace(

@@ -11,7 +11,8 @@ from collections.abc import Iterable, Mapping
 from itertools import pairwise
 
 from console.model.cluster import Cluster, SqlCounts, SqlHistory, SqlSpan, SqlTraffic, StoreMetrics
-from console.model.health.component_health import is_down
+from console.model.component import Role
+from console.model.health.component_health import Condition, evaluate_component, is_down
 from console.util.structs import replace
 
 MIN_INTERVAL_S = 0.75  # servers are scraped once per second, with some jitter
@@ -42,7 +43,9 @@ def take_totals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[SqlSpan]
     servers = dict[str, SqlHistory]()
     for name, history in traffic.servers.items():
         probe = cluster.get_port_probe(name)
-        if probe.lost or is_down(cluster, name):
+        # An unreachable server may still be serving, so its traffic is unknown until it is scraped or found down.
+        is_lost = probe.lost and evaluate_component(cluster, name, Role.TIDB).condition is Condition.LOST
+        if is_lost or is_down(cluster, name):
             history = _add_downtime(history, probe.down_since or now, now)
         if now - history.spans[-1].ended <= MAX_SCRAPE_AGE_S:
             servers[name] = history

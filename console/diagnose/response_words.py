@@ -9,7 +9,8 @@ from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import find_lost_majority
-from console.model.health.component_health import is_down
+from console.model.health.component_health import evaluate_store, is_down
+from console.model.health.reachability import Reachability
 from console.model.health.region_health import count_leaders
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom
@@ -82,6 +83,8 @@ def _describe_store_response(
     pd = cluster.stores[name].pd
     if not is_active or pd is None:
         return
+    if evaluate_store(cluster, name).doubt is Reachability.SEEN_BY_PD:
+        yield "PD still gets its heartbeats, so it may be unreachable only from this host."
     if leaders_left is None:
         leader_count = count_leaders(cluster, pd)
         if leader_count == 0:

@@ -7,7 +7,7 @@ from collections import defaultdict
 from console.model.cluster import ClientErrorBurst, Cluster, Store
 from console.model.component import Role
 from console.model.experiment import ConnectionErrors, RunEffects, StoreEffect, StoreUse
-from console.model.health.component_health import Condition, evaluate_components, is_unable_to_lead
+from console.model.health.component_health import evaluate_components, is_unable_to_lead
 from console.model.health.health_problems import find_health_problems, is_leaving
 from console.model.measures import measure_store_cpu
 from console.model.vocabulary import ClientErrorKind
@@ -88,7 +88,7 @@ def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tu
             StoreEffect(
                 store=health.name,
                 before=_measure_use(cluster_before.stores.get(health.name)),
-                under_fault=_measure_use(None if health.condition is Condition.LOST else store),  # Stale if lost.
+                under_fault=_measure_use(None if health.is_unresponsive else store),  # Stale if lost.
                 condition=health.condition.value,
                 spare=health.well and has_room and health.name not in with_problems,
             )
@@ -110,9 +110,7 @@ def _count_lost_replicas(cluster_before: Cluster, cluster_under_fault: Cluster) 
 
     Returns None if no store was lost, or if PD has no region count for one of them.
     """
-    lost_stores = {
-        h.name for h in evaluate_components(cluster_under_fault, Role.STORE) if h.condition is Condition.LOST
-    }
+    lost_stores = {h.name for h in evaluate_components(cluster_under_fault, Role.STORE) if h.is_unresponsive}
     counts_before = _list_region_counts(cluster_before, lost_stores)
     counts_under_fault = _list_region_counts(cluster_under_fault, lost_stores)
     if not lost_stores or len(counts_under_fault) != len(lost_stores):

@@ -10,12 +10,12 @@ from console.model.component import Role, format_names
 from console.model.election_advice import format_range
 from console.model.election_settings import find_deciding, read_pd_settings, read_raft_settings
 from console.model.fault import Effect, Fault
-from console.model.health.quorum import build_quorums
+from console.model.health.quorum import Quorums, build_quorums
 from console.model.measures import map_leader_counts
 from console.model.versions import GRACEFUL_SHUTDOWN
 
 from .expected_effect import is_slowdown_expected
-from .guard import GuardInput
+from .guard import GuardInput, list_at_risk
 from .pd.leader_handover import EVICT
 
 _NO_IMPACT = "no impact expected"
@@ -27,6 +27,11 @@ def predict_client_impact(situation: GuardInput, effect: Effect) -> str:
     """Return what clients are expected to experience, or an empty string if that cannot be predicted."""
     if _causes_outage(situation.fault):
         return _predict_outage(situation)
+    if situation.fault.is_severe(situation.params):
+        roles = _find_roles_without_quorum(situation, _build_quorums(situation))
+        if roles:
+            subject = "regions that lose quorum" if Role.STORE in roles else "transactions"
+            return _format_expectation([f"{subject} may stall until the revert"])
     if is_slowdown_expected(situation.fault, effect):
         return _predict_slowdown(situation)
     return ""
@@ -39,11 +44,20 @@ def _causes_outage(fault: Fault) -> bool:
     return fault.status.is_lost or fault.failure_type == "crash"
 
 
-def _predict_outage(situation: GuardInput) -> str:
-    quorums = build_quorums(situation.cluster, situation.placement, situation.peers, situation.instances)
+def _build_quorums(situation: GuardInput) -> Quorums:
+    return build_quorums(situation.cluster, situation.placement, situation.peers, situation.instances)
+
+
+def _find_roles_without_quorum(situation: GuardInput, quorums: Quorums) -> set[Role]:
     names = [target.service for target in situation.targets]
     simultaneous_groups = [[name] for name in names] if situation.fault.one_by_one else [names]
-    roles_without_quorum = {loss.role for group in simultaneous_groups for loss in quorums.find_losses(group)}
+    at_risk = list_at_risk(situation)
+    return {loss.role for group in simultaneous_groups for loss in quorums.find_losses([*at_risk, *group])}
+
+
+def _predict_outage(situation: GuardInput) -> str:
+    quorums = _build_quorums(situation)
+    roles_without_quorum = _find_roles_without_quorum(situation, quorums)
     end = "the restart completes" if situation.fault.momentary else "the revert"
 
     clauses = []
@@ -97,6 +111,8 @@ def _predict_slowdown(situation: GuardInput) -> str:
         clauses.append("slower transactions, which need TSO from the PD leader")
     if sql_servers := _list_targets(situation, *_SQL_ROLES):
         clauses.append(f"slower queries through {format_names(sql_servers)}")
+    if clauses and situation.fault.is_severe(situation.params):
+        clauses.append("stalls are possible")
     return _format_expectation(clauses) if clauses else ""
 
 

@@ -16,6 +16,7 @@ from console.model.component import VOTING_ROLES, Role, format_names
 from console.model.domains import format_domain
 from console.model.fault import Availability, Fault, Injection, Refusal, Target, TransientRefusal, UnansweredPreflight
 from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
+from console.model.health.cluster_level import is_cluster_unreachable
 from console.model.health.health_problems import describe_unlisted, list_unlisted
 from console.model.health.membership import is_stranger
 from console.model.health.quorum import QuorumLoss, Quorums, build_quorums
@@ -307,6 +308,8 @@ def is_over_limit(situation: GuardInput) -> bool:
 
 
 def _check_monitoring(situation: GuardInput) -> str | None:
+    if is_cluster_unreachable(situation.cluster):
+        return "the cluster is unreachable from this host; fault injection requires monitoring"
     for source in situation.cluster.sources.values():
         if not is_instance_source(source.name) and source.name != "probes":
             continue
@@ -321,7 +324,7 @@ def _check_monitoring(situation: GuardInput) -> str | None:
 
 
 def _check_quorum(situation: GuardInput) -> str | None:
-    if situation.allow_quorum_loss or not situation.fault.removes_target:
+    if situation.allow_quorum_loss or not situation.fault.risks_target(situation.params):
         return None
     quorums = _build_quorums(situation)
     if not situation.fault.one_by_one:
@@ -340,12 +343,12 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
     if losses:
         if situation.domain and not situation.fault.one_by_one:
             return _describe_domain_loss(situation, losses[0])
-        return _describe_loss(situation.cluster, losses[0])
+        return _describe_loss(situation, losses[0])
 
     # The active faults may be too recent for monitoring to show their effect.
-    removed = _list_removed(situation)
+    removed = list_at_risk(situation)
     if removed and (losses := quorums.find_losses([*removed, *(target.service for target in targets)])):
-        return _describe_loss(situation.cluster, losses[0])
+        return _describe_loss(situation, losses[0])
 
     stores = [target.service for target in targets if target.role is Role.STORE]
     if not stores:
@@ -356,11 +359,22 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
     return None
 
 
-def _list_removed(situation: GuardInput) -> list[str]:
-    """Return the servers that the active faults make unavailable."""
+def list_at_risk(situation: GuardInput) -> list[str]:
+    """Return the servers that the active faults make unavailable, or impair severely."""
     specs = situation.specs or FAULTS
-    removing = [each for each in situation.live if each.kind not in specs or specs[each.kind].removes_target]
-    return [target.service for target in _list_faulted_targets(removing)]
+    risky = [each for each in situation.live if each.kind not in specs or specs[each.kind].risks_target(each.params)]
+    return [target.service for target in _list_faulted_targets(risky)]
+
+
+def _explain_severe_faults(situation: GuardInput) -> str:
+    """Return a clause that says why a running server counts as lost, or an empty string if none does."""
+    specs = situation.specs or FAULTS
+    faults = [(situation.fault, situation.params)]
+    faults += [
+        (specs[each.kind], each.params) for each in situation.live if each.kind in specs and not each.state.undone
+    ]
+    kinds = sorted({fault.kind for fault, params in faults if fault.is_severe(params)})
+    return f"a server with a severe {' or '.join(kinds)} fault counts as lost" if kinds else ""
 
 
 def _build_quorums(situation: GuardInput) -> Quorums:
@@ -373,12 +387,13 @@ def _describe_outcome(loss: QuorumLoss) -> str:
     return f"{verb} {lost}"
 
 
-def _describe_loss(cluster: Cluster, loss: QuorumLoss) -> str:
+def _describe_loss(situation: GuardInput, loss: QuorumLoss) -> str:
     clauses = (
         f"{format_names(loss.holders)}: {loss.subject} {_describe_outcome(loss)}",
         f"at most {loss.tolerance} of {loss.voter_count} may be lost",
         *loss.describe_unavailable(),
-        describe_unlisted(cluster, loss.role),
+        _explain_severe_faults(situation),
+        describe_unlisted(situation.cluster, loss.role),
     )
     return "; ".join(filter(None, clauses))
 
@@ -388,6 +403,7 @@ def _describe_domain_loss(situation: GuardInput, loss: QuorumLoss) -> str:
     clauses = (
         loss.describe(format_domain(situation.domain)),
         f"{subject} {_describe_outcome(loss)}",
+        _explain_severe_faults(situation),
         describe_unlisted(situation.cluster, loss.role),
     )
     return "; ".join(filter(None, clauses))
@@ -432,7 +448,7 @@ REFUSAL_CODES = tuple(code.value for code, _ in GUARD_RULES)
 
 def describe_quorum_effect(situation: GuardInput) -> str:
     """Return a sentence for the preview that says whether PD and the regions keep quorum."""
-    if not situation.fault.removes_target or not situation.targets:
+    if not situation.fault.risks_target(situation.params) or not situation.targets:
         return "quorum is unaffected"
     # The preview reports quorum loss even if the request allows it.
     if message := _check_quorum(replace(situation, allow_quorum_loss=False)):
@@ -440,7 +456,7 @@ def describe_quorum_effect(situation: GuardInput) -> str:
     if situation.fault.one_by_one:
         return "one at a time; quorum holds"
     quorums = _build_quorums(situation)
-    target_names = [*_list_removed(situation), *(t.service for t in situation.targets)]
+    target_names = [*list_at_risk(situation), *(t.service for t in situation.targets)]
     parts = []
     for role in VOTING_ROLES:
         if any(t.role is role for t in situation.targets):
@@ -448,4 +464,5 @@ def describe_quorum_effect(situation: GuardInput) -> str:
             parts.append(f"{remaining} of {len(quorums.list_voters(role))} {role.plural} remain")
     if not parts:
         return "quorum is unaffected"
-    return "; ".join(parts) + "; quorum holds"
+    outcome = "quorum holds" if situation.fault.removes_target else "quorum holds even if the target stalls"
+    return "; ".join([*parts, outcome])

@@ -304,7 +304,7 @@ class InjectionPlanner:
         duration_s = request.duration_s
         if duration_s is None:
             duration_s = kind.choose_duration(targets)
-        removes_store = fault.removes_target and any(target.role is Role.STORE for target in targets)
+        removes_store = fault.risks_target(request.params) and any(target.role is Role.STORE for target in targets)
         return GuardInput(
             fault=fault,
             params={**defaults, **request.params},

@@ -17,13 +17,14 @@ from console.model.consistency import Verdict
 from console.model.diagnosis import SEVERITIES, Diagnosis
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_record import list_injected_spans
-from console.model.health.cluster_level import Level, explain_unknown_state, find_lost_majority
+from console.model.health.cluster_level import Level, explain_unknown_state, find_lost_majority, has_lost_sql
 from console.model.health.component_health import evaluate_components, is_unable_to_lead
 from console.model.health.component_status import (
     DEAD,
     IMPAIRED,
     RECOVERING,
     STOPPING,
+    UNREACHABLE,
     UNSEEN,
     ComponentStatus,
     LinkState,
@@ -199,12 +200,21 @@ def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) ->
             if name not in cluster.probes and name not in cluster.stores and name not in cluster.instances:
                 continue  # not a server: the data, the host, or PD as a whole
             component_status = _choose_status(cause, name, statuses.get(name))
+            if component_status.is_lost and not cause.is_in_force and _is_only_silent(cluster, name, statuses):
+                component_status = UNREACHABLE
             if diagnosis.fault in _GRACEFUL_SHUTDOWNS and component_status.is_lost and _is_running(cluster, name):
                 component_status = STOPPING
             if not cause.incident.is_confirmed:
                 component_status = replace(component_status, is_confirmed=False)
             unhealthy_components[name] = component_status
     return unhealthy_components
+
+
+def _is_only_silent(cluster: Cluster, name: str, observed: Mapping[str, ComponentStatus]) -> bool:
+    """Return whether a server's probes fail without proof that it is down. A diagnosis is no such proof."""
+    if name in observed:
+        return observed[name] is UNREACHABLE
+    return cluster.get_port_probe(name).lost
 
 
 def _is_running(cluster: Cluster, name: str) -> bool:
@@ -317,6 +327,9 @@ def _evaluate_state(
         return client_state
     if find_lost_majority(view.cluster) is not None:
         return State(Impact.STALLED, StateValue.MAJORITY_LOST, "quorum lost")
+    if has_lost_sql(view.cluster):
+        value = StateValue.SERVERS_LOST.fill_servers(Role.TIDB, len(evaluate_components(view.cluster, Role.TIDB)))
+        return State(Impact.STALLED, value, "all TiDB servers down", brief="TiDB down")
     if transaction_state is not None:
         return transaction_state
     if client_state is not None:
@@ -353,9 +366,11 @@ def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, Compo
     present = {name: status for name, status in unhealthy_components.items() if not status.is_over}
     confirmed_names = {name for name, status in present.items() if status.is_confirmed}
     lost = {name: present[name] for name in confirmed_names if present[name].is_lost}
+    unreachable_names = {name for name, status in present.items() if status == UNREACHABLE}
     return (
         _summarize_lost_servers(cluster, lost)
         or _summarize_servers(cluster, confirmed_names, StateValue.SERVERS_IMPAIRED, "impaired")
+        or _summarize_servers(cluster, unreachable_names, StateValue.SERVERS_SUSPECT, "unreachable")
         or _summarize_servers(cluster, set(present), StateValue.SERVERS_SUSPECT, "suspect")
     )
 

@@ -426,6 +426,20 @@ class Observer(Struct, frozen=True):
         return (self.pressure or 0.0) >= BUSY_PRESSURE or self.pressure_at < self.busy_until
 
 
+RESUMING_S = 3.0  # requests that were sent over a cut link keep timing out for this long after its return
+
+
+class Contact(Struct, frozen=True):
+    """Whether any server responds to the console, tracked so that a cut link is not reported as an outage."""
+
+    failing_since: float | None = None  # the first failed request since the last response from any server
+    is_lost: bool = False
+    resumed_at: float = -RESUMING_S  # the first response after contact was last lost
+
+    def is_resuming(self, t: float) -> bool:
+        return t - self.resumed_at < RESUMING_S
+
+
 class Cluster(Struct, frozen=True):
     """An immutable snapshot of everything known about the cluster at session time `t`.
 
@@ -458,6 +472,7 @@ class Cluster(Struct, frozen=True):
     departed: frozenset[str] = frozenset()  # stores that PD has removed
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING
     observer: Observer = Observer()
+    contact: Contact = Contact()
     platform: str = DEFAULT_PLATFORM
     platform_notes: tuple[str, ...] = ()  # such as the servers that are not watched
     consistency: CheckState | None = None  # the running or most recent check

@@ -36,6 +36,14 @@ class Param(Struct, frozen=True):
     high: float
     unit: str
     help: str
+    # Values from `severe_from` up, or from `severe_up_to` down, can keep the target from serving as a replica.
+    severe_from: float | None = None
+    severe_up_to: float | None = None
+
+    def is_severe(self, value: float) -> bool:
+        if self.severe_from is not None:
+            return value >= self.severe_from
+        return self.severe_up_to is not None and value <= self.severe_up_to
 
     def check(self, value: float) -> str | None:
         """Return an error message if the value is out of range, otherwise None."""
@@ -65,7 +73,7 @@ class Fault(Struct, frozen=True):
     help: str
     targets: tuple[Role, ...]
     params: tuple[Param, ...] = ()
-    removes_target: bool = True  # the target counts as down in quorum checks
+    removes_target: bool = True  # the target counts as down whatever the parameters; see `risks_target`
     failure_type: str = "crash"  # latency, error, crash, resource
     default_duration_s: float = 300.0
     majority: bool = False  # effective only when it targets a majority of the role
@@ -98,6 +106,14 @@ class Fault(Struct, frozen=True):
         """The first clause of the help, which says what the fault does."""
         first_sentence = self.help.partition(". ")[0]
         return first_sentence.partition("; ")[0].removesuffix(".")
+
+    def is_severe(self, values: Mapping[str, float]) -> bool:
+        """Return whether these parameters cause severe loss, delay or throttling. Omitted ones have their default."""
+        return any(param.is_severe(values.get(param.name, param.default)) for param in self.params)
+
+    def risks_target(self, values: Mapping[str, float]) -> bool:
+        """Return whether quorum checks count the target as lost with these parameters."""
+        return self.removes_target or self.is_severe(values)
 
     def with_mechanism(self, mechanism: str, *, signs: str = "", about: str = "") -> Fault:
         """Return a platform-specific copy. `signs` and `about` override the catalog's signature and help text."""

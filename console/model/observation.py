@@ -128,6 +128,11 @@ class Reach(LabeledEnum):
         return self in (Reach.OK, Reach.ERROR)
 
     @property
+    def timed_out(self) -> bool:
+        """Whether nothing came back from the server's address, not even a refusal."""
+        return self in (Reach.SILENT, Reach.UNREACHABLE)
+
+    @property
     def lost(self) -> bool:
         """Whether a request was sent but got no response."""
         return not self.answered and self is not Reach.UNKNOWN

@@ -22,7 +22,7 @@ from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
 from console.model.fault_record import FaultRecord
-from console.model.health.cluster_level import Level, evaluate_level
+from console.model.health.cluster_level import Level, evaluate_level, has_lost_sql
 from console.model.incident import Incident
 from console.model.session_events import (
     DiagnosisDone,
@@ -377,8 +377,10 @@ class TicketWriter:
         if self._now() < self._next_old_check:
             return
         incidents = [each.incident for each in self._diagnosed()]
-        # Without an incident, ORANGE only means that there is no load.
+        # Without an incident, ORANGE means that there is no load, or no TiDB server.
         is_healthy = evaluate_level(self._resources.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
+        if has_lost_sql(self._resources.pipeline.cluster):
+            return
         if not is_healthy or any(incident.ended is None and incident.is_confirmed for incident in incidents):
             return
         db = self._resources.database

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import asdict
 
+from console.model.cluster import Cluster
 from console.model.health.cluster_level import Level
+from console.model.health.reachability import MIN_DOWN_SILENCE_S
 from console.model.view import View
 from console.util.structs import replace
 
@@ -48,9 +50,18 @@ class LastKnownState:
             self._known = None
         self._previous = view
         if view.level is not Level.BLIND:
-            self._known = view if view.cluster.stores and not view.starting else None
+            if not _may_be_losing_contact(view.cluster):
+                self._known = view if view.cluster.stores and not view.starting else None
             return view
         return view if self._known is None else StaleView(**asdict(view), known=self._known)
+
+
+def _may_be_losing_contact(cluster: Cluster) -> bool:
+    """Return whether a port has just started to fail, and no server has responded since the latest failure."""
+    if cluster.contact.failing_since is None:
+        return False
+    failure_times = (cluster.get_port_probe(name).down_since for name in cluster.probes)
+    return any(t is not None and cluster.t - t < MIN_DOWN_SILENCE_S for t in failure_times)
 
 
 def _is_continuous(previous: View, view: View) -> bool:

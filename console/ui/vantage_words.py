@@ -105,9 +105,7 @@ def count_healthy_votes(name: str, cluster: Cluster) -> Span:
 
     Reports from members that are themselves considered lost are not counted.
     """
-    lost_members = {
-        health.name for health in evaluate_components(cluster, Role.PD) if health.condition is Condition.LOST
-    }
+    lost_members = {health.name for health in evaluate_components(cluster, Role.PD) if health.is_unresponsive}
     other_members = (member for other, member in cluster.members.items() if other != name and other not in lost_members)
     votes = [member.health[name] for member in other_members if name in member.health]
     if not votes:

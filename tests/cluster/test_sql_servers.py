@@ -125,7 +125,10 @@ def test_tidb_is_down_when_its_lease_expires() -> None:
 def test_only_tidb_is_down_if_it_has_no_lease() -> None:
     """With no other server running, the entry is not assumed to be left over from a scale-in."""
     cluster = fold(Cluster(), _list_in_etcd(t=1, tidb0=False))
-    assert list_reasons(cluster, []) == ["tidb0 is down: its PD lease expired"]
+    assert list_reasons(cluster, []) == [
+        "every TiDB server is down, so SQL is unavailable",
+        "tidb0 is down: its PD lease expired",
+    ]
 
 
 def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:

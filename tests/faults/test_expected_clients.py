@@ -74,7 +74,7 @@ def predict(kind: str, targets: str, cluster: Cluster | None = None, effect: Eff
         ("restart", "tikv0,tikv1", "expected: regions that lose quorum stall until the restart completes"),
         ("quorum-loss", "pd1,pd2", "expected: transactions stall until the revert"),
         ("latency", "tikv1", "expected: slower requests to its regions"),
-        ("loss", "tidb0", "expected: slower queries through tidb0"),
+        ("loss", "tidb0", "expected: slower queries through tidb0; stalls are possible"),
         pytest.param("latency", "tikv2", NO_PREDICTION, id="slow store without leaders"),
         pytest.param("latency", "pd1", NO_PREDICTION, id="slow PD follower"),
         pytest.param("kill", "tiflash0", NO_PREDICTION, id="client use of TiFlash is unknown"),

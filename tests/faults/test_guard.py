@@ -6,9 +6,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from console.faults.expected_clients import predict_client_impact
 from console.faults.guard import REFUSAL_CODES, GuardInput, describe_quorum_effect, find_refusal
-from console.model.cluster import Cluster, Instance, Member, Probe, SourceHealth, Store
-from console.model.fault import Availability, Injection, InjectionState, Target
+from console.model.cluster import Cluster, Contact, Instance, Member, Probe, SourceHealth, Store
+from console.model.fault import Availability, Effect, Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.model.placement import Placement, RegionPeers, RegionVoters, VoterRule
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
@@ -433,3 +434,38 @@ def test_quorum_counts_an_undetected_fault_within_the_limit() -> None:
     live = (build_live_injection("tikv0"),)  # tikv0 still looks healthy
     assert find_refusal_code(build_situation("kill", ("tikv1",), live=live, limit=2)) == "QUORUM"
     assert find_refusal_code(build_situation("kill", ("pd0",), live=live, limit=2)) is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "mild", "severe"),
+    [
+        ("loss", "percent", 5, 90),
+        ("corrupt", "percent", 5, 50),
+        ("latency", "delay", 50, 2000),
+        ("latency", "jitter", 5, 1000),
+        ("reorder", "delay", 20, 500),
+        ("bandwidth", "rate", 10_000, 32),
+        ("cpu", "percent", 50, 1),
+        ("disk-slow", "kilobytes", 10_000, 1),
+    ],
+)
+def test_severe_fault_counts_against_quorum(kind: str, name: str, mild: float, severe: float) -> None:
+    alone = build_situation(kind, params={name: severe}, limit=2)
+    assert find_refusal(alone) is None
+
+    second = change_container(alone, "tikv0", running=False, state="exited")
+    assert find_refusal_code(second) == "QUORUM"
+    assert f"severe {kind} fault counts as lost" in describe_quorum_effect(second)
+    assert "may stall until the revert" in predict_client_impact(second, Effect())
+    assert find_refusal(replace(second, allow_quorum_loss=True)) is None
+    assert find_refusal(replace(second, params={name: mild})) is None
+
+    for value, code in ((mild, None), (severe, "QUORUM")):
+        active = replace(build_live_injection("tikv0"), kind=kind, params={name: value})
+        assert find_refusal_code(build_situation("kill", live=(active,), limit=2)) == code
+
+
+def test_unreachable_cluster_is_refused_before_the_platform_times_out() -> None:
+    situation = build_situation(allow_quorum_loss=True)
+    cluster = replace(situation.cluster, contact=Contact(failing_since=98, is_lost=True))
+    assert find_refusal_code(replace(situation, cluster=cluster)) == "STALE_MONITORING"

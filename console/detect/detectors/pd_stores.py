@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Kind, Signal
 from console.model.cluster import Cluster, PdStore
-from console.model.health.component_health import MAX_BUSY_HEARTBEAT_AGE_S
 from console.model.health.health_problems import is_joining, is_tombstone
+from console.model.health.reachability import MAX_BUSY_HEARTBEAT_AGE_S
 from console.model.vocabulary import Symptom
 
 HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2

@@ -7,6 +7,8 @@ from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import CUT_OFF, ComponentStatus, Links, LinkState
 from console.model.vocabulary import FaultType
 
+_SEVERE_LOSS_PERCENT = 30
+_SEVERE_DELAY_MS = 500
 _DIRECTION_PARAM = Param("direction", default=2, low=0, high=2, unit="", help="0 inbound, 1 outbound, 2 both")
 
 NETWORK_FAULTS = (
@@ -102,7 +104,15 @@ NETWORK_FAULTS = (
         help="Drops a percentage of packets; connections survive but wait for retransmits.",
         targets=ANY_SERVER,
         params=(
-            Param("percent", default=30, low=1, high=95, unit="%", help="packets dropped"),
+            Param(
+                "percent",
+                default=30,
+                low=1,
+                high=95,
+                unit="%",
+                help="packets dropped",
+                severe_from=_SEVERE_LOSS_PERCENT,
+            ),
             _DIRECTION_PARAM,
         ),
         failure_type="latency",
@@ -117,8 +127,24 @@ NETWORK_FAULTS = (
         help="Adds packet delay and jitter; the delay ends when its helper container exits.",
         targets=ANY_SERVER,
         params=(
-            Param("delay", default=50, low=1, high=2000, unit="ms", help="outbound packet delay"),
-            Param("jitter", default=5, low=0, high=1000, unit="ms", help="maximum random delay variation"),
+            Param(
+                "delay",
+                default=50,
+                low=1,
+                high=2000,
+                unit="ms",
+                help="outbound packet delay",
+                severe_from=_SEVERE_DELAY_MS,
+            ),
+            Param(
+                "jitter",
+                default=5,
+                low=0,
+                high=1000,
+                unit="ms",
+                help="maximum random delay variation",
+                severe_from=_SEVERE_DELAY_MS,
+            ),
         ),
         failure_type="latency",
         removes_target=False,
@@ -133,7 +159,15 @@ NETWORK_FAULTS = (
         targets=ANY_SERVER,
         params=(
             Param("percent", default=25, low=1, high=90, unit="%", help="packets reordered"),
-            Param("delay", default=20, low=1, high=500, unit="ms", help="delay of the remaining packets"),
+            Param(
+                "delay",
+                default=20,
+                low=1,
+                high=500,
+                unit="ms",
+                help="delay of the remaining packets",
+                severe_from=_SEVERE_DELAY_MS,
+            ),
         ),
         failure_type="latency",
         removes_target=False,
@@ -167,7 +201,17 @@ NETWORK_FAULTS = (
         signature="same as packet loss, because corrupt packets are dropped and retransmitted",
         help="Corrupts a percentage of packets.",
         targets=ANY_SERVER,
-        params=(Param("percent", default=5, low=0.1, high=50, unit="%", help="packets corrupted"),),
+        params=(
+            Param(
+                "percent",
+                default=5,
+                low=0.1,
+                high=50,
+                unit="%",
+                help="packets corrupted",
+                severe_from=_SEVERE_LOSS_PERCENT,
+            ),
+        ),
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
@@ -183,7 +227,9 @@ NETWORK_FAULTS = (
         signature="egress traffic plateaus at the limit; lower but very steady throughput",
         help="Limits the target's bandwidth; refused if another root qdisc exists.",
         targets=ANY_SERVER,
-        params=(Param("rate", default=1000, low=32, high=1_000_000, unit="kbit/s", help="egress limit"),),
+        params=(
+            Param("rate", default=1000, low=32, high=1_000_000, unit="kbit/s", help="egress limit", severe_up_to=256),
+        ),
         failure_type="latency",
         removes_target=False,
         status=ComponentStatus("slow", "network", Links.ALL, LinkState.SLOW),

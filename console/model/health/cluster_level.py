@@ -6,29 +6,30 @@ from collections.abc import Sequence, Set
 from enum import StrEnum
 from typing import NamedTuple
 
-from console.model.cluster import Cluster, Store
+from console.model.cluster import Cluster, Store, is_instance_source
 from console.model.component import VOTING_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.incident import Incident
 from console.model.vocabulary import Trait
 
 from .component_health import (
-    MAX_EVENT_DELAY_S,
     Condition,
     evaluate_components,
     is_down,
     is_load_running,
     list_failing,
     list_silent,
+    list_unreachable,
 )
 from .health_problems import HealthProblem, find_health_problems, has_no_store_up
 from .quorum import keeps_pd_quorum
+from .reachability import Reachability
 
 
 class Level(StrEnum):
     GREEN = "GREEN"  # no known problems
     YELLOW = "YELLOW"  # degraded, but quorum holds and clients are served
-    ORANGE = "ORANGE"  # client impact, or multiple incidents
+    ORANGE = "ORANGE"  # client impact, no working TiDB server, or multiple incidents
     RED = "RED"  # quorum loss or a consistency violation
     BLIND = "BLIND"  # the console cannot observe the cluster
 
@@ -48,6 +49,7 @@ _HIGH_LOAD_PER_CORE = 2
 # Values of `HealthProblem.kind`.
 UNKNOWN_STATE = "unobservable"
 LOST_MAJORITY = "lost-majority"
+NO_SQL_SERVER = "no-sql-server"
 
 
 def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
@@ -58,6 +60,8 @@ def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
         return Level.RED
     if any(CHECKED_COMPONENT in incident.components for incident in confirmed_incidents):
         return Level.RED  # a consistency violation
+    if has_lost_sql(cluster):
+        return Level.ORANGE
     if not confirmed_incidents:
         if is_load_stalled(cluster):
             return Level.ORANGE
@@ -89,11 +93,14 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
     reasons = list[HealthProblem]()
     if lost_majority is not None:
         reasons.append(HealthProblem(LOST_MAJORITY, "", _describe_lost_majority(lost_majority)))
+    if has_lost_sql(cluster):
+        reasons.append(HealthProblem(NO_SQL_SERVER, "", "every TiDB server is down, so SQL is unavailable"))
     if is_load_stalled(cluster):
         reasons.append(HealthProblem("stalled", "", "no client requests are succeeding"))
     for health in list_failing(cluster):
-        if health.name not in named_components:
-            text = f"{health.name} is {health.condition.label}: {health.why}"
+        if health.name not in named_components or health.doubt is Reachability.SEEN_BY_PD:
+            label = health.condition.label if health.doubt is None else "unreachable"
+            text = f"{health.name} is {label}: {health.why}"
             reasons.append(HealthProblem(health.condition.value, health.name, text))
     return reasons + find_health_problems(cluster)
 
@@ -101,11 +108,17 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
 def explain_unknown_state(cluster: Cluster) -> UnknownReason:
     if is_console_delayed(cluster):
         return UnknownReason(describe_console_delay(cluster), "host overloaded")
+    if is_cluster_unreachable(cluster):
+        return UnknownReason("the cluster is unreachable from this host", "unreachable")
+    if _is_reconnecting(cluster):
+        return UnknownReason("reconnecting to the cluster", "reconnecting")
     if _is_majority_only_unheard(cluster):
         return UnknownReason("probes to most stores time out, but PD still gets their heartbeats", "probes time out")
     for source in cluster.sources.values():
         if not source.ok and source.error:
             return UnknownReason(source.error, "sources failing")
+    if list_silent(cluster):
+        return UnknownReason("probes to PD and the stores time out", "probes time out")
     return UnknownReason("no stores discovered", "no stores")
 
 
@@ -135,7 +148,7 @@ def find_lost_majority(cluster: Cluster, ignored: Set[str] = frozenset()) -> Rol
 
 def _is_every_store_gone(cluster: Cluster, names: Sequence[str]) -> bool:
     """Return whether PD reports every store as Down or Offline, and none responds to probes."""
-    if not names or not has_no_store_up(cluster):
+    if not names or cluster.contact.is_lost or not has_no_store_up(cluster):
         return False
     for name in names:
         pd = cluster.stores[name].pd if name in cluster.stores else None
@@ -149,6 +162,12 @@ def _is_every_store_gone(cluster: Cluster, names: Sequence[str]) -> bool:
 def _describe_lost_majority(role: Role) -> str:
     share = "at least half of the voting" if role is Role.PD else "more than half of the"
     return f"{share} {role.plural} are down"
+
+
+def has_lost_sql(cluster: Cluster) -> bool:
+    """Return whether the cluster has TiDB servers, and all of them are down."""
+    servers = evaluate_components(cluster, Role.TIDB)
+    return bool(servers) and all(health.condition is Condition.LOST for health in servers)
 
 
 def is_load_stalled(cluster: Cluster) -> bool:
@@ -178,10 +197,12 @@ def count_well(cluster: Cluster, role: Role) -> int | None:
 def is_unobservable(cluster: Cluster) -> bool:
     """Return whether the console cannot determine the cluster's state.
 
-    This is the case if the console is CPU-starved and has no recent responses, all sources are failing, or a majority
-    is unreachable only from the console. It also applies if no component has reported, or if no store is known, because
-    PD alone cannot serve clients.
+    This is the case if no server responds, the console is CPU-starved and has no recent responses, all sources are
+    failing, or most stores are unreachable only from the console. It also applies if no component has reported, or if
+    no store is known, because PD alone cannot serve clients.
     """
+    if is_cluster_unreachable(cluster) or _is_reconnecting(cluster):
+        return True
     if is_console_starved(cluster) and not has_fresh_answers(cluster):
         return True
     sources = [source for source in cluster.sources.values() if source.name != "ycsb"]
@@ -200,27 +221,30 @@ def is_unobservable(cluster: Cluster) -> bool:
     return not stores or all(h.condition is Condition.UNKNOWN for h in (*stores, *members))
 
 
+def is_cluster_unreachable(cluster: Cluster) -> bool:
+    """Return whether no server responds, and the platform reports no outage that explains it."""
+    if not cluster.contact.is_lost:
+        return False
+    has_platform = any(source.ok and is_instance_source(source.name) for source in cluster.sources.values())
+    return not has_platform or find_lost_majority(cluster) is None
+
+
+def _is_reconnecting(cluster: Cluster) -> bool:
+    """Return whether contact has just resumed, and some servers have yet to respond."""
+    if not cluster.contact.is_resuming(cluster.t):
+        return False
+    return bool(list_unreachable(cluster, Reachability.UNDECIDED)) and find_lost_majority(cluster) is None
+
+
 def _is_majority_only_unheard(cluster: Cluster) -> bool:
     """Return whether quorum only appears lost because of timeouts that the console's own host or network may cause.
 
     A timeout is doubtful if the console is short of CPU time, or if the store still sends heartbeats to PD.
     """
-    if find_lost_majority(cluster) is None:
-        return False
-    is_delayed = is_console_delayed(cluster)
-    unheard = {name for name in list_silent(cluster) if is_delayed or _has_heartbeat_since_silence(cluster, name)}
-    return find_lost_majority(cluster, ignored=unheard) is None
-
-
-def _has_heartbeat_since_silence(cluster: Cluster, name: str) -> bool:
-    """Return whether an Up store has sent PD a heartbeat since its port stopped responding."""
-    pd = cluster.stores[name].pd if name in cluster.stores else None
-    silent_since = cluster.get_port_probe(name).down_since
-    if pd is None or pd.state != "Up":
-        return False
-    if pd.beat_at is None or silent_since is None:
-        return False
-    return pd.beat_at > silent_since + MAX_EVENT_DELAY_S
+    if find_lost_majority(cluster) is not None:
+        return is_console_delayed(cluster) and find_lost_majority(cluster, set(list_silent(cluster))) is None
+    stores = evaluate_components(cluster, Role.STORE)
+    return sum(health.doubt is Reachability.SEEN_BY_PD for health in stores) * 2 > len(stores)
 
 
 def has_fresh_answers(cluster: Cluster) -> bool:

@@ -5,7 +5,8 @@ results depend only on the cluster snapshot, and `evaluate_components` memoizes 
 
 Each source of evidence yields an `_Assessment`, or None if it is inconclusive. A stopped instance takes precedence over
 the port probe, and a failed probe over what PD reports. A component with no data is UNKNOWN and never counts as
-healthy. WELL, ILL and LOST are displayed as healthy, unhealthy and down.
+healthy. WELL, ILL and LOST are displayed as healthy, unhealthy and down. A server whose probes fail is UNKNOWN, and
+displayed as unreachable, until `reachability.py` concludes that it is down.
 """
 
 from __future__ import annotations
@@ -24,14 +25,19 @@ from console.model.store_return import SERVING_STATES, StoreSigns, find_missing_
 
 from .health_problems import is_joining, is_leaving, is_tombstone
 from .membership import list_components
+from .reachability import (
+    MAX_BUSY_HEARTBEAT_AGE_S,
+    MAX_RESPONSE_TRAVEL_S,
+    Reachability,
+    evaluate_reachability,
+    is_disconnected,
+)
 
 _STOPPED_STATES = ("exited", "dead", "removed", "paused")
 MAX_HEARTBEAT_AGE_S = 90.0  # the heartbeat interval is 10s by default, and 60s on some clusters
 MAX_EVENT_DELAY_S = 1.0  # the engine may report a start this late
-MAX_RESPONSE_TRAVEL_S = 0.3  # a response this soon after an exit was already in flight
 MAX_SCRAPE_SILENCE_S = 9.0  # measured at a load of 15-20 per core: usually 1-4s, at most 8s
 MAX_WORKING_SILENCE_S = 60.0  # for a store that shows other activity; measured 29s at a load of 25 per core
-MAX_BUSY_HEARTBEAT_AGE_S = 18.0  # heartbeats were up to 4.5s late on a busy host
 MIN_WORKING_CPU_PCT = 1.0  # a paused process uses no CPU
 FIRST_SCRAPE_S = 15.0  # at session start, a store may need this long to serve its first scrape
 FIRST_PROBE_S = 3.0  # every known port has been probed by this session time
@@ -43,7 +49,7 @@ class Condition(LabeledEnum):
     WELL = "well", "healthy"
     ILL = "ill", "unhealthy"  # responds, but another component reports a problem with it
     LOST = "lost", "down"  # exited or paused, or its port refuses connections or times out
-    UNKNOWN = "unknown"  # no data received
+    UNKNOWN = "unknown"  # no data received, or unreachable from the console
     LEAVING = "leaving"  # still serving, but being deliberately removed from the cluster
     REMOVED = "removed"  # a tombstone in PD; will never hold replicas again
 
@@ -53,6 +59,7 @@ class ComponentHealth(Struct, frozen=True):
     role: Role
     condition: Condition
     why: str
+    doubt: Reachability | None = None  # set if the console cannot reach it, but it is not known to be down
 
     @property
     def well(self) -> bool:
@@ -61,8 +68,13 @@ class ComponentHealth(Struct, frozen=True):
 
     @property
     def failing(self) -> bool:
-        """Whether the component is down or unhealthy."""
-        return self.condition in (Condition.LOST, Condition.ILL)
+        """Whether the component is down, unhealthy or unreachable."""
+        return self.condition in (Condition.LOST, Condition.ILL) or self.doubt is not None
+
+    @property
+    def is_unresponsive(self) -> bool:
+        """Whether the component is down or unreachable, so that its metrics are stale."""
+        return self.condition is Condition.LOST or self.doubt is not None
 
 
 class _Assessment(NamedTuple):
@@ -70,6 +82,7 @@ class _Assessment(NamedTuple):
 
     condition: Condition
     why: str
+    doubt: Reachability | None = None
 
 
 _NO_DATA = _Assessment(Condition.UNKNOWN, "no data received")
@@ -88,9 +101,9 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
     port_assessment = _evaluate_store_port(cluster, store)
     if port_assessment is None and name not in cluster.instances:
         port_assessment = _evaluate_by_heartbeats(store.pd)
-    condition, why = _combine_with_instance(cluster, name, port_assessment) or _NO_DATA
-    if condition is Condition.LOST:
-        return ComponentHealth(name, Role.STORE, condition, why)
+    condition, why, doubt = _combine_with_instance(cluster, name, port_assessment) or _NO_DATA
+    if condition is Condition.LOST or doubt is not None:
+        return ComponentHealth(name, Role.STORE, condition, why, doubt)
 
     # The store is not known to be down, so PD's status decides.
     pd_store = store.pd
@@ -132,11 +145,13 @@ def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
     """Evaluate a PD member from its instance state, port probe and the other members' health reports."""
     if name in cluster.unstarted_members:
         return ComponentHealth(name, Role.PD, Condition.LOST, "it was added to PD but never started")
-    port_assessment = _evaluate_port(_choose_probe(cluster, name))
+    port_assessment = _evaluate_port(cluster, name)
     assessment = _combine_with_instance(cluster, name, port_assessment)
     if assessment is None:
         assessment = _evaluate_by_peers(cluster, name)
-    condition, why = assessment or _NO_DATA
+    condition, why, doubt = assessment or _NO_DATA
+    if doubt is not None:
+        return ComponentHealth(name, Role.PD, condition, why, doubt)
     if condition is Condition.WELL and _never_responded_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port responds, but not as PD")
     if condition is not Condition.LOST:
@@ -155,22 +170,24 @@ def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHeal
         return evaluate_store(cluster, name)
     if role is Role.PD:
         return evaluate_member(cluster, name)
-    port_assessment = _evaluate_port(_choose_probe(cluster, name))
+    port_assessment = _evaluate_port(cluster, name)
     assessment = _combine_with_instance(cluster, name, port_assessment)
     pd = cluster.stores[name].pd if name in cluster.stores else None  # set for TiFlash
     has_own_problem = assessment is not None and assessment.condition is not Condition.WELL
     if not has_own_problem and pd is not None and pd.state in ("Disconnected", "Down"):
         return ComponentHealth(name, role, Condition.ILL, f"PD reports it as {pd.state}")
-    condition, why = assessment or _evaluate_unprobed(cluster, name, role)
-    return ComponentHealth(name, role, condition, why)
+    condition, why, doubt = assessment or _evaluate_unprobed(cluster, name, role)
+    return ComponentHealth(name, role, condition, why, doubt)
 
 
 def _combine_with_instance(cluster: Cluster, name: str, port_assessment: _Assessment | None) -> _Assessment | None:
-    """Return the assessment of the port, unless the instance state overrides it."""
+    """Return the assessment of the port, unless the instance state or a loss of contact overrides it."""
     stopped = _evaluate_stopped_instance(cluster, name)
     if stopped is not None:
         return stopped
-    return _evaluate_unobservable(cluster, name, port_assessment) or port_assessment
+    if cluster.contact.is_lost and not is_disconnected(cluster, name):
+        return _Assessment(Condition.UNKNOWN, "no server responds to this host", Reachability.UNOBSERVABLE)
+    return port_assessment
 
 
 def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> _Assessment:
@@ -215,26 +232,35 @@ def _evaluate_by_heartbeats(store: PdStore | None) -> _Assessment | None:
     return None
 
 
-def _evaluate_unobservable(cluster: Cluster, name: str, port_assessment: _Assessment | None) -> _Assessment | None:
-    """Return UNKNOWN for an unreachable component on an unobservable host, because it may still be running."""
-    instance = cluster.instances.get(name)
-    if instance is None or instance.state != "unobservable" or port_assessment is None:
-        return None
-    if port_assessment.condition is not Condition.LOST:
-        return None
-    return _Assessment(Condition.UNKNOWN, f"{port_assessment.why}, and its host {instance.host} cannot be observed")
+def _evaluate_failed_port(cluster: Cluster, name: str, probe: Probe) -> _Assessment:
+    reachability = evaluate_reachability(cluster, name, probe)
+    port = _describe_port(probe.reach)
+    if reachability is Reachability.DOWN:
+        return _Assessment(Condition.LOST, port)
+    if reachability is Reachability.RESPONDING:
+        return _Assessment(Condition.WELL, "its port responds slowly")
+    if reachability is Reachability.UNOBSERVABLE:
+        why = f"{port}, and its host {cluster.instances[name].host} cannot be observed"
+    elif reachability is Reachability.UNDECIDED:
+        why = f"{port}, but no other source confirms a failure"
+    elif name in cluster.stores:
+        why = "probes from this host time out, but PD still gets its heartbeats"
+    else:
+        why = "probes from this host time out, but PD reports it as running"
+    return _Assessment(Condition.UNKNOWN, why, reachability)
 
 
 def _describe_port(reach: Reach) -> str:
     return f"its port is {reach.label}"
 
 
-def _evaluate_port(probe: Probe) -> _Assessment | None:
-    """Evaluate a port probe. One refused connection is conclusive, but a timeout must occur twice in a row."""
+def _evaluate_port(cluster: Cluster, name: str) -> _Assessment | None:
+    """Evaluate a port probe. It has failed after one refused connection, or two timeouts in a row."""
+    probe = _choose_probe(cluster, name)
     if probe.reach is Reach.UNKNOWN:
         return None
     if probe.lost or probe.reach is Reach.REFUSED:
-        return _Assessment(Condition.LOST, _describe_port(probe.reach))
+        return _evaluate_failed_port(cluster, name, probe)
     if any(word in probe.detail for word in _TLS_ERRORS):
         return _Assessment(Condition.UNKNOWN, probe.detail.partition(" ")[2] or probe.detail)
     return _Assessment(Condition.WELL, _describe_port(probe.reach))
@@ -280,17 +306,17 @@ def _evaluate_store_port(cluster: Cluster, store: Store) -> _Assessment | None:
     probe = _choose_probe(cluster, store.name)
     if probe.reach is Reach.SILENT and is_waiting_for_scrape(store.name, probe, cluster):
         return _Assessment(Condition.WELL, "its port responds slowly")
-    return _evaluate_port(probe)
+    return _evaluate_port(cluster, store.name)
 
 
 def list_silent(cluster: Cluster) -> list[str]:
-    """List components that count as down only because of timeouts, which a CPU-starved console can also cause."""
-    # Only `_evaluate_port` gives these reasons, so they identify a condition that rests on the port probe.
+    """List components that are unreachable, or down because of timeouts. A CPU-starved console can cause both."""
+    # Only `_evaluate_failed_port` gives these reasons, so they identify a condition that rests on the port probe.
     timeout_reasons = {_describe_port(Reach.SILENT), _describe_port(Reach.UNREACHABLE)}
     names = []
     for role in SERVER_ROLES:
         for health in evaluate_components(cluster, role):
-            if health.condition is Condition.LOST and health.why in timeout_reasons:
+            if health.doubt is not None or (health.condition is Condition.LOST and health.why in timeout_reasons):
                 names.append(health.name)
     return names
 
@@ -394,7 +420,7 @@ def evaluate_components(cluster: Cluster, role: Role, *, voters: bool = True) ->
 def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
     """Evaluate stores, reusing cached results where the store, instance and probes are unchanged.
 
-    Unresponsive stores are always reevaluated, because their health also depends on host load.
+    Unresponsive stores are always reevaluated, because their health also depends on host load and on other servers.
     """
     previous_results = _HealthCache.by_store
     healths = {}
@@ -402,9 +428,9 @@ def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth
         store = cluster.stores.get(name)
         instance = cluster.instances.get(name)
         probes = cluster.get_probes(name)
-        is_silent = any(probe.reach is Reach.SILENT for probe in probes.values())
+        is_unresponsive = cluster.contact.is_lost or cluster.get_port_probe(name).misses > 0
         cached = previous_results.get(name)
-        if is_silent or cached is None or not cached.has_inputs(store, instance, probes):
+        if is_unresponsive or cached is None or cached.health.doubt or not cached.has_inputs(store, instance, probes):
             cached = _CachedStore(store, instance, probes, evaluate_store(cluster, name))
         healths[name] = cached
     _HealthCache.by_store = healths
@@ -412,16 +438,21 @@ def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth
 
 
 def list_serving_stores(cluster: Cluster) -> list[str]:
-    """List the stores that are neither down nor tombstones."""
-    return [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is not Condition.LOST]
+    """List the stores that are not down, unreachable or tombstones."""
+    return [h.name for h in evaluate_components(cluster, Role.STORE) if not h.is_unresponsive]
 
 
 def list_failing(cluster: Cluster) -> list[ComponentHealth]:
-    """List the servers that are down or unhealthy, whether or not they are part of an incident."""
+    """List the servers that are down, unhealthy or unreachable, whether or not they are part of an incident."""
     failing = []
     for role in SERVER_ROLES:
         failing += [health for health in evaluate_components(cluster, role, voters=False) if health.failing]
     return failing
+
+
+def list_unreachable(cluster: Cluster, doubt: Reachability) -> set[str]:
+    """List the unreachable servers that do not count as down for this reason."""
+    return {health.name for health in list_failing(cluster) if health.doubt is doubt}
 
 
 def is_load_running(cluster: Cluster) -> bool | None:

@@ -61,6 +61,7 @@ FROZEN = build_down_status("paused")
 SILENT = build_down_status("silent")
 STOPPING = ComponentStatus("stopping")  # shutting down, but may still be serving
 CUT_OFF = ComponentStatus("isolated", "from all", Links.ALL, LinkState.CUT)
+UNREACHABLE = ComponentStatus("silent", "to probes", is_confirmed=False)  # it may still be serving
 IMPAIRED = ComponentStatus("impaired")
 UNSEEN = ComponentStatus("no symptom", "now", is_confirmed=False)  # the fault is active, but its symptoms have cleared
 RECOVERING = ComponentStatus("recovering", is_over=True)
@@ -77,6 +78,8 @@ def read_component_status(cluster: Cluster, health: ComponentHealth) -> Componen
     if not health.failing:
         store = cluster.stores.get(health.name)
         return JOINING if store is not None and is_joining(store.pd) else None
+    if health.doubt is not None:
+        return UNREACHABLE
     instance = cluster.instances.get(health.name)
     if instance is not None and instance.state in _STATUS_BY_STATE:
         return _STATUS_BY_STATE[instance.state]

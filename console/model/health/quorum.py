@@ -30,6 +30,7 @@ from .worst_placement import AllowedPlacements
 
 # Reasons why a voter is unavailable, phrased to follow "is" or "are".
 _DOWN = "already down"
+_UNREACHABLE = "unreachable from this host"
 _LEAVING = "leaving the cluster"
 _LAGGING = "not up to date"
 _UNSTARTED = "listed but never started"
@@ -283,7 +284,8 @@ def _build_roster(cluster: Cluster, role: Role, placement: Placement, servers: S
     unavailable = {server.service: _DOWN for server in own_servers if not server.running or server.paused}
     for name in voters | unidentified:
         if reason := _explain_unavailable(cluster, name, role, is_located=name in located):
-            unavailable[name] = reason
+            is_known_down = reason == _UNREACHABLE and name in unavailable
+            unavailable[name] = _DOWN if is_known_down else reason
         elif name in placement.stores and not placement.stores[name].is_up and name not in cluster.stores:
             # For observed stores the health evaluation decides, because it ignores a new PD leader's stale states.
             unavailable[name] = _LEAVING if placement.stores[name].is_leaving else _DOWN
@@ -312,6 +314,8 @@ def _explain_unavailable(cluster: Cluster, name: str, role: Role, *, is_located:
     if name in cluster.unstarted_members:
         return _UNSTARTED
     health = evaluate_component(cluster, name, role)
+    if health.doubt is not None:
+        return _UNREACHABLE
     if health.failing:
         return _DOWN
     if health.condition is Condition.LEAVING:

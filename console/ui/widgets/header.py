@@ -192,6 +192,8 @@ def _build_load(view: View) -> Line:
         return line(("tool down", "warn"))
     if state in (LoadState.OFF, LoadState.DONE):
         return line(("load off", "dim"))
+    if view.cluster.contact.is_lost and (view.cluster.workload.by_stores or state is LoadState.NO_SQL):
+        return ()
     if state is LoadState.NO_SQL:
         return line(("0 QPS", "dim"))
     if last is None:

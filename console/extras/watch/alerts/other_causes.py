@@ -9,7 +9,14 @@ from datetime import datetime
 from typing import NamedTuple
 
 from console.model.cluster import Cluster
-from console.model.health.cluster_level import LOST_MAJORITY, UNKNOWN_STATE, find_reasons, list_open
+from console.model.health.cluster_level import (
+    LOST_MAJORITY,
+    NO_SQL_SERVER,
+    UNKNOWN_STATE,
+    find_reasons,
+    is_cluster_unreachable,
+    list_open,
+)
 from console.model.health.health_problems import HealthProblem
 from console.model.incident import Incident
 from console.model.refusal_code import RefusalCode
@@ -232,33 +239,34 @@ class ProblemAlerts:
         Args:
             now: Session time in seconds.
             wall: Unix time in seconds.
-            is_observable: Whether the cluster can currently be observed.
+            is_observable: Whether the cluster can currently be observed. If not, no alert ends, and the only new one
+                is for an unreachable cluster.
         """
-        if not is_observable:
+        if not is_observable and not is_cluster_unreachable(cluster):
             return []
 
         # Components with an open incident are already covered by incident alerts, and so is the whole cluster ("").
         explained_components = set[str]()
-        for incident in list_open(incidents):
+        for incident in list_open(incidents) if is_observable else ():
             explained_components.update(("", *incident.components))
         self._track_problems(find_reasons(cluster, incidents), now)
 
         due_alerts = []
         for key, (problem, first_seen, last_seen) in self._open_problems.items():
+            if not is_observable and problem.kind != UNKNOWN_STATE:
+                continue
             is_persistent = last_seen - first_seen >= MIN_PROBLEM_S
             if is_persistent and key not in self._reported_keys and problem.component not in explained_components:
                 self._reported_keys.add(key)
                 due_alerts.append(self._build_alert(key, Phase.BEGAN, problem, wall, injected_faults))
 
-        if now >= PROBLEM_ENDED_S:  # a problem from a previous watch needs time to be seen again
+        if is_observable and now >= PROBLEM_ENDED_S:  # a problem from a previous watch needs time to be seen again
             due_alerts += self._end_alerts(wall)
         return due_alerts
 
     def _track_problems(self, problems: Iterable[HealthProblem], now: float) -> None:
         """Record the current problems, and forget those that have not been seen for `PROBLEM_ENDED_S`."""
         for problem in problems:
-            if problem.kind == UNKNOWN_STATE:
-                continue
             key = f"{self._key_prefix}{problem.kind}/{problem.component}"
             first_seen = self._open_problems[key].first_seen if key in self._open_problems else now
             self._open_problems[key] = _OpenProblem(problem, first_seen, now)
@@ -281,7 +289,7 @@ class ProblemAlerts:
     def _build_alert(
         self, key: str, phase: Phase, problem: HealthProblem, wall: float, injected_faults: Sequence[str]
     ) -> Alert:
-        severity = "critical" if problem.kind == LOST_MAJORITY else "warning"
+        severity = "critical" if problem.kind in (LOST_MAJORITY, NO_SQL_SERVER, UNKNOWN_STATE) else "warning"
         prefix = "ended: " if phase is Phase.OVER else ""
         return Alert(
             key=key,

@@ -1,0 +1,135 @@
+"""Decides whether failed probes show that a server is down, or only that the console cannot reach it.
+
+A failed probe counts against a server only while other servers respond. A timeout also needs a second opinion from the
+platform, PD's heartbeats or the other PD members. If none of them has one, it must last `MIN_DOWN_SILENCE_S`.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+from console.model.cluster import Cluster, PdStore, Probe
+from console.model.observation import Reach
+
+MAX_RESPONSE_TRAVEL_S = 0.3  # a response this soon after an exit was already in flight
+MAX_RESPONSE_AGE_S = 3.0  # how long another response outweighs a probe timeout
+MIN_DOWN_SILENCE_S = 6.0  # two probes at the slowest polling rate
+MAX_REPORT_AGE_S = 12.0  # an older report from PD is no second opinion
+MAX_REPORT_ERROR_S = 1.0  # the uncertainty of a time that PD reports
+OVERDUE_HEARTBEAT_S = 12.5  # the default interval is 10s
+MAX_BUSY_HEARTBEAT_AGE_S = 18.0  # heartbeats were up to 4.5s late on a busy host
+
+
+class Reachability(Enum):
+    """What a server's failed probes mean."""
+
+    RESPONDING = auto()  # it has just responded to another request
+    SEEN_BY_PD = auto()  # only the console cannot reach it
+    UNDECIDED = auto()  # more evidence is due within seconds
+    UNOBSERVABLE = auto()  # its host or the whole cluster is unreachable too
+    DOWN = auto()
+
+
+def evaluate_reachability(cluster: Cluster, name: str, probe: Probe) -> Reachability:
+    """Interpret a server's failing port probe."""
+    if probe.down_since is None or cluster.sparse:  # the order of responses is unknown
+        return _conclude_failure(cluster, name, probe)
+    if is_disconnected(cluster, name):
+        return Reachability.DOWN
+
+    # Count only the time in which the console was in contact with other servers.
+    contact = cluster.contact
+    began = max(probe.down_since, contact.resumed_at)
+    ended = probe.at if contact.failing_since is None else min(probe.at, contact.failing_since)
+    if not probe.reach.timed_out:
+        is_unwitnessed = contact.failing_since is not None and contact.failing_since <= began
+        return Reachability.UNDECIDED if is_unwitnessed or probe.at < began else _conclude_failure(cluster, name, probe)
+
+    responded_at = _find_last_response(cluster, name)
+    is_recent = probe.at - responded_at < MAX_RESPONSE_AGE_S
+    if is_recent and responded_at > probe.down_since + MAX_RESPONSE_TRAVEL_S:
+        return Reachability.RESPONDING
+    if contact.is_resuming(ended):
+        return Reachability.UNDECIDED
+    opinion = _consult_pd(cluster, name, probe.down_since, ended)
+    if opinion is not None:
+        return opinion
+    if ended - max(began, responded_at) < MIN_DOWN_SILENCE_S:
+        return Reachability.UNDECIDED
+    return _conclude_failure(cluster, name, probe)
+
+
+def _conclude_failure(cluster: Cluster, name: str, probe: Probe) -> Reachability:
+    """Return DOWN, unless the server's whole host is out of reach and PD does not miss the server."""
+    instance = cluster.instances.get(name)
+    if instance is None or instance.state != "unobservable":
+        return Reachability.DOWN
+    if name in cluster.members and _is_pd_leaderless(cluster):
+        return Reachability.DOWN
+    opinion = _consult_pd(cluster, name, probe.down_since or probe.at, probe.at)
+    return Reachability.DOWN if opinion is Reachability.DOWN else Reachability.UNOBSERVABLE
+
+
+def is_disconnected(cluster: Cluster, name: str) -> bool:
+    """Return whether the platform reports that a running instance has no network."""
+    instance = cluster.instances.get(name)
+    return instance is not None and instance.state == "running" and instance.networks == ()
+
+
+def _find_last_response(cluster: Cluster, name: str) -> float:
+    """Return when a server last served an API request, metrics scrape or read probe, or 0 if it never has."""
+    # The kernel accepts the idle `tcp` connection even for a paused process.
+    times = [probe.last_ok or 0.0 for endpoint, probe in cluster.get_probes(name).items() if endpoint != "tcp"]
+    store = cluster.stores.get(name)
+    server = store or cluster.sql_servers.get(name)
+    if server is not None and server.metrics is not None:
+        times.append(server.metrics.at)
+    reads = cluster.reads.find_present_round(cluster.t)
+    if reads is not None and store is not None and store.pd is not None:
+        times += [reads.t for read in reads.served if read.store == store.pd.id]
+    return max(times, default=0.0)
+
+
+def _consult_pd(cluster: Cluster, name: str, silent_since: float, now: float) -> Reachability | None:
+    """Return what PD's reports imply about a silent server, or None if there is no usable report."""
+    if name in cluster.members:
+        return _consult_peers(cluster, name, max(silent_since + MAX_REPORT_ERROR_S, now - MAX_REPORT_AGE_S))
+    store = cluster.stores.get(name)
+    if store is not None and store.pd is not None:
+        return _consult_heartbeats(cluster, store.pd, silent_since, now)
+    server = cluster.sql_servers.get(name)
+    # A lease outlives its server, so it only speaks for a port that may always have been firewalled.
+    if server is not None and server.has_lease and cluster.get_port_probe(name).last_ok is None:
+        return Reachability.SEEN_BY_PD
+    return None
+
+
+def _consult_heartbeats(cluster: Cluster, pd: PdStore, silent_since: float, now: float) -> Reachability | None:
+    if pd.state in ("Disconnected", "Down"):
+        return Reachability.DOWN
+    if pd.beat_at is None:
+        return None
+    max_age_s = MAX_BUSY_HEARTBEAT_AGE_S if cluster.observer.is_host_busy else OVERDUE_HEARTBEAT_S
+    if pd.at - pd.beat_at > max_age_s:
+        return Reachability.DOWN
+    if now - pd.at > MAX_REPORT_AGE_S:
+        return None
+    return Reachability.SEEN_BY_PD if pd.beat_at > silent_since + MAX_REPORT_ERROR_S else Reachability.UNDECIDED
+
+
+def _consult_peers(cluster: Cluster, name: str, reported_after: float) -> Reachability | None:
+    reports = []
+    for member in cluster.members.values():
+        probe = cluster.get_probe(member.name, "health")
+        is_current = probe.reach is Reach.OK and probe.at > reported_after
+        if is_current and member.name != name and name in member.health:
+            reports.append(member.health[name])
+    if not reports:
+        return None
+    return Reachability.SEEN_BY_PD if any(reports) else Reachability.DOWN
+
+
+def _is_pd_leaderless(cluster: Cluster) -> bool:
+    """Return whether some PD members report their etcd status, and none of them has a leader."""
+    members = [each for name, each in cluster.members.items() if cluster.get_probe(name, "etcd").reach is Reach.OK]
+    return bool(members) and not any(member.has_etcd_leader for member in members)
