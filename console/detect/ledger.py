@@ -78,6 +78,8 @@ class Ledger:
         self._noun = cluster.traits.noun
         if self.active and cluster.sql.samples:
             self._withdraw_delays_from_sql_load()
+        if cluster.contact.is_lost:
+            self._withdraw_unreachable(since=cluster.contact.failing_since or 0.0)
         if cluster.departed != self._departed_components:
             self._departed_components = cluster.departed
             # A removed store's exit may have been detected just before PD's list showed the removal.
@@ -86,6 +88,13 @@ class Ledger:
                     continue
                 is_due_to_removal = cluster.t - finding.onset <= DEPARTURE_S
                 self._end_finding(finding, WITHDRAWN if is_due_to_removal else cluster.t)
+
+    def _withdraw_unreachable(self, since: float) -> None:
+        """The first probes fail a moment before it is clear that the whole cluster is unreachable."""
+        for finding in list(self.active.values()):
+            reason = self.noise.find_noise_reason(SYMPTOMS[finding.symptom].signal, finding.component)
+            if finding.seen >= since and reason is NoiseReason.NO_CONTACT:
+                self._end_finding(finding, WITHDRAWN)
 
     def _withdraw_delays_from_sql_load(self) -> None:
         """A probe notices a busy server a moment before its metrics show the load."""

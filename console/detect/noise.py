@@ -9,7 +9,7 @@ from functools import cached_property
 from console.cluster.pd import OLD_HEARTBEATS_S, has_current_leader_response
 from console.model.cluster import Cluster, Probe
 from console.model.database_time import find_busy_stores, find_saturated_servers, has_load_surged
-from console.model.health.cluster_level import is_console_delayed, is_host_busy
+from console.model.health.cluster_level import is_cluster_unreachable, is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
 from console.model.incident import Finding
 from console.model.observation import Reach
@@ -31,6 +31,7 @@ class NoiseReason(Enum):
     With BUSY_HOST, detectors can still report extreme deviations. With any other reason, the signal is ignored.
     """
 
+    NO_CONTACT = "the cluster is unreachable from this host"
     CONSOLE_DELAYED = "the console is CPU-starved"
     ALL_SILENT = "most processes are timing out, which suggests a host or network problem"
     SCRAPE = "the single-threaded status port may be busy with a metrics scrape"
@@ -42,6 +43,7 @@ class NoiseReason(Enum):
 
 
 _TIMED_SIGNALS = (Signal.TIMEOUT, Signal.DELAY, Signal.PD, Signal.HEARTBEATS, Signal.PERFORMANCE, Signal.READS)
+_PROBED_SIGNALS = (Signal.PORT, Signal.TIMEOUT, Signal.DELAY, Signal.PATH, Signal.MEMBERS, Signal.READS)
 _SLOWED_BY_HOST = (Signal.WAITS, Signal.SCORES, Signal.HEARTBEATS, Signal.PERFORMANCE)
 _NETWORK_SIGNALS = (Signal.DELAY, Signal.LINKS)
 
@@ -63,6 +65,10 @@ class Noise:
         # The times of the latest stall and outage carry over from tick to tick. Initially, both have just expired.
         self._stalled_at: float = old_noise._stalled_at if old_noise else -RETRYING_S
         self._outage_at: float = old_noise._outage_at if old_noise else -CATCH_UP_S
+
+        self._unreachable_at: float = old_noise._unreachable_at if old_noise else -RETRYING_S
+        if is_cluster_unreachable(cluster):
+            self._unreachable_at = cluster.t
 
         self._surged_at: float = old_noise._surged_at if old_noise else -SQL_LOAD_S
         self._saturated_at: dict[str, float] = old_noise._saturated_at if old_noise else {}
@@ -98,6 +104,8 @@ class Noise:
     def _list_noise_reasons(self, signal: Signal, name: str) -> Iterator[NoiseReason]:
         """Yield the reasons that apply, most serious first."""
         cluster = self._cluster
+        if signal in _PROBED_SIGNALS and cluster.t - self._unreachable_at < RETRYING_S:
+            yield NoiseReason.NO_CONTACT
         if signal in _TIMED_SIGNALS and is_console_delayed(cluster):
             yield NoiseReason.CONSOLE_DELAYED
         if signal is Signal.TIMEOUT and self._is_silence_common:

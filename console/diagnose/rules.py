@@ -16,6 +16,7 @@ from console.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.model.cluster import Cluster
 from console.model.component import VOTING_ROLES, Role, natural_sort_key
 from console.model.diagnosis import Hypothesis
+from console.model.health.component_health import evaluate_component
 from console.model.health.membership import list_components
 from console.model.incident import Incident
 from console.model.vocabulary import FaultType, Symptom
@@ -147,10 +148,18 @@ def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) ->
     evidence = tuple(each.supporting[0] for each in individual if each.supporting)
     joint = None
     if all(each.fault in _OUTAGE_FAULTS for each in deciding):
-        joint = _find_quorum_loss(names, cluster, confidence, evidence)
+        down_names = [name for name in names if _is_known_down(name, incident, cluster)]
+        joint = _find_quorum_loss(down_names, cluster, confidence, evidence)
     if joint is None:
         joint = replace(individual[0], component=",".join(names), confidence=confidence, supporting=evidence)
     return (joint, *individual)[:MAX_HYPOTHESES]
+
+
+def _is_known_down(name: str, incident: Incident, cluster: Cluster) -> bool:
+    """Return False for a server that may be unreachable only from the console."""
+    if any(finding.is_fact for finding in list_findings(incident, name)):
+        return True
+    return incident.is_confirmed and evaluate_component(cluster, name, find_role(cluster, name)).doubt is None
 
 
 def _find_quorum_loss(
@@ -252,6 +261,8 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
 
 def _is_guess(scored: ScoredSignature) -> bool:
     """Return whether a fault fits only symptoms that have many causes, such as slow responses."""
+    if scored.signature.fault in _OUTAGE_FAULTS and Symptom.SEEN_BY_PD in scored.evidence.clues:
+        return True
     needed_clues = scored.signature.needs_any
     firm_clues = scored.evidence.clues.keys() - scored.evidence.weak
     return bool(needed_clues) and firm_clues.isdisjoint(needed_clues)

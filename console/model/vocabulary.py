@@ -79,6 +79,7 @@ class Symptom(StrEnum):
     UNREACHABLE = "unreachable", Trait.DOWNTIME  # no connection can be made
     CLOSED = "closed"  # the idle connection was closed
     HANGS = "hangs", Trait.DOWNTIME  # also unresponsive at its instance address
+    SEEN_BY_PD = "seen-by-pd"  # only the console cannot reach it
     OUT_OF_REACH = "out-of-reach", Trait.DOWNTIME  # also unreachable at its instance address
     DELAYED = "delayed", Trait.DELAY  # all responses are delayed by a constant amount
     SLOW = "slow", Trait.DELAY  # many responses are delayed by varying amounts

@@ -12,6 +12,7 @@ from console.detect.noise import list_published_probes
 from console.detect.symptoms import MOMENT_S, Signal
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
 from console.model.health.component_health import responds_directly
+from console.model.health.reachability import Reachability, evaluate_reachability, find_last_response
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
@@ -29,18 +30,22 @@ _SYMPTOM_BY_DIRECT_REACH = {Reach.SILENT: Symptom.HANGS, Reach.UNREACHABLE: Symp
 class PortDetector(Detector):
     """Detects servers whose health port refuses connections, closes them or times out."""
 
-    raises = (*_PUBLISHED_SYMPTOMS, *_SYMPTOM_BY_DIRECT_REACH.values())
+    raises = (*_PUBLISHED_SYMPTOMS, *_SYMPTOM_BY_DIRECT_REACH.values(), Symptom.SEEN_BY_PD)
+
+    def __init__(self) -> None:
+        self._seen_by_pd_since: dict[str, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate each server's consecutive probe failures."""
         for name, probe in list_published_probes(cluster):
             direct = cluster.get_probe(name, "direct")
             symptom = _find_symptom(name, probe, cluster)
-            if symptom is not None and not _is_engine_down(direct, probe, cluster):
-                onset = probe.down_since if probe.down_since is not None else cluster.t
-                if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # an earlier timeout may have another cause
-                    onset = max(onset, probe.at - DIRECT_PROBE_GRACE_S)
-                ledger.report(symptom, name, onset)
+            reachability = None if symptom is None else evaluate_reachability(cluster, name, probe)
+            self._evaluate_pd_contact(name, reachability, probe, ledger)
+            if symptom is not None and reachability is Reachability.RESPONDING:
+                ledger.clear(symptom, name, find_last_response(cluster, name))
+            elif symptom is not None and _is_current(probe, cluster) and not _is_engine_down(direct, probe, cluster):
+                ledger.report(symptom, name, _find_onset(symptom, name, probe, cluster))
 
             if not ledger.active:  # fast path: there is no finding to clear or refine
                 continue
@@ -50,6 +55,28 @@ class PortDetector(Detector):
                         ledger.clear(other_symptom, name, probe.at)
             elif direct.lost and direct.reach in _SYMPTOM_BY_DIRECT_REACH and ledger.find(Symptom.SILENT, name):
                 ledger.report(_SYMPTOM_BY_DIRECT_REACH[direct.reach], name, cluster.t)
+
+    def _evaluate_pd_contact(self, name: str, reachability: Reachability | None, probe: Probe, ledger: Ledger) -> None:
+        """Report a server that only the console cannot reach. A recovering one may reach PD a moment sooner."""
+        if reachability is not Reachability.SEEN_BY_PD:
+            self._seen_by_pd_since.pop(name, None)
+            if reachability is Reachability.DOWN:
+                ledger.withdraw(Symptom.SEEN_BY_PD, name)
+        elif probe.at - self._seen_by_pd_since.setdefault(name, probe.at) >= MOMENT_S:
+            ledger.report(Symptom.SEEN_BY_PD, name, probe.at)
+
+
+def _is_current(probe: Probe, cluster: Cluster) -> bool:
+    """Return False for an old timeout, which must not become a finding when the evidence against it expires."""
+    return cluster.sparse or not probe.reach.timed_out or cluster.t - probe.at <= MIN_SILENCE_S
+
+
+def _find_onset(symptom: Symptom, name: str, probe: Probe, cluster: Cluster) -> float:
+    onset = cluster.t if probe.down_since is None else probe.down_since
+    if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # an earlier timeout may have another cause
+        return max(onset, probe.at - DIRECT_PROBE_GRACE_S)
+    responded_at = find_last_response(cluster, name)
+    return responded_at if responded_at > onset + MIN_SILENCE_S else onset
 
 
 def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:

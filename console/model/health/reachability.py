@@ -45,7 +45,7 @@ def evaluate_reachability(cluster: Cluster, name: str, probe: Probe) -> Reachabi
         is_unwitnessed = contact.failing_since is not None and contact.failing_since <= began
         return Reachability.UNDECIDED if is_unwitnessed or probe.at < began else _conclude_failure(cluster, name, probe)
 
-    responded_at = _find_last_response(cluster, name)
+    responded_at = find_last_response(cluster, name)
     is_recent = probe.at - responded_at < MAX_RESPONSE_AGE_S
     if is_recent and responded_at > probe.down_since + MAX_RESPONSE_TRAVEL_S:
         return Reachability.RESPONDING
@@ -76,7 +76,7 @@ def is_disconnected(cluster: Cluster, name: str) -> bool:
     return instance is not None and instance.state == "running" and instance.networks == ()
 
 
-def _find_last_response(cluster: Cluster, name: str) -> float:
+def find_last_response(cluster: Cluster, name: str) -> float:
     """Return when a server last served an API request, metrics scrape or read probe, or 0 if it never has."""
     # The kernel accepts the idle `tcp` connection even for a paused process.
     times = [probe.last_ok or 0.0 for endpoint, probe in cluster.get_probes(name).items() if endpoint != "tcp"]
@@ -86,7 +86,7 @@ def _find_last_response(cluster: Cluster, name: str) -> float:
         times.append(server.metrics.at)
     reads = cluster.reads.find_present_round(cluster.t)
     if reads is not None and store is not None and store.pd is not None:
-        times += [reads.t for read in reads.served if read.store == store.pd.id]
+        times += [reads.t - reads.seconds for read in reads.served if read.store == store.pd.id]
     return max(times, default=0.0)
 
 
