@@ -7,26 +7,45 @@ import math
 import msgspec
 
 from console.impact.thresholds import MAX_INTERVALS
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, Contact
 from console.model.election_settings import find_slowest, read_raft_settings
+from console.model.health.cluster_level import is_cluster_unreachable
 from console.model.observation import Observation
 from console.model.reads import MAX_SAMPLED_REGIONS, OwnReads, ReadRound
 from console.util.structs import replace
 
 MAX_ROUND_S = 600.0
+MAX_RECONNECT_S = 10.0  # a longer wait after the link has returned is an outage
+MAX_UNNOTICED_S = 3.0  # from a cut link to the first failed probe
 MAX_SHORT_ELECTION_ROUNDS = 5  # elections shorter than this many rounds need sub-round timing
 
 
 def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
     """Append the results of one round of read probes.
 
-    An invalid round is ignored, which leaves a gap in the measurements.
+    An invalid round is ignored, which leaves a gap in the measurements. So are rounds that measure a cut link between
+    the console and the cluster.
     """
     latest = replace(msgspec.convert(obs.data, ReadRound), t=obs.t)
-    if not _is_possible(latest):
+    if not _is_possible(latest) or _is_reconnecting(cluster, latest):
         return cluster
+    if is_cluster_unreachable(cluster) and not latest.served:
+        return replace(cluster, reads=OwnReads(_drop_unanswered(cluster.reads.rounds, cluster.contact)))
     latest = _date_short_stall(cluster, latest)
     return replace(cluster, reads=OwnReads((*cluster.reads.rounds, latest)[-MAX_INTERVALS:]))
+
+
+def _is_reconnecting(cluster: Cluster, latest: ReadRound) -> bool:
+    """Return whether a round is still waiting for a request that was sent over a cut link."""
+    waited_s = max(latest.waited_s, latest.timestamp_waited_s or 0.0)
+    resumed_at = cluster.contact.resumed_at
+    return resumed_at > 0 and latest.t - resumed_at < min(waited_s, MAX_RECONNECT_S)
+
+
+def _drop_unanswered(rounds: tuple[ReadRound, ...], contact: Contact) -> tuple[ReadRound, ...]:
+    """Drop the rounds from the seconds in which the link was cut, but that was not yet known."""
+    cut_at = (contact.failing_since or 0.0) - MAX_UNNOTICED_S
+    return tuple(each for each in rounds if each.served or each.t < cut_at)
 
 
 def _date_short_stall(cluster: Cluster, latest: ReadRound) -> ReadRound:

@@ -341,7 +341,8 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.OUT_OF_REACH: _hint(
         Signal.TIMEOUT, side_effect_of=_PROCESS_KINDS,
         template="packets sent to {its} direct address [are|were] lost"),
-    Symptom.SEEN_BY_PD: _hint(Signal.PD, side_effect_of=_PROCESS_KINDS, template="PD still [hears|heard] from {it}"),
+    Symptom.SEEN_BY_PD: _hint(
+        Signal.TIMEOUT, side_effect_of=_PROCESS_KINDS, template="PD still [hears|heard] from {it}"),
     Symptom.LONG_TAIL: _hint(
         Signal.DELAY, side_effect_of=_WORK_KINDS | _RAFT_KINDS,
         template="some of {its} responses [take|took] {value}ms"),

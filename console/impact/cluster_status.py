@@ -323,9 +323,12 @@ def _evaluate_state(
         return State(Impact.VIOLATED, StateValue.VIOLATED, "consistency violated")
     if view.level is Level.BLIND:
         return State(Impact.UNKNOWN, StateValue.UNKNOWN, "state unknown", details=explain_unknown_state(view.cluster))
+    is_quorum_lost = find_lost_majority(view.cluster) is not None
     if client_state is not None and client_state.impact is Impact.STALLED:
+        if is_quorum_lost:
+            return State(Impact.STALLED, client_state.value, "quorum lost", details=(client_state.summary,))
         return client_state
-    if find_lost_majority(view.cluster) is not None:
+    if is_quorum_lost:
         return State(Impact.STALLED, StateValue.MAJORITY_LOST, "quorum lost")
     if has_lost_sql(view.cluster):
         value = StateValue.SERVERS_LOST.fill_servers(Role.TIDB, len(evaluate_components(view.cluster, Role.TIDB)))

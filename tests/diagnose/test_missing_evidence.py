@@ -82,3 +82,11 @@ def test_stores_that_only_the_console_cannot_reach(stores):
     assert "quorum-loss" not in {diagnosis.fault for diagnosis in diagnoses}
     assert diagnoses[-1].fault == "unknown"
     assert "unreachable from this host" in diagnoses[-1].narrative
+
+
+def test_read_probes_over_a_cut_link_measure_no_outage():
+    pipeline = DiagnosisPipeline()
+    for obs in observe("healthy_link_down_with_reads"):
+        pipeline.feed(obs)
+    assert pipeline.cluster.contact.resumed_at > 0
+    assert (pipeline.diagnosed, pipeline.list_impact_periods()) == ((), ())

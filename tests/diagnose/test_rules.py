@@ -252,7 +252,7 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
     """Host load can cause delays under 1s in both the probes and PD. With one source, confidence is capped at 0.8."""
     findings = (
         Finding(Vantage.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=value),
-        Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False),
+        Finding(Vantage.PROBE, Symptom.RESENDS, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False),
         Finding(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1", onset=10.0, seen=12.0, text=""),
     )
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
@@ -281,9 +281,9 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
 ) -> None:
     """A stall needs a delay of at least 200ms. On a busy host, a delay without client impact is only noise."""
     findings = [Finding(Vantage.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=delay_ms)]
-    if symptom is Symptom.SLOW:  # Slow responses indicate packet loss if they have a long tail.
+    if symptom is Symptom.SLOW:  # Slow responses indicate packet loss if there are a few retransmissions.
         findings.append(
-            Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False)
+            Finding(Vantage.PROBE, Symptom.RESENDS, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False)
         )
     if impact is not None:
         findings.append(Finding(Vantage.WORKLOAD, impact, component=None, onset=10.0, seen=11.0, text=""))

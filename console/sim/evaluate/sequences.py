@@ -218,12 +218,12 @@ def _classify_fault(step: SequenceStep, first_fault_t: float, intervals: Sequenc
 
 
 def _find_matching_incident(incidents: Sequence[DiagnosedIncident], step: SequenceStep) -> DiagnosedIncident | None:
-    """Return the first incident that matches the step's component and onset, preferring the correct fault type."""
+    """Return an incident that matches the step: one with the correct fault type, or else the closest in time."""
     candidates = [diagnosed for diagnosed in incidents if _matches_component_and_onset(diagnosed, step)]
     for diagnosed in candidates:
         if is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault):
             return diagnosed
-    return candidates[0] if candidates else None
+    return min(candidates, key=lambda diagnosed: abs(diagnosed.incident.began - step.began), default=None)
 
 
 def _matches_component_and_onset(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
