@@ -43,6 +43,7 @@ MAX_UNSURE_CONFIDENCE = 0.5  # cap for a brief symptom seen by one source
 # Confidence caps by the number of sources with a strong finding (docs/internals/evaluation.md, "Confidence").
 _CAP_BY_SOURCE_COUNT = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # a hypothesis must score higher to beat `unknown`
+UNKNOWN_LEAD = 0.1  # over a guess, which stays likely enough to be listed as a possibility
 SILENT_CRASH_SCORE = -1.0  # relative to 0 for a kill; most crashes leave a crash log, but kills never do
 MAX_HYPOTHESES = 4
 MAX_LINES = 6  # of evidence, per hypothesis
@@ -255,7 +256,7 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
     unknown = _score_unknown(signatures[FaultType.UNKNOWN], _find_main_evidence(evidences))
     best = max([unknown, *scored], key=lambda s: s.score)
     if _is_guess(best):  # the runner-up fits even less, so it must not win instead
-        unknown = replace(_score_unknown(unknown.signature, best.evidence), score=best.score + UNKNOWN_SCORE)
+        unknown = replace(_score_unknown(unknown.signature, best.evidence), score=best.score + UNKNOWN_LEAD)
     return sorted([*scored, unknown], key=lambda s: -s.score)
 
 

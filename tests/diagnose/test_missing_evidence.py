@@ -89,4 +89,5 @@ def test_read_probes_over_a_cut_link_measure_no_outage():
     for obs in observe("healthy_link_down_with_reads"):
         pipeline.feed(obs)
     assert pipeline.cluster.contact.resumed_at > 0
-    assert (pipeline.diagnosed, pipeline.list_impact_periods()) == ((), ())
+    assert pipeline.diagnosed == ()
+    assert [period.type for period in pipeline.list_impact_periods()] == ["unknown"]

@@ -107,6 +107,7 @@ def test_hung_pd_member_is_distinguished_from_an_isolated_one(direct_error: str,
     # 20s of healthy responses, then 8 failed polls. "ping" uses the published port, which times out either way.
     stream = [Observation(poll / 4, "pd1", kind, healthy) for poll in range(80) for kind in ("ping", "direct")]
     for poll in range(8):
+        stream.append(Observation(20 + poll / 2, "pd0", "ping", healthy))  # so the console's own link works
         stream.append(Observation(20 + poll / 2, "pd1", "ping", timeout))
         stream.append(Observation(20 + poll / 2, "pd1", "direct", {**timeout, "error": direct_error}))
 
