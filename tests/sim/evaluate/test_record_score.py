@@ -135,18 +135,19 @@ def test_score_lists_excluded_faults() -> None:
     assert count_left_out(table) == {"too late": 1, "injected, and not in expected.toml": 1}
 
 
-# The points that a recording loses in (host-aware, data-plane) mode. Some faults are invisible without Docker's data
-# (docs/internals/evaluation.md). A better result fails too, so that this table stays at the measured values.
+# The points that a recording loses in (host-aware, data-plane) mode. Some faults are invisible without Docker's data, or
+# unknown without TCP statistics (docs/internals/evaluation.md). A better result fails too, to keep this table current.
 LOST_POINTS = {
-    "bandwidth_store_leader": (0, 0.4),
-    "cpu_quota_leader": (0, 0.4),
-    "live_session_busy_host": (0, 1),
+    "bandwidth_store_leader": (0, 0.6),
+    "cpu_quota_leader": (0, 0.6),
+    "live_session_busy_host": (0.2, 1.2),
     "live_session_control": (0, 2),
     "live_session_grey": (0, 2),
     "overload": (0, 1),
-    "stand_ins_back_to_back": (0.6, 4),
-    "tikv_bare_processes": (0, 1.8),
-    "tikv_session_busy_host": (0, 1.6),
+    "stand_ins_back_to_back": (1.2, 5.6),
+    "tidb_behind_haproxy": (0.2, 0.2),
+    "tikv_bare_processes": (0.4, 2.2),
+    "tikv_session_busy_host": (0.6, 2),
     "tikv_session_process_and_network": (0, 0.6),
     "tikv_session_starved_host": (0, 0.6),
 }
