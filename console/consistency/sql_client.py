@@ -30,6 +30,7 @@ from console.model.consistency import (
 from console.model.platform import PlatformError
 from console.settings import SqlSettings
 from console.tidb import sql_errors
+from console.tidb.login_gate import LoginGate
 from console.tidb.sql_errors import SqlSetupError
 from console.tidb.sql_identity import verify_cluster
 from console.tidb.sql_pool import CONNECT_TIMEOUT_S, SqlPool, SqlSession
@@ -78,8 +79,12 @@ class SqlClient:
         self._pd = lab.pd
         self._cluster = cluster
         self._profile = profile
-        self._pool = SqlPool(lab, settings, profile.connections, Random(seed or run_id), profile.login_timeout_s)
-        self._admin_pool = SqlPool(lab, settings, 1, Random(seed or run_id))  # for schema changes and region lookups
+        gate = LoginGate()
+        self._pool = SqlPool(
+            lab, settings, profile.connections, Random(seed or run_id), profile.login_timeout_s, gate=gate
+        )
+        # For schema changes and region lookups.
+        self._admin_pool = SqlPool(lab, settings, 1, Random(seed or run_id), gate=gate)
         self.database = format_database(run_id)
         self._kv = f"{self.database}.kv"
         self._tables = [self._kv]

@@ -14,6 +14,7 @@ import warnings
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -30,6 +31,7 @@ from console.tikv.address import split_address
 from console.tikv.command_line import find_bound_port
 from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE, register_secret
 
+from .login_gate import LoginGate
 from .login_history import MAX_UNANSWERED
 from .sql_connection import open_connection
 from .sql_errors import CANNOT_CONNECT_CODE, CONNECTION_LOST_CODE, OVERLOAD_CODES, SqlSetupError
@@ -78,10 +80,18 @@ class SqlPool:
     """
 
     def __init__(
-        self, lab: Lab, settings: SqlSettings, size: int, random: Random, login_timeout_s: float = CONNECT_TIMEOUT_S
+        self,
+        lab: Lab,
+        settings: SqlSettings,
+        size: int,
+        random: Random,
+        login_timeout_s: float = CONNECT_TIMEOUT_S,
+        *,
+        gate: LoginGate | None = None,
     ) -> None:
         # With several hosts, the pool must give up on one in order to try the next.
         self._login_timeout_s = login_timeout_s if settings.address else CONNECT_TIMEOUT_S
+        self._gate = gate or LoginGate()
         self._lab = lab
         self._settings = settings
         self._random = random
@@ -117,7 +127,7 @@ class SqlPool:
     async def connect(self, session: SqlSession) -> None:
         """Connect the session, unless it already has an unexpired connection.
 
-        If all hosts fail, raise the last error.
+        If all hosts fail, raise the last error. A rejected login is not repeated on any host.
         """
         if session.connection is not None and read_loop_time() < session.expires_at:
             return
@@ -128,6 +138,7 @@ class SqlPool:
             with contextlib.suppress(aiomysql.Error, OSError):
                 await self._open(session, host)
                 return
+            self._gate.raise_if_rejected()
         await self._open(session, last_host)
 
     async def _list_hosts(self) -> list[str]:
@@ -149,15 +160,17 @@ class SqlPool:
         session.host = host
         async with asyncio.timeout(self._login_timeout_s):
             address, port = await self._resolve(host)
-            self._login_count += 1
-            if self._lab.connect_simulated_sql is None:
-                session.connection = await open_connection(address, port, self._login)
-            else:
-                session.connection = await self._lab.connect_simulated_sql(address)
+            session.connection = await self._gate.log_in(partial(self._log_in, address, port))
             self._has_logged_in = True
             for statement in _SESSION_SETUP:
                 await session.execute(statement)
         session.expires_at = read_loop_time() + self._random.uniform(MIN_LIFETIME_S, MAX_LIFETIME_S)
+
+    async def _log_in(self, address: str, port: int | None) -> Any:
+        self._login_count += 1
+        if self._lab.connect_simulated_sql is not None:
+            return await self._lab.connect_simulated_sql(address)
+        return await open_connection(address, port, self._login)
 
     async def _resolve(self, host: str) -> tuple[str, int | None]:
         server = self._servers.get(host)

@@ -30,9 +30,9 @@ from console.tikv.command_line import find_bound_port
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
+from .login_gate import LoginGate
 from .sql_errors import (
     DENIED_CODES,
-    LOGIN_DENIED_CODES,
     MISSING_TABLE_CODES,
     classify_error,
     describe_error,
@@ -71,7 +71,7 @@ class SqlProbe:
         self._settings = settings
         self._servers: list[InstanceFacts] = []
         self._pools: dict[str, SqlPool] = {}  # by address; each pool loads the credentials once
-        self._rejection: tuple[object, ...] = ()  # the arguments of the error that rejected a login
+        self._gate = LoginGate()
 
     async def check_login(self) -> None:
         """Check that the console can log in to a TiDB server of this cluster. Raises `PlatformError` with a fix."""
@@ -84,6 +84,12 @@ class SqlProbe:
             async with self.inspect() as session:
                 return await read(session)
 
+        try:
+            return await attempt()
+        except PlatformError as error:
+            if not error.retryable:
+                raise
+        # The first retry is immediate, because it may reach another server.
         return await self._lab.wait_for("TiDB").retry(attempt)
 
     async def choose_address(self) -> str:
@@ -191,17 +197,11 @@ class SqlProbe:
         if address not in self._pools:
             if len(self._pools) > 2 * MAX_PROBED_SERVERS:  # Forwarded ports change with each restart.
                 self._pools.clear()
-            self._pools[address] = SqlPool(self._lab, replace(self._settings, address=address), 0, Random())
-        if self._rejection:  # Further attempts could lock the account.
-            raise aiomysql.OperationalError(*self._rejection)
+            settings = replace(self._settings, address=address)
+            self._pools[address] = SqlPool(self._lab, settings, 0, Random(), gate=self._gate)
         pool = self._pools[address]
         with pool.borrow() as session:
-            try:
-                await pool.connect(session)
-            except aiomysql.Error as error:
-                if classify_error(error) in LOGIN_DENIED_CODES:
-                    self._rejection = error.args
-                raise
+            await pool.connect(session)
             yield session
             await session.connection.ensure_closed()
             session.close()
