@@ -103,7 +103,7 @@ UndoT = TypeVar("UndoT", bound=Undo, default=Any)
 
 
 class UnmetHostNeed(Availability, frozen=True):
-    """A requirement that a host does not meet. `reason` has no subject, as in "lacks a working nft or ss"."""
+    """A requirement that a host does not meet. `reason` has no subject, as in "lacks a working strace"."""
 
 
 def add_host_name(availability: Availability, host: str) -> Availability:

@@ -48,10 +48,10 @@ HOST_NEEDS = {
         "run as root, or allow this user `sudo -n sh`",
     ),
     "nftables": HostNeed(
-        "nft list tables && command -v ss",
-        "has nft and ss, which network faults need",
-        "lacks a working nft or ss",
-        "install nftables and iproute2",
+        "nft list tables && command -v ss && flock --version",
+        "has nft, ss and flock, which network faults need",
+        "lacks a working nft, ss or flock",
+        "install nftables, iproute2 and util-linux",
     ),
     "queue": HostNeed(
         "iptables -t mangle -S && command -v python3",

@@ -2,6 +2,9 @@
 
 Ports and users cannot distinguish servers on the same host. A cgroup match covers the connections that a process opens
 after the fault starts. Existing sockets stay in their original cgroup, so those are matched by port.
+
+The faults on a host share those cgroups and the `mangle` table, and the last revert removes them. A host lock keeps
+that cleanup apart from the first step of an injection, which creates an empty table to show that they are in use.
 """
 
 from __future__ import annotations
@@ -41,6 +44,8 @@ from .nft_rules import (
 from .shell import Shell
 
 MARK_BASE = 0x43480000  # marks packets to delay; the low 16 bits hold the queue number
+INJECT_LOCK_TIMEOUT_S = 5
+CLEANUP_LOCK_TIMEOUT_S = 2
 _GROUP_PREFIX = f"{NAME_PREFIX}net-"
 _CUT_FAULTS = (FaultType.ISOLATE_PD, FaultType.ISOLATE_PEERS, FaultType.ONE_WAY, FaultType.CUT_BETWEEN)
 _SS_COLUMNS = 6  # state, two queues, local address, peer address and process
@@ -49,6 +54,16 @@ _DELAYER_PATH = "docker/nettools/chx-delay"  # shared with the Docker helper ima
 # In the scripts below, doubled braces are literal ones. shell.py defines $unified, the cgroup v2 mount, and
 # `find_group`, which sets $group to a process's cgroup and $root to the root of its hierarchy.
 
+# Runs `{script}` with the host lock, or else `{on_timeout}`. Locking a directory needs no disk space and leaves no
+# file, and the kernel releases the lock if the script dies.
+_WITH_HOST_LOCK = """(
+if flock -w {timeout_s} 9; then
+{script}
+else
+{on_timeout}
+fi
+) 9</sys/fs/cgroup"""
+_FAIL_AS_LOCKED = "echo 'another process holds the lock on /sys/fs/cgroup; retry, or see `lslocks`' >&2; exit 1"
 # Moves process $pid to a child cgroup, so that it keeps its limits and its unit. Faults share that cgroup, and the last
 # one removes it. Prints two lines: the cgroup's directory, and its path below the root.
 _ENTER_GROUP = f"""find_group $pid ''
@@ -71,7 +86,7 @@ _LIST_SOCKETS = """ss -tanp | grep -F ",pid=$pid,fd=" || {
 }"""
 # Once no fault has an nftables table, moves the processes in each `_ENTER_GROUP` cgroup back to its parent.
 _LEAVE_GROUPS = f"""{DISSOLVE_GROUP}
-if [ -d $unified ] && ! nft list tables | grep -q {TABLE_PREFIX}; then
+if [ -d $unified ] && tables=$(nft list tables) && ! echo "$tables" | grep -q {TABLE_PREFIX}; then
   find $unified -type d -name '{_GROUP_PREFIX}*' -prune -print |
     while read -r child; do dissolve "$child" "${{child%/*}}"; done
 fi"""
@@ -157,6 +172,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         return plan
 
     async def apply_on(self, shell: Shell, undo: NetworkUndo) -> None:
+        await shell.run(self._build_claim_script(undo), as_root=True)
         default_direction = Direction.OUTBOUND if self.spec.kind == FaultType.LATENCY else Direction.BOTH
         direction = undo["params"].get("direction", default_direction)
         sent_rules: list[str] = []
@@ -180,9 +196,15 @@ class NetworkFault(HostFault[NetworkUndo]):
         table = format_table(
             undo["id"], self._choose_action(undo), self._list_phases(undo), sent_rules, received_rules, exemptions
         )
+        await shell.run(f"printf %s {quote(table)} | nft -f -", as_root=True)
+
+    def _build_claim_script(self, undo: NetworkUndo) -> str:
+        """Return a script that keeps other reverts from removing what this fault shares. It affects no traffic."""
         # A queued packet skips the rest of its table, so the rule goes after the host's own rules.
-        queue_script = "".join(f"{command}\n" for command in self._list_queue_commands(undo, "-A"))
-        await shell.run(f"{queue_script}printf %s {quote(table)} | nft -f -", as_root=True)
+        commands = [f"nft add table inet {quote(TABLE_PREFIX + undo['id'])}", *self._list_queue_commands(undo, "-A")]
+        return _WITH_HOST_LOCK.format(
+            timeout_s=INJECT_LOCK_TIMEOUT_S, script="\n".join(commands), on_timeout=_FAIL_AS_LOCKED
+        )
 
     def _choose_action(self, undo: NetworkUndo) -> str:
         if self.spec.kind == FaultType.LOSS:
@@ -232,8 +254,12 @@ class NetworkFault(HostFault[NetworkUndo]):
         unqueue_script = "".join(f"if {check} 2>/dev/null; then {delete}; fi\n" for check, delete in rules)
         new_tables = undo.get("new_tables", ())
         clear_script = "".join(_REMOVE_EMPTY_TABLE.format(family=quote(family)) for family in new_tables)
+        # Only the cleanup waits for the lock. What it removes affects no traffic, so it is skipped on a timeout.
+        cleanup_script = _WITH_HOST_LOCK.format(
+            timeout_s=CLEANUP_LOCK_TIMEOUT_S, script=clear_script + _LEAVE_GROUPS, on_timeout=":"
+        )
         # Adding the table first lets the delete succeed if the table does not exist.
-        return f"nft add {table} ';' delete {table}\n{unqueue_script}{clear_script}{_LEAVE_GROUPS}"
+        return f"nft add {table} ';' delete {table}\n{unqueue_script}{cleanup_script}"
 
     def build_check_script(self, undo: NetworkUndo) -> str:
         return f'tables=$(nft list tables); echo "$tables" | grep {quote(TABLE_PREFIX + undo["id"])} || :'
