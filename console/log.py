@@ -75,6 +75,10 @@ def start_logging(home: Path, *, debug: bool = False) -> None:
     """
     from logging.handlers import RotatingFileHandler
 
+    class LogFileHandler(RotatingFileHandler):
+        def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802
+            """Drop a record that cannot be written, as on a full disk. The default prints a traceback."""
+
     root = logging.getLogger()
     if any(isinstance(h.formatter, RedactingFormatter) for h in root.handlers):
         return
@@ -85,7 +89,7 @@ def start_logging(home: Path, *, debug: bool = False) -> None:
     handler: logging.Handler = logging.NullHandler()  # without a handler, Python prints warnings to the terminal
     try:
         home.mkdir(parents=True, exist_ok=True, mode=0o700)
-        handler = RotatingFileHandler(
+        handler = LogFileHandler(
             refuse_link(home / LOG_FILE), maxBytes=MAX_BYTES, backupCount=MAX_OLD_FILES, encoding="utf-8"
         )
         (home / LOG_FILE).chmod(0o600)

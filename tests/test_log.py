@@ -6,6 +6,8 @@ import asyncio
 import json
 import logging
 import stat
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -162,3 +164,17 @@ async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None
     assert "source pd0: 'no such field'" in logged
     assert "Traceback" in logged
     assert "in work" in logged  # the frame of `work`
+
+
+def test_full_log_prints_no_traceback(tmp_path: Path) -> None:
+    script = """
+import logging, pathlib, resource, sys
+from console.log import start_logging
+start_logging(pathlib.Path(sys.argv[1]))
+logging.warning("written")
+resource.setrlimit(resource.RLIMIT_FSIZE, (1, 1))
+logging.warning("dropped")
+"""
+    result = subprocess.run([sys.executable, "-B", "-c", script, tmp_path], capture_output=True, check=True)
+    assert result.stderr == b""
+    assert "written" in (tmp_path / "console.log").read_text()

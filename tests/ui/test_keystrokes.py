@@ -18,8 +18,18 @@ CTRL_R = {
     "kitty with alternate key and text": b"\x1b[114:82;5;114u",
     "xterm": b"\x1b[27;5;114~",
     "kitty with shift": b"\x1b[82;6u",
+    "xterm with caps lock": b"\x1b[27;5;82~",
+    "Russian": b"\x1b[1082::114;5u",
+    "Russian xterm with caps lock": b"\x1b[27;5;1050~",
+    "Greek without alternate keys": b"\x1b[961;5u",
+    "Hebrew without alternate keys": b"\x1b[1512;5u",
+    "Korean without alternate keys": b"\x1b[12593;5u",
+    "Thai": b"\x1b[3614::114;5u",
+    "Dvorak": b"\x1b[114::111;5u",
 }
 NOT_CTRL_R = {
+    "Dvorak ctrl+p": b"\x1b[112::114;5u",
+    "Russian without ctrl": b"\x1b[1082::114;;1082u",
     "plain r": b"r",
     "kitty r": b"\x1b[114;1u",
     "kitty ctrl+r release event": b"\x1b[114;5:3u",

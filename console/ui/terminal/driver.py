@@ -21,30 +21,18 @@ from typing import Any, Protocol, cast
 
 from textual import events
 from textual._ansi_sequences import SYNC_END, SYNC_START
-from textual._xterm_parser import XTermParser
 from textual.app import App
-from textual.drivers.linux_driver import LinuxDriver
+from textual.drivers.linux_driver import KITTY_REPORT_ALTERNATE_KEYS, LinuxDriver
 from textual.message import Message
 from textual.message_pump import MessagePump
 from textual.widget import Widget
 
+from .keyboard_layout import AmbiguousKey, LayoutParser, parse_key_press
 from .plain_characters import make_plain
 
-# The encodings of ctrl+r. The code points of "r" and "R" are 114 and 82.
-_KILL_SEQUENCES = re.compile(
-    rb"""
-      \x12                              # the control character
-    | \x1b\[ (?:114|82)                 # the Kitty protocol: the key,
-      (?::\d{0,9}){0,2}                 #   its alternate keys,
-      ; (?P<kitty_modifiers>\d{1,3})
-      (?::[12])?                        #   press or repeat, but not release,
-      (?:;[\d:]{0,40})? u               #   and its text
-    | \x1b\[27; (?P<xterm_modifiers>\d{1,3}) ;114~  # xterm's modifyOtherKeys
-    """,
-    re.VERBOSE,
-)
-_CTRL_BIT = 4  # Terminals send the modifier bitmask plus one.
-_OTHER_MODIFIER_BITS = 2 | 8 | 16 | 32  # With alt, super, hyper or meta, it is a different key.
+_CTRL_R = b"\x12"
+_KILL_CANDIDATES = re.compile(rb"\x12|\x1b\[[\d:;]{1,80}+[u~]")  # the control character, or any key report
+_KITTY_REQUEST = re.compile(r"\x1b\[>(\d+)u")  # enables the Kitty keyboard protocol with these flags
 PASTE_START = "\x1b[200~"
 PASTE_END = "\x1b[201~"
 MAX_PASTED = 4000  # Characters. Longer than any input that the console needs.
@@ -101,7 +89,7 @@ class Keystrokes:
         """Filter raw input and return the text to pass to the key parser."""
         if len(data) > MAX_TYPED_BYTES:  # Typed keys must not keep an unterminated paste open.
             self._idle_polls = 0
-        text = self._partial_escape + self._decode(_KILL_SEQUENCES.sub(self._handle_kill_sequence, data))
+        text = self._partial_escape + self._decode(_KILL_CANDIDATES.sub(self._handle_kill_sequence, data))
         self._partial_escape = ""
         parts = []
         while text:
@@ -125,9 +113,9 @@ class Keystrokes:
         return self._finish_paste(self._paste) if self._idle_polls >= MAX_PASTE_IDLE_POLLS else ""
 
     def _handle_kill_sequence(self, match: re.Match[bytes]) -> bytes:
-        encoded_modifiers = match["kitty_modifiers"] or match["xterm_modifiers"]  # The control character has none.
-        modifiers = int(encoded_modifiers) - 1 if encoded_modifiers else _CTRL_BIT
-        if not modifiers & _CTRL_BIT or modifiers & _OTHER_MODIFIER_BITS:
+        press = parse_key_press(match[0].decode())
+        is_reported = press is not None and press.is_ctrl and press.shortcut_key == "r"
+        if match[0] != _CTRL_R and not is_reported:
             return match[0]
         self._kill()
         return b""
@@ -196,6 +184,9 @@ class KeyQueue:
         self._queued_count += 1
         async with self._turn:
             self._queued_count -= 1
+            if isinstance(key, AmbiguousKey):
+                key = key.typed if self._is_taking_text() else key.shortcut
+                key.set_sender(self._app)
             if not is_far_ahead or self._is_taking_text():
                 await self._post_key(key)
 
@@ -279,6 +270,9 @@ class TerminalDriver(LinuxDriver):
 
     def write(self, data: str) -> None:
         """Buffer the parts of a frame and write them together, because each write wakes the writer thread."""
+        kitty_request = _KITTY_REQUEST.fullmatch(data)
+        if kitty_request:  # Textual has no option for these flags.
+            data = f"\x1b[>{int(kitty_request[1]) | KITTY_REPORT_ALTERNATE_KEYS}u"
         if data == SYNC_START:
             self._frame_parts = [data]
             return
@@ -350,7 +344,7 @@ class TerminalDriver(LinuxDriver):
                         input_queue.put_nowait(text)
 
     def _parse_input(self, input_queue: Queue[str | None]) -> None:
-        parser = XTermParser(self._debug)
+        parser = LayoutParser(self._debug)
         polls_left = 0  # Poll for a while after each input, so that the parser can time out a lone escape.
         while True:
             try:
@@ -363,7 +357,7 @@ class TerminalDriver(LinuxDriver):
                 return
             parser = self._feed_parser(parser, text)
 
-    def _feed_parser(self, parser: XTermParser, text: str) -> XTermParser:
+    def _feed_parser(self, parser: LayoutParser, text: str) -> LayoutParser:
         """Feed the parser and return it, or a new parser if it failed, for example on an out-of-range key code."""
         try:
             parsed_events = list(parser.feed(text)) if text else []
@@ -372,7 +366,7 @@ class TerminalDriver(LinuxDriver):
                 self.process_message(event)
         except Exception:
             LOG.warning("unrecognized terminal input", exc_info=True)
-            new_parser = XTermParser(self._debug)
+            new_parser = LayoutParser(self._debug)
             new_parser.mouse_pixels = parser.mouse_pixels
             new_parser.terminal_size = parser.terminal_size
             new_parser.terminal_pixel_size = parser.terminal_pixel_size
