@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import sys
 
+from console.util.installation import remember_source
 from console.util.own_process import pause_garbage_collection
 
 
 def main() -> None:
     """Run the CLI and exit with its exit code."""
+    remember_source()
     with pause_garbage_collection():
         from console.cli.main import run
 

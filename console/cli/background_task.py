@@ -13,6 +13,7 @@ import msgspec
 
 from console.trials.background import DASHBOARD_LINK, DashboardLink
 from console.trials.cluster.results import ScenarioResult
+from console.util.installation import remember_source
 
 from .main import run
 
@@ -21,6 +22,7 @@ SEND_TIMEOUT_S = 60.0
 
 
 def main() -> int:
+    remember_source()
     link = DashboardLink(msgspec.msgpack.decode(bytes.fromhex(sys.stdin.readline()), type=list[ScenarioResult]))
     DASHBOARD_LINK.set(link)
     has_ended = threading.Event()

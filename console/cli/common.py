@@ -20,7 +20,8 @@ from console.model.exit_codes import ExitCode
 from console.model.platform import ClusterOption, OpenError, list_platform_names, load_traits
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.util.formatting import describe_not_found
-from console.util.own_process import list_termination_signals, pause_garbage_collection
+from console.util.installation import RESTART_MESSAGE, SOURCE_CHECK_PERIOD_S, has_source_changed, preload_modules
+from console.util.own_process import calculate_beat_delay, list_termination_signals, pause_garbage_collection
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
 from console.util.virtual_time import run_in_virtual_time
@@ -395,7 +396,23 @@ def run_async(work: Coroutine[Any, Any, T], *, in_virtual_time: bool = False) ->
     """Run a coroutine to completion. SIGINT or a termination signal cancels it and exits with 128 + the signal."""
     if in_virtual_time:
         return run_in_virtual_time(_run_until_signal(work))
-    return asyncio.run(_run_until_signal(work))
+    return asyncio.run(_run_in_real_time(work))
+
+
+async def _run_in_real_time(work: Coroutine[Any, Any, T]) -> T:
+    source_watch = asyncio.create_task(_warn_about_source_change())
+    try:
+        return await _run_until_signal(work)
+    finally:
+        source_watch.cancel()
+
+
+async def _warn_about_source_change() -> None:
+    has_changed = False
+    while not has_changed:
+        await asyncio.sleep(calculate_beat_delay(SOURCE_CHECK_PERIOD_S))
+        has_changed = await asyncio.to_thread(has_source_changed)
+    click.echo(f"chaos-console: {RESTART_MESSAGE}", err=True)
 
 
 async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
@@ -453,6 +470,8 @@ async def start_session(options: Options) -> Session:
         raise CommandError(str(error), error.code) from error
     if options.own:
         show_waits(session)
+    if options.own and not options.detached:  # A run must be able to report its results after a source change.
+        preload_modules("console.ui.result_text", "console.reports.result_page", "console.reports.run_report")
     await session.start()
     return session
 

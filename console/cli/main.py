@@ -17,6 +17,7 @@ from console import __version__
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
+from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.own_process import expand_path_variables, pause_garbage_collection
 from console.util.safe_output import clean_line
 from console.util.secrets import register_environment_secrets
@@ -259,6 +260,10 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
     except OutputLostError:
         raise
     except Exception as error:
+        if has_source_changed():
+            logging.getLogger(__name__).error("exiting after a source change", exc_info=error)
+            click.echo(f"chaos-console: {RESTART_MESSAGE}", err=True)  # `_print_error` may import a module.
+            return decision.code or ExitCode.NOT_RUN
         message = _describe_system_error(error)
         if message is None:
             raise

@@ -16,8 +16,16 @@ from msgspec import Struct, field
 
 from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
-from console.model.platform import DEFAULT_PLATFORM, OpenError, PlatformError, import_platform, list_platform_names
+from console.model.platform import (
+    DEFAULT_PLATFORM,
+    OpenError,
+    PlatformError,
+    import_platform,
+    list_platform_names,
+    load_traits,
+)
 from console.settings import Settings
+from console.util.installation import preload_modules
 from console.util.safe_output import clean_line
 
 from .kind import FaultKind, LabT
@@ -25,6 +33,12 @@ from .lab import Lab
 from .scratch.host import ScratchHost
 
 NOT_OFFERED = "this platform does not support it"
+# The modules that a revert on any platform may import on first use, directly or through the standard library.
+_LAZY_MODULES = (
+    *("console.util.quantity", "console.util.redaction", "console.util.secret_names", "console.model.abort_conditions"),
+    *("console.boundary.toml_text", "console.boundary.yaml_text", "ctypes", "difflib", "psutil", "yaml"),
+    *("encodings.ascii", "encodings.idna", "encodings.latin_1", "encodings.utf_8_sig", "encodings.unicode_escape"),
+)
 
 
 class LabSelector(Struct, frozen=True):
@@ -120,6 +134,15 @@ class Platform(ABC, Generic[LabT]):
 
         Raises PlatformError or TlsError.
         """
+
+    def preload_reverts(self, address: str) -> None:
+        """Load everything that a revert needs, so that it still works if the installation is changed or deleted.
+
+        This blocks. A platform that imports modules on first use must extend it.
+        """
+        preload_modules(*_LAZY_MODULES)
+        for name in list_platform_names():
+            load_traits(name)
 
     async def find_lab(self, selector: LabSelector) -> LabT:
         """Return the lab for a session. Raises OpenError, NoClusterError, PlatformError, TlsError."""

@@ -261,7 +261,9 @@ async def _run_process(database: Path, address: str, project: str, lab_id: str) 
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     db = await Database.open(database, repair=False)
-    lab = find_platform(address).open_lab(lab_id, address, project, _load_settings())
+    platform = find_platform(address)
+    platform.preload_reverts(address)  # An injection waits for the lease, so this precedes the fault.
+    lab = platform.open_lab(lab_id, address, project, _load_settings())
     try:
         await run_watchdog(lab, db, stop=stop)
     finally:

@@ -87,6 +87,7 @@ class Traits(Struct, frozen=True):
     build_address: Callable[[GivenOptions], str] = _build_no_address
 
 
+@cache
 def list_platform_names() -> list[str]:
     """Return the names of all platforms, the default one first."""
     names = (module.name for module in pkgutil.iter_modules(importlib.import_module(PLATFORM_PACKAGE).__path__))

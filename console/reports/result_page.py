@@ -28,6 +28,7 @@ from .run_report import LANES_LEGEND
 from .run_result import build_run_result
 
 _TONE_BY_CELL = {FAILED_CELL: "warn", UNKNOWN_CELL: "warn", EVIDENCE_CELL: "bad", "#": "fault"}
+_STYLE_SHEET = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
 _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 
@@ -44,7 +45,7 @@ def build_page(results: Results) -> str:
         tag("meta", http_equiv="Content-Security-Policy", content=_CONTENT_POLICY),
         tag("title", f"{results.title} · Chaos Console"),
     )
-    SubElement(head, "style").text = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
+    SubElement(head, "style").text = _STYLE_SHEET
     if (document := results.document) is not None:
         problem = (("Error", results.problem),)
         version = tag("p", f"chaos-console {__version__}", class_="origin")

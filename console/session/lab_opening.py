@@ -12,7 +12,7 @@ from typing import Any
 from console.faults.actor import Actor
 from console.faults.lab import Lab
 from console.faults.lab_control import Policy
-from console.faults.platform import LabSelector, Platform, find_platform
+from console.faults.platform import LabSelector, Platform, find_platform, get_platform
 from console.faults.scratch.record import find_running_record
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
@@ -23,6 +23,7 @@ from console.observe.clock import Clock
 from console.storage import Database, StorageError
 from console.storage.labs import close_ended_simulations, remember_lab
 from console.tikv.tls import TlsError
+from console.util.installation import preload_modules, require_unchanged_source
 from console.util.own_process import describe_operator
 
 from .options import Options
@@ -75,6 +76,12 @@ async def find_wanted_lab(options: Options, report_wait: Callable[[str], None] |
     return lab
 
 
+async def preload_reverts(lab: Lab) -> None:
+    """Load what this process needs to revert faults, including the kill switch's fallback for a hung UI."""
+    await asyncio.to_thread(get_platform(lab).preload_reverts, lab.address)
+    await asyncio.to_thread(preload_modules, "console.session.offline_revert")
+
+
 async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
     """Open the database and create the lab's `Actor`, which injects and reverts faults. Raises OpenError."""
     try:
@@ -98,6 +105,9 @@ async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
     )
 
     async def ensure_watchdog() -> None:
+        await asyncio.to_thread(require_unchanged_source)  # A new watchdog would run another version, or not start.
         await ensure_watchdog_running(db, db.path, lab.address, lab.project, lab.id)
+        if not options.detached:
+            await preload_reverts(lab)
 
     return Actor(lab, db, policy, clock=clock.now, before_first=None if lab.is_embedded else ensure_watchdog)

@@ -8,6 +8,7 @@ import contextlib
 from console.model.fault import Revert
 from console.model.platform import PlatformError
 
+from .lab_opening import preload_reverts
 from .parts import SessionParts
 from .watch_log import WatchLog
 
@@ -24,6 +25,8 @@ def start_background_tasks(parts: SessionParts) -> None:
         parts.tasks.start("SQL monitor", parts.sql_monitor.run())
     if has_sockets and not parts.resources.is_short:
         parts.tasks.start("reads", parts.reading.run())
+        if parts.resources.actor is not None:
+            parts.tasks.start("preload", preload_reverts(parts.resources.actor.lab))
     if parts.resources.actor is not None and not parts.resources.embedded:
         parts.tasks.start("load of others", parts.builtin_load.hear_others())
     if parts.resources.owns_injections and parts.resources.actor is not None:

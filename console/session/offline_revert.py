@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import logging
 import os
 import subprocess
 from collections.abc import AsyncIterator
@@ -36,6 +38,7 @@ from console.storage.labs import (
 )
 from console.tikv.tls import TlsError
 from console.util.correlation import correlate_call
+from console.util.installation import has_source_changed
 from console.util.own_process import build_own_command, build_own_environment, describe_operator
 from console.util.safe_output import clean_line
 
@@ -117,7 +120,17 @@ async def list_damage_warnings(db: Database) -> list[str]:
 
 
 def spawn_revert() -> None:
-    """Run `chaos-console revert` in a detached process that survives this one."""
+    """Run `chaos-console revert` in a detached process that survives this one.
+
+    If the source has changed, that process might not start, so the calling thread reverts instead. It must not be
+    running an event loop.
+    """
+    if has_source_changed():
+        try:
+            asyncio.run(revert_labs(None, reason="kill switch"))
+        except Exception:  # such as an import for another lab's platform
+            logging.getLogger(__name__).exception("the kill switch failed")
+        return
     subprocess.Popen(
         build_own_command("console", "revert"),
         stdin=subprocess.DEVNULL,

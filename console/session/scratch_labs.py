@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator
 
 from msgspec import to_builtins
 
+from console.faults.platform import find_platform
 from console.faults.scratch import lifecycle
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.lifecycle import ScratchRequest
@@ -64,7 +65,7 @@ async def run_temporary_lab(request: ScratchRequest, emit: ProgressListener) -> 
     record = await _prepare_lab(request, emit, lifecycle.READY_TIMEOUT_S, is_temporary=True)
     with open(make_lab_folder(record.name) / OWNER_FILE, "wb") as owner:  # noqa: ASYNC230 - an empty file
         try_lock(owner.fileno())
-        remover = _spawn_remover(record.name)
+        remover = _spawn_remover(record.name, record.address)
         try:
             yield await _build_first(record, emit, lifecycle.READY_TIMEOUT_S)
         finally:
@@ -127,16 +128,20 @@ async def _audit(action: str, name: str, **details: object) -> None:
         await audit.append(db, describe_operator(), action, {"lab": name, **details})
 
 
-def _spawn_remover(name: str) -> subprocess.Popen[bytes]:
+def _spawn_remover(name: str, address: str) -> subprocess.Popen[bytes]:
     with open(open_log(get_state_dir() / DATABASE_FILE), "ab") as log:
         return subprocess.Popen(
-            build_own_command(__spec__.name, name),
+            build_own_command(__spec__.name, name, address),
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
             start_new_session=True,
             env=build_own_environment(),
         )
+
+
+def _preload_removal(address: str) -> None:
+    find_platform(address).preload_reverts(address)
 
 
 def _remove_after_owner(name: str) -> None:
@@ -147,4 +152,5 @@ def _remove_after_owner(name: str) -> None:
 
 
 if __name__ == "__main__":
+    _preload_removal(sys.argv[2])
     _remove_after_owner(sys.argv[1])

@@ -26,6 +26,8 @@ from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen, ScreenApp
 from console.ui.screens.dashboard import Dashboard
 from console.ui.styled_text import STYLE_NAMES, TEXT_STYLE
+from console.util.installation import RESTART_MESSAGE, SOURCE_CHECK_PERIOD_S, has_source_changed, preload_modules
+from console.util.own_process import calculate_beat_delay
 from console.util.safe_output import clean_block, clean_line
 from console.util.structs import replace
 
@@ -41,7 +43,11 @@ from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewF
 
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
-PRELOAD_DELAY_S = 1.0  # Delay preloading until the cluster has been drawn.
+# What reverting, quitting and reporting an error would import on first use, when the source may have changed.
+EXIT_MODULES = (
+    *("console.ui.overlays.revert", "console.ui.command_dispatch", "console.ui.closing_card", "console.ui.result_text"),
+    *("console.util.redaction", "rich.traceback"),
+)
 CRASH_TRACEBACK_FRAMES = 12  # Only the innermost frames are kept.
 # Screens that can be opened by name. Each is imported on first use to keep startup fast. Textual's `SCREENS` is not
 # used because it caches instances, and these screens must be recreated each time they open.
@@ -166,6 +172,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
     async def _connect_session(self) -> None:
         try:
+            preload_modules(*EXIT_MODULES)
             session = await self._session_source() if callable(self._session_source) else self._session_source
         except Exception as error:  # noqa: BLE001  (any failure is shown as a one-line message)
             self.failure = clean_line(str(error) or type(error).__name__, 300)
@@ -184,9 +191,17 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.tick()
         self.run_worker(self._poll_feed(self._feed), name="feed", group="feed", exclusive=True)
         self.current.refresh_chrome()
-        self.set_timer(PRELOAD_DELAY_S, self.operator.preload_revert_dialog)
+        self.run_worker(self._watch_source(), name="source", group="source", exclusive=True)
         if self.operator.kill_requested:
             self.operator.pull_kill_switch()
+
+    async def _watch_source(self) -> None:
+        """Once the source has changed, ask for a restart whenever no other notice is shown."""
+        while True:
+            await asyncio.sleep(calculate_beat_delay(SOURCE_CHECK_PERIOD_S))
+            has_changed = await asyncio.to_thread(has_source_changed)
+            if has_changed and not self.notice[0] and not self.is_exiting:
+                self.show_notice(RESTART_MESSAGE, "warn", keep=True)
 
     async def _poll_feed(self, feed: ViewFeed) -> None:
         """Poll for new views at the frame rate and draw them.
@@ -314,6 +329,8 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.call_later(source.close)
         if is_new or not self.notice[0]:  # A recurring error must not hide other notices.
             text = f"error, see {LOG_FILE}: {type(error).__name__}: {error}"
+            if has_source_changed():
+                text = RESTART_MESSAGE
             with contextlib.suppress(Exception):  # The footer itself may be broken. The error is already logged.
                 self.show_notice(text, "bad")
 

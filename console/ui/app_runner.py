@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TextIO, cast
 
 from console.boundary.thread_pool import install_thread_pool
 from console.log import LOG_FILE
+from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.own_process import calculate_beat_delay
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
@@ -99,6 +100,8 @@ def _print_exit_messages(app: ConsoleApp) -> None:
     if not (app.crash or app.chosen_drill):
         app.shutdown.print_result(is_ascii=app.is_ascii)
     errors = f"{SCREEN_ERRORS_MESSAGE} See {LOG_FILE} in the data directory for tracebacks." if app.error_places else ""
+    if errors and has_source_changed():
+        errors = RESTART_MESSAGE
     for message in (*app.shutdown.list_last_messages(), errors, app.crash):
         if message:
             text = make_plain(message) if app.is_ascii else message

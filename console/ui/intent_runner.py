@@ -85,10 +85,6 @@ class IntentRunner:
             case _:
                 raise NotImplementedError(type(intent).__name__)
 
-    def preload_revert_dialog(self) -> None:
-        """Preload the kill switch dialog so that the key press is not delayed by an import."""
-        import console.ui.overlays.revert  # noqa: F401
-
     # Reverting
 
     @property

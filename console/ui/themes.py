@@ -14,6 +14,7 @@ from typing import NamedTuple
 from textual.theme import Theme
 
 from console.model.theme_names import THEME_BY_ALIAS, THEMES
+from console.util.installation import require_unchanged_source
 
 _PACKAGE = Path(__file__).resolve().parent.parent
 # The style sheets use these values as $c-<name> (colors) and $s-<name> (text styles). They are chosen to survive
@@ -98,6 +99,7 @@ def find_style_root() -> Path:
 
 
 def find_style_sheets(*names: str) -> list[str | PurePath]:
+    require_unchanged_source()  # A style sheet of another version could break every screen.
     root = find_style_root()
     return [root / f"{name}.tcss" for name in names]
 

@@ -20,7 +20,7 @@ from console.cli.doctor import doctor
 from console.faults.platform import find_platform, load_platform
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.model.platform import OpenError, load_traits
+from console.model.platform import OpenError, list_platform_names, load_traits
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
@@ -35,7 +35,9 @@ def paper_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
     folder.mkdir()
     shutil.copy(Path(__file__).with_name("paper_platform.py"), folder / "paper.py")
     monkeypatch.setattr(console.platforms, "__path__", [*console.platforms.__path__, str(folder)])
+    list_platform_names.cache_clear()
     yield
+    list_platform_names.cache_clear()
     sys.modules.pop("console.platforms.paper", None)
     load_traits.cache_clear()
 

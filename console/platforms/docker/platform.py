@@ -98,6 +98,13 @@ class DockerPlatform(Platform[DockerLab]):
                 await lab.disconnect()
         return checks
 
+    def preload_reverts(self, address: str) -> None:
+        from .engine.sdk import load_ssh_support
+
+        super().preload_reverts(address)
+        if "ssh://" in address:
+            load_ssh_support()
+
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> DockerLab:
         return DockerLab.create_from_settings(lab_id, map(Engine, find_endpoints(address)), project, settings)
 

@@ -21,6 +21,7 @@ from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
+from console.util.installation import preload_modules
 
 from .api.client import KubeApi
 from .api.config import load_access
@@ -95,6 +96,10 @@ class KubePlatform(Platform[KubeLab]):
 
     def owns(self, address: str) -> bool:
         return address.startswith(KUBE_SCHEME)
+
+    def preload_reverts(self, address: str) -> None:
+        super().preload_reverts(address)
+        preload_modules("aiohttp.web", f"{__package__}.api.websocket")
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> KubeLab:
         return KubeLab.create(KubePods.find(address), settings)
