@@ -56,7 +56,10 @@ async def test_watchdog_reverts_without_installed_files(
     )
     try:
         for kind in kinds:
-            injection = await injector.inject_or_fail(kind, LASTING_FAULTS[kind], **bed.params.get(kind, {}))
+            target = LASTING_FAULTS[kind]
+            if kind == "leader-transfer":
+                target = (await bed.read_pd_state())["leader"]
+            injection = await injector.inject_or_fail(kind, target, **bed.params.get(kind, {}))
             watchdog.stdin.write(b"\n")
             assert await watchdog.stdout.readline() == b"COMPLETE\n", kind
             injector.actor.registry.forget(injection.id)
