@@ -471,7 +471,10 @@ async def start_session(options: Options) -> Session:
     if options.own:
         show_waits(session)
     if options.own and not options.detached:  # A run must be able to report its results after a source change.
-        preload_modules("console.ui.result_text", "console.reports.result_page", "console.reports.run_report")
+        from console.ui.result_text import preload_rendering
+
+        preload_rendering()
+        preload_modules("console.reports.result_page", "console.reports.run_report")
     await session.start()
     return session
 

@@ -36,11 +36,18 @@ class Backoff:
     report: Callable[[str], None] | None = None
     stop: asyncio.Event = field(default_factory=asyncio.Event)
 
-    async def retry(self, request: Callable[[], Awaitable[T]], find_failure: Callable[[T], str] = lambda _: "") -> T:
+    async def retry(
+        self,
+        request: Callable[[], Awaitable[T]],
+        find_failure: Callable[[T], str] = lambda _: "",
+        *,
+        after: PlatformError | None = None,
+    ) -> T:
         """Repeat a request while it raises a retryable PlatformError. Return or raise the outcome of the last attempt.
 
         Args:
             find_failure: For a request that returns its failures: describes a transient one, or returns "".
+            after: The failure of an attempt that the caller has already made.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self.timeout_s
@@ -59,6 +66,8 @@ class Backoff:
                     await self.stop.wait()
             return not self.stop.is_set()
 
+        if after is not None and not await wait_to_retry(str(after)):
+            raise after
         while True:
             try:
                 result = await request()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+from console.diagnose.signatures import load_tables
 from console.model.fault import Revert
 from console.model.platform import PlatformError
 
@@ -25,6 +26,7 @@ def start_background_tasks(parts: SessionParts) -> None:
         parts.tasks.start("SQL monitor", parts.sql_monitor.run())
     if has_sockets and not parts.resources.is_short:
         parts.tasks.start("reads", parts.reading.run())
+        parts.tasks.start("signatures", asyncio.to_thread(load_tables))  # The files may be gone by the first incident.
         if parts.resources.actor is not None:
             parts.tasks.start("preload", preload_reverts(parts.resources.actor.lab))
     if parts.resources.actor is not None and not parts.resources.embedded:

@@ -89,8 +89,7 @@ class SqlProbe:
         except PlatformError as error:
             if not error.retryable:
                 raise
-        # The first retry is immediate, because it may reach another server.
-        return await self._lab.wait_for("TiDB").retry(attempt)
+            return await self._lab.wait_for("TiDB").retry(attempt, after=error)
 
     async def choose_address(self) -> str:
         """Return the endpoint, or else the address of a TiDB server. Raises `PlatformError`."""

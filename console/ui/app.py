@@ -45,7 +45,7 @@ SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
 # What reverting, quitting and reporting an error would import on first use, when the source may have changed.
 EXIT_MODULES = (
-    *("console.ui.overlays.revert", "console.ui.command_dispatch", "console.ui.closing_card", "console.ui.result_text"),
+    *("console.ui.overlays.revert", "console.ui.command_dispatch", "console.ui.closing_card"),
     *("console.util.redaction", "rich.traceback"),
 )
 CRASH_TRACEBACK_FRAMES = 12  # Only the innermost frames are kept.
@@ -172,6 +172,9 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
     async def _connect_session(self) -> None:
         try:
+            from .result_text import preload_rendering
+
+            preload_rendering()
             preload_modules(*EXIT_MODULES)
             session = await self._session_source() if callable(self._session_source) else self._session_source
         except Exception as error:  # noqa: BLE001  (any failure is shown as a one-line message)

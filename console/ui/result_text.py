@@ -8,11 +8,13 @@ from collections.abc import Iterable, Mapping
 from itertools import chain
 from typing import TextIO
 
+from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
 from console.model.checklist import Checklist
 from console.model.checks import CheckStatus
+from console.util.installation import preload_modules
 from console.util.safe_output import StyledOutput
 from console.util.secrets import redact_known_secrets
 
@@ -31,6 +33,12 @@ TERMINAL_STYLES = {
     "chip-ok": "bold reverse green", "chip-warn": "bold reverse yellow", "chip-bad": "bold reverse red",
     "chip-act": "bold reverse magenta", "chip-quiet": "bold reverse",
 }  # fmt: skip
+
+
+def preload_rendering() -> None:
+    """Load what Rich imports on first use."""
+    preload_modules("rich.pretty", "rich.markup", "rich.ansi")
+    cell_len("界")  # the table of character widths
 
 
 def draw_for_terminal(result: Checklist, columns: int) -> list[Line]:
