@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import fcntl
+import os
 import subprocess
 import time
 from pathlib import Path
@@ -18,13 +20,15 @@ import pytest
 
 from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
-from console.platforms.processes import host_fault
+from console.model.platform import PlatformError
+from console.platforms.processes import host_fault, network
 from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
 from .conftest import MockServers, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
 pytestmark = pytest.mark.usefixtures("nftables")
+ISOLATE_PD = load_platform("processes").kinds["isolate-pd"]
 CONNECTED, BLOCKED = [True, True], [False, False]  # over the old connection, and over a new one
 # Each link is (source, destination).
 LINKS = (("tikv0", "tikv1"), ("tikv1", "tikv0"), ("tikv0", "tikv2"), ("tikv0", "pd0"), ("tikv2", "tikv1"))
@@ -200,3 +204,55 @@ async def test_memory_limit_requires_dedicated_cgroup(servers: MockServers) -> N
         servers.end()
         wait_until(lambda: not (group / "tasks").read_text())
         group.rmdir()
+
+
+@pytest.fixture
+async def faults(servers: MockServers):
+    """A lab, the revert plan of an active fault on tikv1, and that of a planned fault on tikv0."""
+    servers.start()
+    original_cgroups = read_cgroups(servers)
+    lab = await find_local_lab(servers.id, NO_TLS)
+    instances = await lab.list_instances()
+    plans = []
+    for number in (1, 0):
+        target = next(each for each in instances if each.service == f"tikv{number}")
+        spec = InjectionSpec(os.urandom(4).hex(), params={}, duration_s=60, others=instances, targets=[target])
+        plans.append(await ISOLATE_PD.plan(lab, target, spec))
+    await ISOLATE_PD.apply(lab, plans[0])
+    yield lab, *plans
+    for plan in plans:
+        await ISOLATE_PD.revert(lab, plan)
+    await lab.disconnect()
+    assert read_ruleset() == ""
+    assert read_cgroups(servers) == original_cgroups
+
+
+@pytest.mark.thorough
+async def test_revert_keeps_the_cgroup_of_an_injection_in_progress(servers: MockServers, faults, monkeypatch) -> None:
+    lab, active, planned = faults
+    read_sockets = network._read_sockets
+
+    async def revert_after_entering_the_cgroup(*arguments):
+        sockets = await read_sockets(*arguments)
+        await ISOLATE_PD.revert(lab, active)
+        return sockets
+
+    monkeypatch.setattr(network, "_read_sockets", revert_after_entering_the_cgroup)
+    await ISOLATE_PD.apply(lab, planned)
+    assert await list_blocked_links(servers) == {("tikv0", "pd0")}
+
+
+@pytest.mark.thorough
+async def test_held_lock_stops_an_injection_but_not_a_revert(faults, monkeypatch) -> None:
+    lab, active, planned = faults
+    monkeypatch.setattr(network, "INJECT_LOCK_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(network, "CLEANUP_LOCK_TIMEOUT_S", 0.1)
+    lock = os.open("/sys/fs/cgroup", os.O_RDONLY)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        with pytest.raises(PlatformError, match="holds the lock"):
+            await ISOLATE_PD.apply(lab, planned)
+        await ISOLATE_PD.revert(lab, active)
+        assert read_ruleset() == ""
+    finally:
+        os.close(lock)
