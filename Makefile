@@ -15,7 +15,7 @@ CHECK_VERSION := -c 'import sys; sys.exit(sys.version_info < (3, 11))'
 # pip writes INSTALLER after a package's files, but treats a partly unpacked package as installed.
 CHECK_PACKAGES := (for package in .venv/lib/*/site-packages/*.dist-info; do test -f "$$package/INSTALLER" || exit 1; done)
 # The stamp survives a Python upgrade, a moved clone and an interrupted update, which all break the environment.
-REINSTALL := $(shell { $(BIN)/python -I -c 'import console' && $(CHECK_PACKAGES); } >/dev/null 2>&1 || echo FORCE)
+REINSTALL := $(shell { $(BIN)/python -I -B -c 'import console' && $(CHECK_PACKAGES); } >/dev/null 2>&1 || echo FORCE)
 
 # Debian and Ubuntu package ensurepip separately, and `venv` fails without it.
 FOUND_PYTHON = $(shell for python in $(PYTHONS); do \
@@ -44,6 +44,12 @@ else echo "  curl -LsSf https://astral.sh/uv/install.sh | sh    # uv downloads P
 fi
 endef
 
+# Under sudo, the owner of the checkout installs, because they could not update or remove root's files.
+ifeq ($(shell test "$$(id -u)" = 0 && test -n "$$SUDO_UID" && ! test -O . && echo sudo),sudo)
+export PYTHONDONTWRITEBYTECODE := 1
+.venv/run.stamp .venv/dev.stamp: FORCE
+	@sudo -E -H -u "#$$(ls -dn . | awk '{ print $$3 }')" $(MAKE) --silent $@ PYTHON="$(PYTHON)"
+else
 .venv/run.stamp: requirements.lock requirements-build.lock pyproject.toml $(REINSTALL)
 	@rm -f $@
 	@{ $(BIN)/python $(CHECK_VERSION) && $(INSTALL) --help && $(CHECK_PACKAGES); } >/dev/null 2>&1 || { $(CREATE_VENV); } >&2
@@ -58,6 +64,7 @@ endef
 	@echo "Installing development tools" >&2
 	@$(INSTALL) --require-hashes -r requirements-dev.lock
 	@touch $@
+endif
 
 run: .venv/run.stamp ## Install into .venv and open the console
 	@$(BIN)/python -m console $(ARGS)

@@ -109,6 +109,13 @@ def _own_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
+def no_default_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hide this host's clusters, including those of parallel tests, from a `revert` that runs in this process."""
+    monkeypatch.setattr("console.session.offline_check.list_nearby_addresses", list)
+    monkeypatch.setattr("console.platforms.docker.search._is_engine_listening", lambda _: False)
+
+
+@pytest.fixture
 def records() -> Path:
     """The directory of test recordings."""
     return RECORDS

@@ -37,6 +37,7 @@ from .common import (
     Seconds,
     build_options,
     cluster_options,
+    print_wait,
     read_only_option,
     run_async,
     run_session,
@@ -280,6 +281,7 @@ async def _inject_without_session(options: Options, request: InjectionRequest, d
         from console.session.one_shot_injector import open_one_shot_injector
     try:
         async with open_one_shot_injector(options) as injector:
+            injector.actor.lab.wait_listeners.append(print_wait)
             if not dry_run:
                 injector.actor.prepare_injection(request.kind)
             await _require_observed(injector)

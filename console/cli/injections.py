@@ -9,11 +9,22 @@ import click
 
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionState, Outcome, Refusal, Revert
+from console.model.lab_check import NOTHING_OWN, ForeignFault, LabCheck
 from console.storage import StorageError
 from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
 
-from .common import CommandError, T, emit_json, print_table, run_async
+from .common import (
+    CommandError,
+    T,
+    address_option,
+    build_platform_address,
+    emit_json,
+    platform_options,
+    print_table,
+    run_async,
+)
+from .option_groups import PlatformValue
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
@@ -47,28 +58,95 @@ def format_outcome(r: Revert) -> str:
 @click.command()
 @click.argument("injection", required=False)
 @click.option("--keep-armed", is_flag=True, help="Revert everything without disarming.")
+@click.option("--forget", is_flag=True, help="Stop reporting an overdue INJECTION that you have reverted manually.")
+@click.option("--project", metavar="NAME", help="Docker Compose project of the cluster.")
+@address_option
+@platform_options()
+@click.option("--live", is_flag=True, hidden=True, expose_value=False)  # accepted like `inject --live`; always true
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
-def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
-    """Revert one INJECTION, or all faults from any console. Reverting all faults disarms each affected lab.
+def revert(
+    injection: str | None, keep_armed: bool, forget: bool, as_json: bool, **cluster_values: PlatformValue
+) -> int:
+    """Revert one INJECTION, or all your faults from any console. Reverting all faults disarms each affected lab.
 
     A fault on a host or zone is reverted as a whole. Name any of its injections, or host:NAME or zone:NAME.
+
+    Other users' faults are then listed with the command that reverts them (exit 4). The cluster options select only
+    where to look for those. A cluster that cannot be checked gives exit 5.
     """
+    if forget and injection is None:
+        raise CommandError("--forget requires an injection ID", ExitCode.USAGE)
     with pause_garbage_collection():
-        from console.session.offline_revert import revert_labs
+        from console.session.offline_revert import find_injection, revert_labs
     report = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
-    code = set_exit_code(_choose_exit_code(report))
-    has_found_faults = bool(report.results or report.failed or report.unreachable)
-    if as_json:
-        emit_json([_revert_to_data(result) for result in report.results])
-    else:
+    set_exit_code(_choose_exit_code(report, LabCheck()))
+    if not as_json:
         _print_results(report)
-        has_findings = has_found_faults or report.swept or report.damages
-        if injection is None and not has_findings:
-            click.echo("no active faults")
-    _print_warnings(report)
-    if injection is not None and not has_found_faults:
-        _report_ended(injection, as_json)
+
+    ended = None
+    is_unknown = injection is not None and not (report.results or report.failed or report.unreachable)
+    if injection is not None and is_unknown:
+        ended = _run_with_journal(find_injection(injection))
+        is_unknown = ended is None
+    check = LabCheck()
+    if injection is None or is_unknown:
+        check = _check_labs(report, injection, forget, cluster_values)
+    code = set_exit_code(_choose_exit_code(report, check))
+
+    if as_json:
+        emit_json([*map(_revert_to_data, report.results), *map(_foreign_to_data, check.faults)])
+    else:
+        _print_check(report, check, is_kill_switch=injection is None)
+    is_missing = is_unknown and not check.faults and not check.has_forgotten
+    _print_warnings(report, LabCheck() if is_missing else check)
+    if ended is not None:
+        message = f"{ended.id}: {ended.kind} on {ended.component} has already ended: {ended.note}"
+        click.echo(clean_line(message, 600), err=as_json)
+    elif check.has_forgotten:
+        click.echo(f"{injection}: marker deleted; nothing was reverted", err=as_json)
+    elif is_missing:
+        message = f"no active injection {injection!r}; see `chaos-console injections --all`"
+        raise CommandError("; ".join((message, *check.errors)), set_exit_code(ExitCode.USAGE))
     return code
+
+
+def _check_labs(
+    report: RevertReport, injection: str | None, forget: bool, cluster_values: dict[str, PlatformValue]
+) -> LabCheck:
+    """Look for other users' faults: all of them, or the one with this ID."""
+    from console.session.offline_check import check_labs
+
+    texts = {name: value for name, value in cluster_values.items() if isinstance(value, str)}
+    work = check_labs(
+        report,
+        address=build_platform_address(**cluster_values) or texts.get("docker_host", ""),
+        project=texts.get("project"),
+        cluster=texts.get("cluster", ""),
+        forget=injection if injection and forget else "",
+    )
+    check = _run_with_journal(work)
+    if injection is not None:
+        check.faults = [fault for fault in check.faults if fault.id == injection]
+        check.notes = []
+    if forget and check.faults and not check.errors:
+        check.notes.append("--forget applies only after the fault has expired")
+    return check
+
+
+def _print_check(report: RevertReport, check: LabCheck, *, is_kill_switch: bool) -> None:
+    for fault in check.faults:
+        click.echo(f"{fault.id}: {fault}")
+    has_findings = report.results or report.failed or report.unreachable or report.swept or report.damages
+    if not is_kill_switch or has_findings or check.faults:
+        return
+    if check.list_messages() or report.unchecked:
+        click.echo(NOTHING_OWN)
+    elif check.has_servers:
+        click.echo("no active faults")
+    else:
+        click.echo(
+            "no active faults in this data directory; no cluster found to check (name one with --tiup or --kube)"
+        )
 
 
 def _print_results(report: RevertReport) -> None:
@@ -80,31 +158,22 @@ def _print_results(report: RevertReport) -> None:
         click.echo(clean_line(line, 600))
 
 
-def _print_warnings(report: RevertReport) -> None:
+def _print_warnings(report: RevertReport, check: LabCheck) -> None:
     for project in report.disarmed:
         remedy = "run `chaos-console arm REASON` to allow faults again; `revert --keep-armed` avoids disarming"
         click.echo(f"{clean_line(project)} is now disarmed: {remedy}", err=True)
-    problems = [*report.failed, *report.unreachable, *report.write_errors, *report.damages]
+    problems = [*report.failed, *report.unreachable, *report.write_errors, *report.damages, *check.errors, *check.notes]
     problems += [f"failed to check for leftovers in {lab}" for lab in report.unchecked]
     for problem in problems:
         click.echo(f"chaos-console: {clean_line(problem, 600)}", err=True)
 
 
-def _report_ended(injection: str, as_json: bool) -> None:
-    """Report that an injection has already ended. Raises CommandError if it is not in the journal."""
-    from console.session.offline_revert import find_injection
-
-    ended = _run_with_journal(find_injection(injection))
-    if ended is None:
-        raise CommandError(f"no active injection {injection!r}; see `chaos-console injections --all`", ExitCode.USAGE)
-    message = f"{ended.id}: {ended.kind} on {ended.component} has already ended: {ended.note}"
-    click.echo(clean_line(message, 600), err=as_json)
-
-
-def _choose_exit_code(report: RevertReport) -> int:
+def _choose_exit_code(report: RevertReport, check: LabCheck) -> int:
     if report.failed or any(result.outcome is not Outcome.COMPLETE for result in report.results):
         return ExitCode.ROLLBACK
-    if report.unreachable:
+    if any(not (fault.is_lost and report.damages) for fault in check.faults):  # A corrupt journal has its own code.
+        return ExitCode.ROLLBACK
+    if report.unreachable or check.errors:
         return ExitCode.UNREACHABLE
     return ExitCode.CHECK_FAILED if report.write_errors or report.damages else ExitCode.OK
 
@@ -115,6 +184,11 @@ def _run_with_journal(work: Coroutine[Any, Any, T]) -> T:
         return run_async(work)
     except StorageError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
+
+
+def _foreign_to_data(fault: ForeignFault) -> dict[str, Any]:
+    result = Revert(fault.id, fault.kind, fault.target, Outcome.FAILED, fault.detail)
+    return {**_revert_to_data(result), "owner": fault.owner, "expires": fault.expires_wall, "command": fault.command}
 
 
 def _revert_to_data(result: Revert) -> dict[str, Any]:

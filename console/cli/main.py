@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import logging
+import os
 import resource
 import sys
 from functools import partial
@@ -23,11 +24,13 @@ from console.util.safe_output import clean_line
 from console.util.secrets import register_environment_secrets
 
 from .argument_aliases import correct_order, describe_misplaced
+from .data_owner import describe_lockout, separate_root_data
 from .missing_config import warn_about_missing_config
 from .option_types import check_values
 from .stale_reports import replace_stale_reports
 from .standard_streams import SIGNAL_CODE_BASE, ExitDecision, OutputLostError, open_standard_streams
 
+WANTS_HELP = "wants_help"  # a key of `click.Context.meta`
 CORE_SECTION = "Core"
 MORE_HELP = "Use `help --all` to list all commands, `help COMMAND` for options."
 TASK_EXAMPLES = (
@@ -53,7 +56,7 @@ COMMANDS_BY_SECTION = {
         "status": ("cli.status:status", "Show cluster status."),
         "faults": ("cli.faults:faults", "List fault types and their availability."),
         "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
-        "revert": ("cli.injections:revert", "Revert one INJECTION, or all faults from any console."),
+        "revert": ("cli.injections:revert", "Revert one INJECTION, or all your faults from any console."),
     },
     "Inspect a cluster": {
         "regions": ("cli.regions:regions", "List regions with their leaders and peers."),
@@ -168,6 +171,7 @@ class LazyGroup(click.Group):
         name, command, arguments = super().resolve_command(ctx, args)
         if command is not None and not ctx.resilient_parsing:
             check_values(command, arguments)
+        ctx.meta[WANTS_HELP] = not set(ctx.help_option_names).isdisjoint(arguments)
         return name, command, arguments
 
 
@@ -191,6 +195,8 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
 
     if shows_all:
         raise click.UsageError("--all applies only to help: `chaos-console help --all`")
+    ctx.with_resource(separate_root_data(ctx.invoked_subcommand))
+    _check_data_access(ctx)
     try:
         log.start_logging(get_state_dir(), debug=debug)
     except OSError as error:
@@ -201,6 +207,19 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
         from .run import run as command
 
         ctx.invoke(command)
+
+
+def _check_data_access(ctx: click.Context) -> None:
+    """Exit with one error if root's files are in the way. A revert continues if it can read the journal."""
+    command = ctx.invoked_subcommand
+    lockout = describe_lockout()
+    if not lockout or command in ("help", "completion") or ctx.meta.get(WANTS_HELP):
+        return
+    from console.storage.database import DATABASE_FILE
+
+    _print_error(lockout)
+    if command != "revert" or not os.access(get_state_dir() / DATABASE_FILE, os.R_OK):
+        ctx.exit(ExitCode.CHECK_FAILED if command == "doctor" else ExitCode.NOT_RUN)
 
 
 def run(arguments: list[str]) -> int:

@@ -20,15 +20,19 @@ from console.model.fault import (
     TransientRefusal,
     describe_transient,
 )
+from console.model.lab_check import LabCheck
+from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.retry import Backoff
 from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
 from .apply import Applier
+from .foreign_faults import check_lab, claim_targets
 from .injection_planner import ClusterReader, InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
+from .markers import release_markers
 from .platform import get_platform
 from .revert_procedure import Progress, RevertPace, find_worst_outcome
 from .revert_scheduler import RevertScheduler, UndoneListener
@@ -143,6 +147,12 @@ class Actor(LabControl):
             if (refusal := await self._write_intents(injections)) is not None:
                 return refusal
             ids = [i.id for i in injections]
+            conflict = await self._claim_targets(plan)
+            if conflict:
+                await self._withdraw(injections)
+                await release_markers(self.lab, ids)
+                await self.record_action("refused", **audit_fields, code=RefusalCode.CONFLICT, why=conflict)
+                return Refusal(RefusalCode.CONFLICT, conflict)
             targets = [i.component for i in injections]
             if plan.exceeded_limit is not None:
                 domain = injections[0].place
@@ -153,7 +163,27 @@ class Actor(LabControl):
             if errors:
                 results = await self.revert_injections(ids, "injection failed")
                 return Refusal(RefusalCode.NOT_APPLIED, f"{errors[0]}; {_describe_failed_start(results)}")
-            return tuple(self.registry[i] for i in ids)
+            applied = tuple(self.registry[i] for i in ids)
+            await release_markers(self.lab, [each.id for each in applied if not each.state.live])  # one-shot faults
+            return applied
+
+    async def _claim_targets(self, plan: InjectionPlan) -> str:
+        """Mark the targets in the lab, and describe the conflict if another console was first.
+
+        A failure is only a warning, because faults must also work while PD is down or blocks etcd's API.
+        """
+        try:
+            return await claim_targets(self.lab, self.journal, plan.markers)
+        except (PlatformError, StorageError) as error:
+            self.lab.report_wait(f"other users cannot see this fault, because it could not be marked in PD: {error}")
+            await self.record_action("unmarked", ids=[marker.id for marker in plan.markers], why=str(error))
+            return ""
+
+    async def _withdraw(self, planned: Sequence[Injection]) -> None:
+        for injection in planned:
+            with contextlib.suppress(StorageError):
+                await self.journal.transition(injection, InjectionEvent.WITHDRAWN, "never started")
+            self.registry.forget(injection.id)
 
     async def _write_intents(self, planned: Sequence[Injection]) -> Refusal | None:
         """Write the injections to the journal and start the watchdog, so that they are reverted even after a crash."""
@@ -170,10 +200,7 @@ class Actor(LabControl):
             if self._before_first is not None:
                 await self._before_first()
         except (StorageError, OSError) as error:
-            for injection in planned:
-                with contextlib.suppress(StorageError):
-                    await self.journal.transition(injection, InjectionEvent.WITHDRAWN, "never started")
-                self.registry.forget(injection.id)
+            await self._withdraw(planned)
             return Refusal(
                 RefusalCode.NO_JOURNAL,
                 f"nothing was injected, because a revert after a crash could not be guaranteed: {error}",
@@ -232,6 +259,15 @@ class Actor(LabControl):
         if results:
             await self.record_action("revert-all", reason=reason, outcome=find_worst_outcome(results), n=len(results))
         return results
+
+    async def check_lab(self) -> LabCheck:
+        """Find and audit the faults that the kill switch cannot revert, because this journal does not have them."""
+        check = await check_lab(self.lab, self.journal)
+        for fault in check.faults:
+            await self.record_action(
+                "foreign-fault", id=fault.id, kind=fault.kind, target=fault.target, owner=fault.owner
+            )
+        return check
 
     async def _record_revert(self, result: Revert) -> None:
         await self.record_action(

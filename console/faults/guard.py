@@ -59,6 +59,7 @@ class GuardInput(Struct, frozen=True):
     exceed_limit: bool = False  # the user confirmed that this fault may exceed the limit
     alongside: tuple[str, ...] = ()  # the faulted components that the confirmation covers
     specs: Mapping[str, Fault] = field(default_factory=dict)  # the platform's fault types; by default, the catalog's
+    foreign_conflict: str = ""  # describes a conflicting fault from another data directory
     extra: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -245,7 +246,7 @@ def _check_conflict(situation: GuardInput) -> str | None:
                     f"({injection.id}) may take effect late"
                 )
             return f"{injection.component} already has the fault {injection.kind} ({injection.id})"
-    return None
+    return situation.foreign_conflict or None
 
 
 def _is_in_conflict(situation: GuardInput, injection: Injection) -> bool:

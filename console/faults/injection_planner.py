@@ -48,11 +48,13 @@ from . import guard, revert_procedure
 from .builtin_load import BUILTIN_LOAD_KINDS, BuiltinLoadKind, find_builtin_load
 from .expected_clients import predict_client_impact
 from .expected_effect import predict_effect, read_use
+from .foreign_faults import build_markers, describe_conflict, list_resources, read_claims
 from .guard import GuardInput
 from .kind import PREVIEW_ID, FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab import Lab
 from .lab_control import LabControl
 from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
+from .markers import Marker
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .pd_queries import SHARED_RESPONSE_S, RegionHolders
@@ -73,6 +75,7 @@ class InjectionPlan(Struct, frozen=True):
 
     injections: list[Injection]
     exceeded_limit: int | None = None  # the blast radius limit, if the user confirmed exceeding it
+    markers: Sequence[Marker] = ()
 
 
 class _SelectorLookup(NamedTuple):
@@ -227,7 +230,8 @@ class InjectionPlanner:
         # Planning can take seconds per remote target. Timestamp the injections afterward so they group as one fault.
         injections = [self._build_injection(guard_input, planned) for planned in planned_targets]
         exceeded_limit = guard_input.limit if guard.is_over_limit(guard_input) else None
-        return InjectionPlan(injections, exceeded_limit=exceeded_limit)
+        markers = build_markers(self._lab, guard_input.fault, injections, guard_input.targets)
+        return InjectionPlan(injections, exceeded_limit=exceeded_limit, markers=markers)
 
     async def _plan_settings_undo(self, guard_input: GuardInput) -> SettingsUndo:
         """Return the part of the revert plan that all targets share: the cluster settings to restore."""
@@ -273,6 +277,8 @@ class InjectionPlanner:
         control = self._control
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
         rng = random.Random(f"{self._seed}:{self._request_count}")
+        # Read these first. Otherwise, the limit of a foreign fault that is just ending could pass for the original.
+        claims = await read_claims(self._lab, control.journal)
         lab_instances, lookup, general_availability, live, placement = await asyncio.gather(
             self._lab.list_instances(),
             self._look_up_selector(request.selector),
@@ -305,6 +311,7 @@ class InjectionPlanner:
         if duration_s is None:
             duration_s = kind.choose_duration(targets)
         removes_store = fault.risks_target(request.params) and any(target.role is Role.STORE for target in targets)
+        resources = list_resources(fault, {**defaults, **request.params}, targets)
         return GuardInput(
             fault=fault,
             params={**defaults, **request.params},
@@ -318,7 +325,7 @@ class InjectionPlanner:
             limit=await self._choose_limit(request, len(instances)),
             read_only=control.read_only,
             disarmed=control.disarmed,
-            unwritable=control.db.unwritable,
+            unwritable=control.db.unwritable or control.db.untrusted,
             allow_quorum_loss=request.allow_quorum_loss,
             missing_permission=self._lab.missing_permission,
             placement=placement,
@@ -328,6 +335,7 @@ class InjectionPlanner:
             domain=domain,
             exceed_limit=request.exceed_limit and request.limit is None,
             alongside=request.alongside,
+            foreign_conflict=describe_conflict(self._lab, claims, resources),
             specs={name: each.spec for name, each in self._kinds.items()},
         )
 

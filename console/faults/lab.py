@@ -104,6 +104,7 @@ class Lab(SharedRequests, ABC):
     missing_permission: ClassVar[str] = MISSING_PERMISSION
     can_execute: ClassVar[bool] = False  # whether commands can be run in its instances
     forwards_ports: ClassVar[bool] = False  # whether `open_port` reaches ports that are not published
+    lists_stopped_instances: ClassVar[bool] = False  # whether an unlisted instance is certain to have been removed
     timeout_hint = ""  # appended to timeout errors; says how to raise `timeout_factor`
     own_platform: Any = None  # the `Platform`, for a lab without a module in `console/platforms`
     cluster_id = ""  # the cluster ID that the user allowed faults in; empty if unknown or if labels allow them

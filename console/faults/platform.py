@@ -84,6 +84,12 @@ class Orphan(Struct, frozen=True):
 Sweep = list[tuple[Orphan, str]]  # pairs each leftover with its removal error, or an empty string
 
 
+def list_swept_injections(swept: Sweep) -> set[str]:
+    """Return the IDs of the injections whose leftovers were all removed."""
+    failed = {orphan.injection for orphan, error in swept if error}
+    return {orphan.injection for orphan, _ in swept if orphan.injection} - failed
+
+
 def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]]:
     """Return one message per leftover, and whether it reports a problem.
 

@@ -30,6 +30,7 @@ from .builtin_load import find_kind
 from .kind import Check, FaultKind, NotConfirmedError, RevertUnderWayError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .log_limit import LOG_LIMIT, SNAPSHOT_WAIT_S, describe_snapshots, restore_log_limit, verify_log_limit
+from .markers import release_markers
 from .pd.admin import build_identity, expect_cluster
 from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from .pd.slow_store_eviction import describe_eviction, release_store
@@ -110,10 +111,13 @@ async def revert_one(
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
     recorder = _ResultRecorder(lab, journal, injection, await _choose_reason(journal, injection, reason))
+    if journal.untrusted:
+        return recorder.build_result(Outcome.FAILED, journal.untrusted)
 
     if injection.state is InjectionState.INTENT:
         try:
             await journal.transition(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
+            await release_markers(lab, [injection.id])
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
         except ConcurrentUpdateError:  # the owning console has just started applying it, so revert it after all
             injection = await recorder.reload_injection()
@@ -152,7 +156,7 @@ async def recheck_watched(lab: Lab, journal: Journal, injection: Injection, pace
     """
     kind = find_kind(lab, injection)
     lab = lab.at_host(injection.host)
-    if kind is None or get_landing_seconds(injection) <= 0:
+    if kind is None or journal.untrusted or get_landing_seconds(injection) <= 0:
         return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
     return await _is_inactive(lab, kind, injection, pace or RevertPace())
 
@@ -255,7 +259,10 @@ class _ResultRecorder:
             raise
         except StorageError as error:
             detail += f" (the journal could not be written: {error})"
-        return self.build_result(outcome, detail, verified_checks)
+        result = self.build_result(outcome, detail, verified_checks)
+        if not journal_event.after.live:
+            await release_markers(self.lab, [self.injection.id])
+        return result
 
     def build_result(self, outcome: Outcome, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
         injection = self.injection

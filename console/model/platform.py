@@ -80,6 +80,7 @@ class Traits(Struct, frozen=True):
     unlisted_reason: str = ""  # why PD may list a server that the platform cannot see, if applicable
     balancer_advice: str = ""  # how to speed up SQL failover, if the platform has its own load balancer
     wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # texts by signature topic
+    find_nearby: Callable[[], str] = str  # returns the address of the servers on this host, if any; may block
     describe_nearby: Callable[[], str] = str  # explains how to open a locally running cluster; may block
     options: tuple[ClusterOption, ...] = ()
     # Returns the cluster address for the options, or an empty string if they do not apply to this platform. Raises
@@ -120,6 +121,10 @@ class OpenError(Exception):
 
 class NoClusterError(OpenError):
     """No cluster was specified, and none is running locally."""
+
+
+class EmptyPlatformError(OpenError):
+    """The platform that the user specified responds, but runs no cluster."""
 
 
 class PlatformError(Exception):

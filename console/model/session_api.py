@@ -14,6 +14,7 @@ from .checklist import Checklist
 from .consistency import CheckPreview, CheckRequest, CheckState
 from .diagnosis import Advice, AttachedFile
 from .fault import Injection, InjectionRequest, Preview, Refusal, Revert
+from .lab_check import LabCheck
 from .listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
 from .tasks import Task, TaskPlan
 from .ticket import Ticket, TicketAct, TicketEntry
@@ -202,6 +203,9 @@ class Live(Protocol):
 
     async def revert_all(self, reason: str) -> tuple[Revert, ...]:
         """Trigger the kill switch: revert all active injections in parallel, then disarm the console. Idempotent."""
+
+    async def check_lab(self) -> LabCheck:
+        """Find the faults of other data directories, and servers that are down. Call it after `revert_all`."""
 
     async def arm(self, reason: str) -> Refusal | None:
         """Allow injections again after a kill switch; the reason goes to the audit log."""

@@ -9,7 +9,8 @@ from collections.abc import Coroutine
 from typing import Any, Protocol
 
 from console.faults.actor import Actor
-from console.faults.platform import Sweep, describe_sweep, get_platform
+from console.faults.markers import release_markers
+from console.faults.platform import Sweep, describe_sweep, get_platform, list_swept_injections
 from console.model.fault import DETACHED_OWNER
 from console.model.platform import PlatformError
 from console.model.session_events import Noted, Reverted, SessionEvent
@@ -151,6 +152,7 @@ class LabSupervisor:
             session.emit(Noted(session.now(), "console", text, "warn"))
             return
         self._report_sweep(session, swept)
+        await release_markers(lab, list_swept_injections(swept))
         for message in drift:
             text = f"{message}: either not a fault, or one missing from the corrupt journal"
             session.emit(Noted(session.now(), "console", text, "warn"))

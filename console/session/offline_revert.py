@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from console.consistency.config import remove_abandoned_keys
 from console.faults import revert_procedure
 from console.faults.lab import Lab
-from console.faults.platform import describe_sweep, find_platform, get_platform
+from console.faults.markers import release_markers
+from console.faults.platform import describe_sweep, find_platform, get_platform, list_swept_injections
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.fault import Injection, InjectionState, Refusal, Revert, select_fault
 from console.model.platform import MEMBERS_MARK, PlatformError
@@ -53,7 +54,7 @@ class RevertReport:
     # Failures in labs whose engine was reachable.
     failed: list[str] = field(default_factory=list)
     unreachable: list[str] = field(default_factory=list)  # engines that did not respond
-    unreachable_projects: set[str] = field(default_factory=set)
+    unreachable_labs: set[str] = field(default_factory=set)  # the IDs of those labs, and of the `unchecked` ones
     # Problems that did not prevent the revert: an unwritable audit log, arming state or journal, or unreadable
     # settings.
     write_errors: list[str] = field(default_factory=list)
@@ -86,6 +87,9 @@ async def revert_labs(
     """
     reverts = RevertReport()
     async with open_database(get_state_dir(), repair=True) as db:
+        if db.untrusted:
+            reverts.failed.append(db.untrusted)
+            return reverts
         if db.unwritable:
             reverts.write_errors.append(f"failed to write the journal: {db.unwritable}; reverts are not recorded")
         for lab in await _list_labs_to_revert(db):
@@ -170,7 +174,7 @@ async def _revert_lab(
     if not due:
         return
     try:
-        async with _open_lab(db, known_lab, _load_settings(reverts)) as lab:
+        async with open_known_lab(db, known_lab, load_revert_settings(reverts)) as lab:
             results = await revert_procedure.revert_many(lab, journal, due, reason)
             reverts.results += results
             for r in results:
@@ -179,11 +183,11 @@ async def _revert_lab(
             await _ensure_leftovers_watched(db, known_lab, journal, reverts)
     except (PlatformError, TlsError) as error:
         reverts.unreachable.append(f"{known_lab.project}: {error}")
-        reverts.unreachable_projects.add(known_lab.project)
+        reverts.unreachable_labs.add(known_lab.id)
 
 
 @contextlib.asynccontextmanager
-async def _open_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncIterator[Lab]:
+async def open_known_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncIterator[Lab]:
     """Open a lab and check that its engine responds. Raises PlatformError or TlsError."""
     lab = find_platform(known.engine_url).open_lab(known.id, known.engine_url, known.project, settings)
     lab.folder = db.path.parent
@@ -198,6 +202,11 @@ async def _open_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncI
         await lab.disconnect()
 
 
+async def list_shared_labs(db: Database) -> list[KnownLab]:
+    """Return the known labs, except for the simulations that run inside a console."""
+    return [known for known in await list_labs(db) if not known.id.startswith(EMBEDDED_PREFIX)]
+
+
 def _is_of(lab: str, project: str | None) -> bool:
     """Return whether a lab is this project or one of its clusters. None matches every project."""
     return project in (None, lab, lab.partition(MEMBERS_MARK)[0])
@@ -210,10 +219,10 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
     whose entries were lost. This runs after all reverts, so it cannot delay them.
     """
     has_damages = bool(await list_unacknowledged_damages(db))
-    for known in await list_labs(db):
-        if known.id.startswith(EMBEDDED_PREFIX) or not _is_of(known.project, project):
+    for known in await list_shared_labs(db):
+        if not _is_of(known.project, project):
             continue
-        if known.project in reverts.unreachable_projects:
+        if known.id in reverts.unreachable_labs:
             continue  # this engine is already reported
         live = await Journal(db, known.id).list_live()
         live_ids = {injection.id for injection in live}
@@ -222,10 +231,12 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
             targets.update(target.container_id for target in injection.targets)
 
         try:
-            async with _open_lab(db, known, _load_settings(reverts)) as lab:
+            async with open_known_lab(db, known, load_revert_settings(reverts)) as lab:
                 platform = get_platform(lab)
-                sweep_messages = describe_sweep(await platform.sweep(lab, live_ids, targets))
-                key_messages = await remove_abandoned_keys(lab, db, _load_settings(reverts))
+                swept = await platform.sweep(lab, live_ids, targets)
+                await release_markers(lab, list_swept_injections(swept))
+                sweep_messages = describe_sweep(swept)
+                key_messages = await remove_abandoned_keys(lab, db, load_revert_settings(reverts))
                 for message, failed in (*sweep_messages, *key_messages):
                     report_lines = reverts.failed if failed else reverts.swept
                     report_lines.append(f"{known.project}: {message}")
@@ -233,6 +244,7 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
                     reverts.damages += [f"{known.project}: {text}" for text in await platform.find_drift(lab)]
         except (PlatformError, TlsError) as error:
             reverts.unchecked.append(f"{known.project}: {error}")
+            reverts.unreachable_labs.add(known.id)
 
 
 async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]:
@@ -245,7 +257,7 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
         for known in await list_labs_with_live(db):
             if _is_of(known.project, project) and not await is_ended_simulation(db, known):
                 journal = Journal(db, known.id)
-                async with _open_lab(db, known, Settings()) as lab:
+                async with open_known_lab(db, known, Settings()) as lab:
                     await revert_procedure.close_removed(lab, journal, await journal.list_live(), with_data=with_data)
                 leftovers += await journal.list_live()
         if with_data:
@@ -271,7 +283,7 @@ async def _ensure_leftovers_watched(db: Database, lab: KnownLab, journal: Journa
         reverts.failed.append(f"{lab.project}: {reason}: rerun `chaos-console revert` in {seconds:.0f}s")
 
 
-def _load_settings(reverts: RevertReport) -> Settings:
+def load_revert_settings(reverts: RevertReport) -> Settings:
     """Load the settings. On failure, report it and use the defaults, so that the revert can proceed."""
     try:
         return load_settings()

@@ -32,6 +32,7 @@ from console.model.fault import (
     select_fault,
 )
 from console.model.health.component_health import is_load_running
+from console.model.lab_check import LabCheck
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.retry import Backoff
@@ -351,6 +352,15 @@ class Operations:
             self.progress = replace(self.progress, finished=True)
         self._changed()
         return results
+
+    async def check_lab(self) -> LabCheck:
+        """Find what the kill switch could not revert, and add it to the timeline."""
+        if self.actor is None:
+            return LabCheck(notes=["this console only observes, so it did not check for other users' faults"])
+        check = await self.actor.check_lab()
+        for message in check.list_messages():
+            self._emit(Noted(self._now(), "console", message, "warn"))
+        return check
 
     def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
         """Return coroutines for the reverts that are due.

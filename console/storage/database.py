@@ -23,6 +23,7 @@ from typing import Any, TypeVar, cast
 
 import aiosqlite
 
+from console.util.data_folder import can_others_write
 from console.util.virtual_time import is_virtual_time
 
 from .connection import (
@@ -90,6 +91,23 @@ def _build_damaged_path(path: Path, stamp: str) -> Path:
     return path.with_name(f"{path.name}.damaged-{stamp}")
 
 
+def _describe_other_writer(path: Path) -> str:
+    for suffix in ("", WAL_SUFFIX, JOURNAL_SUFFIX):
+        file = path.with_name(path.name + suffix)
+        if can_others_write(file) and not _is_sheltered(file):
+            return (
+                f"another user can write to {file}, so its revert plans are not run; "
+                "run the command as its owner, and remove other users' access with `chmod go-w`"
+            )
+    return ""
+
+
+def _is_sheltered(file: Path) -> bool:
+    """Return whether the file is in a directory that only this user can enter."""
+    folder = file.parent.stat()
+    return folder.st_uid == os.getuid() and not folder.st_mode & 0o011
+
+
 class _InlineConnection(aiosqlite.Connection):
     """A connection that runs queries in the caller's thread."""
 
@@ -122,6 +140,7 @@ class Database:
         self, path: Path, connection: aiosqlite.Connection, lock: FolderLock | None, copy_reason: str, repair: bool
     ) -> None:
         self.path = path
+        self.untrusted = _describe_other_writer(path)  # why its revert plans must not be run; empty if they may
         self._repair = repair
         self._db = connection
         self._lock = lock

@@ -99,6 +99,11 @@ class Journal:
         self.lab = lab
         self._unwritten: dict[str, Injection] = {}  # revert results that could not be written to disk
 
+    @property
+    def untrusted(self) -> str:
+        """Why the revert plans must not be run, or an empty string."""
+        return self._db.untrusted
+
     async def begin(self, injection: Injection) -> None:
         """Write a new injection and its revert plan. If this raises StorageError, the fault must not be applied."""
         columns = _build_row(injection)

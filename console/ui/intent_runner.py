@@ -15,6 +15,7 @@ from console.model.builtin_load import parse_load_request
 from console.model.consistency import CheckRequest
 from console.model.domains import normalize_selector
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
+from console.model.lab_check import LabCheck
 from console.model.session_api import Demo, Live, RefusedError, SessionApi
 from console.model.tasks import TEST_RUNNING
 
@@ -119,8 +120,11 @@ class IntentRunner:
             raise
         finally:
             self._killing = False
+        overlay.check = None
         overlay.show_results(results)
-        self._app.show_notice(*_describe_reverts(results))
+        check = await session.live.check_lab() if session.live is not None else LabCheck()
+        overlay.show_check(check)
+        self._app.show_notice(*_describe_kill_switch(results, check))
 
     async def _wait_until_painted(self) -> None:
         """Wait until the latest notice has been drawn, for at most `PAINT_DEADLINE_S`.
@@ -372,6 +376,13 @@ def _describe_injection(injection: Injection) -> tuple[str, str]:
     if injection.called is not None and injection.returned is not None:
         duration = f", took {format_seconds(injection.returned - injection.called)}"
     return (f"{injection.kind} injected into {injection.place} ({injection.state.label}{duration})", "good")
+
+
+def _describe_kill_switch(results: tuple[Revert, ...], check: LabCheck) -> tuple[str, str]:
+    messages = check.list_messages()
+    if not messages or any(result.outcome is not Outcome.COMPLETE for result in results):
+        return _describe_reverts(results)
+    return (messages[0], "bad" if check.faults else "warn")
 
 
 def _describe_reverts(results: tuple[Revert, ...]) -> tuple[str, str]:

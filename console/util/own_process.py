@@ -10,6 +10,7 @@ import contextlib
 import gc
 import getpass
 import os
+import pwd
 import resource
 import signal
 import socket
@@ -125,6 +126,15 @@ def _convert_path_variables(names: Iterable[str], convert: Callable[[str], str])
             paths = value.split(os.pathsep) if name == "KUBECONFIG" else [value]
             converted[name] = os.pathsep.join(convert(path) for path in paths if path)
     return converted
+
+
+def describe_account() -> str:
+    """Return `user@host` for the effective user, whatever environment `sudo` has kept."""
+    try:
+        name = pwd.getpwuid(os.geteuid()).pw_name
+    except KeyError:
+        name = str(os.geteuid())
+    return f"{name}@{socket.gethostname()}"
 
 
 def describe_operator() -> str:

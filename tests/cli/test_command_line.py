@@ -135,7 +135,6 @@ def test_bad_settings_file_is_a_one_line_error(tmp_path: Path) -> None:
     [
         ("--version",),
         ("--help",),
-        ("revert",),
         ("injections",),
         ("audit", "verify"),
         ("tickets", "list"),

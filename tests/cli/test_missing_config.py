@@ -58,6 +58,7 @@ def test_changing_command_refuses(line: str, capsys) -> None:
     assert str(get_config_path()) in error
 
 
+@pytest.mark.usefixtures("no_default_cluster")
 @pytest.mark.parametrize("line", ["revert", "injections", "schedule", "demo --list"])
 def test_other_command_warns_once_and_continues(line: str, capsys) -> None:
     get_config_path().unlink()

@@ -40,6 +40,7 @@ def test_valid_screen_settings_pass() -> None:
     assert find_mistake(screen) == ""
 
 
+@pytest.mark.usefixtures("no_default_cluster")
 def test_revert_ignores_bad_screen_settings(capfd: pytest.CaptureFixture[str]) -> None:
     get_config_path().write_text('[screen]\ntheme = "cahos"\n')  # An autouse fixture makes this a temporary file.
     assert run(["revert"]) == ExitCode.OK

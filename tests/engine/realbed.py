@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import fcntl
 import json
@@ -208,6 +209,9 @@ class RealBed(Bed):
         there = await self.inspect_all()
         await asyncio.gather(*(self._heal(s, there.get(s)) for s in self.services))
         await self.wait_until_well()
+        start, end = (base64.b64encode(key).decode() for key in (b"/chaos-console/", b"/chaos-console0"))
+        markers = {"key": start, "range_end": end}
+        await asyncio.gather(*(self.post(member, "/v3/kv/deleterange", markers) for member in self.members))
 
     async def remove_helpers(self) -> list[str]:
         """Remove leftover helper containers and return a description of each."""

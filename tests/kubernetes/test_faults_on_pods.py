@@ -15,6 +15,7 @@ from console.diagnose.evidence import gather_evidence
 from console.experiments.runs.experiment import SessionContext
 from console.experiments.runs.harness import RunHarness
 from console.faults import apply
+from console.faults.foreign_faults import check_lab
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.vocabulary import Symptom
 from console.observe.record import read_record
@@ -22,6 +23,7 @@ from console.observe.record_truth import list_injections
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
+from console.storage.journal import Journal
 
 from .api_objects import count_objects
 from .conftest import TIMEOUT_S
@@ -252,3 +254,13 @@ async def test_canary_is_skipped_without_container_exec(session: Session) -> Non
 
     assert written is None
     assert "container exec is not supported" in reason
+
+
+@pytest.mark.parametrize("kind", ["kill", "eviction"])
+async def test_fault_is_visible_without_its_journal(session: Session, kind: str) -> None:
+    assert session.actor is not None
+    other_journal = Journal(session.actor.db, "another lab ID")
+    injection = await inject(session, kind)
+    assert [fault.id for fault in (await check_lab(session.actor.lab, other_journal)).faults] == [injection]
+    await session.operations.revert(injection)
+    assert (await check_lab(session.actor.lab, other_journal)).list_messages() == []

@@ -11,6 +11,7 @@ from console.model.checklist import Checklist
 from console.model.consistency import CheckPreview, CheckRequest
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Revert, Target
+from console.model.lab_check import LabCheck
 from console.model.listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
 from console.model.session_api import Demo, Live, Transport, UnavailableError
 from console.model.tasks import Task, TaskPlan
@@ -298,6 +299,9 @@ class FakeSession:
             await self.hold.wait()
         self.set(replace(self.shown, seq=self.shown.seq + 1, injections=(), revert=None, disarmed="kill switch"))
         return self.results
+
+    async def check_lab(self) -> LabCheck:
+        return LabCheck()
 
     async def arm(self, reason: str) -> Refusal | None:
         self._record("arm", reason)

@@ -9,11 +9,13 @@ A `FakeSession` with a `hold` event does not finish reverting or closing until t
 from __future__ import annotations
 
 import asyncio
+from unittest import mock
 
 import pytest
 
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionState
+from console.model.lab_check import ForeignFault, LabCheck
 from console.ui.overlays.revert import ArmPrompt, QuitOverlay, RevertOverlay
 from tests.support.marks import parametrize_first_quick
 
@@ -255,3 +257,14 @@ async def test_failed_injection_keeps_not_reverted_in_the_header() -> None:
     async with open_app(view=fakes.build_stuck()) as ui:
         assert ui.app.view.active[0].state is InjectionState.FAILED
         assert "NOT REVERTED" in ui.read_text("Header")
+
+
+async def test_dialog_names_another_users_fault() -> None:
+    fault = ForeignFault("ab12", "pause", "tikv1", "alice@lab", 0, "", "injected by [b]alice@lab")
+    with mock.patch.object(FakeSession, "check_lab", return_value=LabCheck([fault], ["failed to check lab"])):
+        async with open_app(FakeSession(results=())) as ui:
+            await ui.press("ctrl+r")
+            text = ui.read_text("Sheet")
+            assert "pause on tikv1 is still active: injected by [b]alice@lab" in text
+            assert "failed to check lab" in text
+            assert "no active faults" not in text + ui.notice

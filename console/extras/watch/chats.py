@@ -18,6 +18,7 @@ from console.extras.advisor.tension_facts import load_trade_offs
 from console.model.diagnosis import Advice
 from console.model.view import View
 from console.session.live import Session
+from console.session.offline_check import check_labs
 from console.session.offline_revert import list_injections, revert_labs
 from console.settings import Settings
 from console.storage import StorageError
@@ -89,7 +90,11 @@ class KillSwitch:
         except StorageError as error:
             return f"Nothing was reverted: {error}"
         lines = [f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in report.results]
-        lines += [*report.failed, *report.unreachable, *report.write_errors, *report.swept]
+        lines += [*report.failed, *report.unreachable, *report.write_errors, *report.swept, *report.unchecked]
+        try:
+            lines += (await check_labs(report)).list_messages()
+        except StorageError as error:
+            lines.append(f"Failed to check for other users' faults: {error}")
         return "\n".join(lines) or "No active faults. Injection is blocked until the console is armed."
 
 

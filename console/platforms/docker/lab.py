@@ -58,6 +58,7 @@ class DockerLab(Lab):
 
     platform = "docker"
     can_execute = True
+    lists_stopped_instances = True
     timeout_hint = TIMEOUT_HINT
 
     def __init__(self, lab_id: str, compose: ComposeProject, tls: TlsAccess = NO_TLS) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from console.faults.cluster_choice import choose_cluster, list_clusters
 from console.faults.platform import LabSelector
 from console.model.exit_codes import ExitCode
-from console.model.platform import MEMBERS_MARK, NoClusterError, OpenError, PlatformError
+from console.model.platform import MEMBERS_MARK, EmptyPlatformError, NoClusterError, OpenError, PlatformError
 from console.observe.instance_facts import ALLOW_LABEL
 from console.settings import Settings
 from console.util.safe_output import clean_line
@@ -141,7 +141,7 @@ def _choose_project(
         if projects_allowed
         else ""
     )
-    error_type = OpenError if named else NoClusterError
+    error_type = EmptyPlatformError if named else NoClusterError
     raise error_type(
         f"no project with TiKV or PD containers is running on this engine{unlabelled_text}; `chaos-console up` starts "
         "one"

@@ -22,6 +22,12 @@ def _describe_nearby() -> str:
     return describe_running() if _is_local_supported() else ""
 
 
+def _find_nearby() -> str:
+    from .discovery import find_servers
+
+    return LOCAL_SCHEME if _is_local_supported() and find_servers() else ""
+
+
 def _build_address(options: GivenOptions) -> str:
     if "local" not in options and "tiup" not in options:
         return ""
@@ -53,6 +59,7 @@ TRAITS = Traits(
         "oom": {"confirm": "dmesg shows that the kernel killed it."},
         "cpu": {"confirm": "top shows whether its CPU usage is pinned at the limit."},
     },
+    find_nearby=_find_nearby,
     describe_nearby=_describe_nearby,
     options=(
         ClusterOption(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from console.model.fault import Outcome, Revert
+from console.model.lab_check import NOTHING_OWN, LabCheck
 from console.model.view import RevertProgress
 from console.ui.formatting import format_seconds
 from console.ui.messages import ArmRequested, Notice
@@ -68,6 +69,7 @@ class RevertOverlay(Overlay):
     def __init__(self) -> None:
         super().__init__()
         self.results: tuple[Revert, ...] | None = None  # None until the revert finishes.
+        self.check: LabCheck | None = LabCheck()  # None while the lab is being checked.
 
     @property
     def progress(self) -> RevertProgress:
@@ -101,12 +103,31 @@ class RevertOverlay(Overlay):
         self.results = results
         self.refresh_content()
 
+    def show_check(self, check: LabCheck) -> None:
+        self.check = check
+        if self.is_open:
+            self.refresh_content()
+
+    def _build_check_rows(self, columns: int) -> list[Row]:
+        if self.check is None:
+            return [Row(line(("checking for other users' faults…", "warn"))), Row(EMPTY_LINE)]
+        findings = [(f"✖ {fault}", "bad") for fault in self.check.faults]
+        findings += [(f"▲ {message}", "warn") for message in (*self.check.errors, *self.check.notes)]
+        rows = []
+        for text, style in findings:
+            shown_text = hide_private(text) if self.view.is_presented else text
+            rows += [*(Row(line((part, style))) for part in wrap(shown_text, columns)), Row(EMPTY_LINE)]
+        return rows
+
     def get_title(self) -> str:
         return self.dialog_title
 
     def build_rows(self, columns: int) -> list[Row]:
         progress = self.progress
+        check_rows = self._build_check_rows(columns)
         if progress.finished and not progress.results:
+            if check_rows:
+                return [*check_rows, Row(line((NOTHING_OWN, "t"))), *self.build_ending(columns)]
             return [
                 Row(line(("● ", "ok"), ("no active faults to revert", "t"))),
                 *self.build_ending(columns),
@@ -125,7 +146,7 @@ class RevertOverlay(Overlay):
         waiting_count = progress.total - len(progress.results)
         if waiting_count > 0 and not progress.finished:
             rows.append(Row(line((f"reverting {pluralize(waiting_count, 'injection')}…", "warn"))))
-        return rows + self.build_ending(columns)
+        return check_rows + rows + self.build_ending(columns)
 
     def build_ending(self, columns: int) -> list[Row]:
         """Return the rows with the next steps, once the revert has finished."""

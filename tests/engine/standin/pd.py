@@ -12,6 +12,8 @@ Otherwise, the reachable member with the lowest name takes over.
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import hashlib
 import os
 import random
@@ -73,6 +75,7 @@ class Member:
     seen: dict[str, tuple[float, dict[str, Any]]] = {}
     stores: dict[int, dict[str, Any]] = {}
     reported = PdOrders()
+    keys: dict[bytes, dict[str, Any]] = {}  # etcd rows
 
     def hear(self, peer: str, line: Held) -> None:
         """Fetch and record a peer's state."""
@@ -333,6 +336,25 @@ def _is_reachable(name: str) -> bool:
     return True
 
 
+def _answer_etcd(path: str, body: Any, hops: str | None) -> Answer:
+    """Read this member's keys, or apply a write to every member that responds."""
+    start = base64.b64decode(body["key"])
+    end = base64.b64decode(body.get("range_end", "")) or start + b"\0"
+    rows = {key: row for key, row in THIS_MEMBER.keys.copy().items() if start <= key < end}
+    if path.endswith("/range"):
+        return 200, {"header": {}, "kvs": list(rows.values())} if rows else {"header": {}}
+    for key in rows:
+        THIS_MEMBER.keys.pop(key, None)
+    if path.endswith("/put"):
+        body.setdefault("create_revision", str(time.time_ns() // 1000))
+        THIS_MEMBER.keys[start] = body
+    for name, (seen_at, _) in THIS_MEMBER.seen.copy().items():
+        if not hops and time.monotonic() - seen_at < SEEN_S:
+            with contextlib.suppress(OSError):
+                ask(f"http://{name}:2379{path}", 0.5, body, {HOP_HEADER: MEMBER_NAME})
+    return 200, {"header": {}}
+
+
 def respond(method: str, path: str, headers: Any, body: Any) -> Answer:
     """Handle an HTTP request."""
     if path == "/standin/state":
@@ -354,8 +376,8 @@ def respond(method: str, path: str, headers: Any, body: Any) -> Answer:
             if THIS_MEMBER.stores.get(store, {}).get("start") == start:
                 THIS_MEMBER.stores.pop(store, None)
         return 200, [row["address"] for row in THIS_MEMBER.stores.values()]
-    if path == "/v3/kv/range":  # No TiDB has registered.
-        return 200, {"header": {}}
+    if path in ("/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange"):
+        return _answer_etcd(path, body, headers.get(HOP_HEADER))
     if path == "/v3/maintenance/status":
         header = {"member_id": str(_build_id(MEMBER_NAME)), "raft_term": str(THIS_MEMBER.term)}
         leader = {"leader": str(_build_id(THIS_MEMBER.leader))} if THIS_MEMBER.leader else {}

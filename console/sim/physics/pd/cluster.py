@@ -39,6 +39,8 @@ class PdCluster:
         self.bootstrapped_wall = kernel.get_wall_time()
         self.rate_limits: dict[str, dict[str, float]] = {}
         self.registered: dict[bytes, bytes] = {}  # etcd keys registered by other programs, such as TiDB
+        self.revision = 0  # counts the writes through etcd's API
+        self.create_revisions: dict[bytes, int] = {}
         raft.on_leader.append(lambda region, _old: self._receive_region_report(region))
         raft.on_report.append(self._receive_region_report)
         self.elections.on_leader.append(self._handle_new_leader)

@@ -89,6 +89,19 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
     }
 
 
+def answer_etcd_write(world: World, request_body: Mapping[str, Any], *, is_delete: bool) -> WireResponse:
+    """Handle etcd's `POST /v3/kv/put` or `POST /v3/kv/deleterange` for one key."""
+    key = base64.b64decode(str(request_body.get("key") or ""))
+    world.pd.revision += 1
+    if is_delete:
+        world.pd.registered.pop(key, None)
+        world.pd.create_revisions.pop(key, None)
+    else:
+        world.pd.registered[key] = base64.b64decode(str(request_body.get("value") or ""))
+        world.pd.create_revisions.setdefault(key, world.pd.revision)
+    return build_pretty_response({"header": {"cluster_id": str(world.pd.id), "revision": str(world.pd.revision)}})
+
+
 def answer_etcd_range(world: World, request_body: Mapping[str, Any]) -> WireResponse:
     """Handle etcd's `POST /v3/kv/range`. The keys are PD's temporary config values and TiDB registrations."""
     start = base64.b64decode(str(request_body.get("key") or ""))
@@ -102,7 +115,8 @@ def answer_etcd_range(world: World, request_body: Mapping[str, Any]) -> WireResp
     rows = []
     for key, value in sorted(pairs.items()):
         if start <= key < end:
-            rows.append({"key": base64.b64encode(key).decode(), "value": base64.b64encode(value).decode()})
+            row = {"key": base64.b64encode(key).decode(), "value": base64.b64encode(value).decode()}
+            rows.append({**row, "create_revision": str(world.pd.create_revisions.get(key, 0))})
 
     response: dict[str, Any] = {"header": {"cluster_id": str(world.pd.id)}}
     if rows:

@@ -22,7 +22,7 @@ from console.sim.wire.http import (
 from console.sim.wire.listener import PortListener
 
 from .admin import PdRefusalError, parse_body
-from .local import API_PREFIX, answer_etcd_range, answer_etcd_status, answer_locally, is_local
+from .local import API_PREFIX, answer_etcd_range, answer_etcd_status, answer_etcd_write, answer_locally, is_local
 from .metrics import render_pd_metrics
 from .routes import answer_as_leader
 from .views import build_health, build_members
@@ -86,11 +86,8 @@ class PdPort:
             if wire_request.method != "POST":
                 return answer_text(405, "Method Not Allowed")
             return answer_etcd_status(self.world, member)
-        if wire_request.path == "/v3/kv/range":
-            try:
-                return answer_etcd_range(self.world, parse_body(wire_request))
-            except PdRefusalError as refusal:
-                return refusal.response
+        if wire_request.path in ("/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange"):
+            return self._answer_etcd(wire_request)
         if wire_request.path.startswith("/pd/api/v2/"):
             return self._answer_v2(wire_request)
         if not wire_request.path.startswith(API_PREFIX + "/"):
@@ -103,6 +100,15 @@ class PdPort:
         if wire_request.headers.get("pd-allow-follower-handle") and member.leader != member.name:
             return await self._answer_as_follower(path)
         return await self._answer_through_leader(wire_request, path, http_request)
+
+    def _answer_etcd(self, wire_request: WireRequest) -> WireResponse:
+        try:
+            body = parse_body(wire_request)
+        except PdRefusalError as refusal:
+            return refusal.response
+        if wire_request.path == "/v3/kv/range":
+            return answer_etcd_range(self.world, body)
+        return answer_etcd_write(self.world, body, is_delete=wire_request.path == "/v3/kv/deleterange")
 
     def _answer_v2(self, wire_request: WireRequest) -> WireResponse:
         if wire_request.path != "/pd/api/v2/ready":

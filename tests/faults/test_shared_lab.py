@@ -1,0 +1,148 @@
+"""Test two data directories on one lab. `injector` owns the faults, and `second` has a separate journal."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from console.cli.main import run
+from console.faults.actor import Actor
+from console.faults.lab_control import Policy
+from console.faults.markers import read_markers, write_marker
+from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome, Refusal
+from console.model.platform import PlatformError
+from console.platforms.docker.engine import Engine, find_endpoint
+from console.platforms.docker.lab import DockerLab
+from console.storage import Database
+from console.util.structs import replace
+
+from .bed import Bed
+from .fixtures import Injector, InjectorFactory
+from .shell import Shell
+
+pytestmark = pytest.mark.thorough
+
+
+@pytest.fixture
+async def second(bed: Bed, tmp_path: Path) -> AsyncIterator[Injector]:
+    lab = await DockerLab.create(Engine(find_endpoint(bed.docker_host)), bed.project)
+    db = await Database.open_in(tmp_path / "second")
+    yield Injector(Actor(lab, db, Policy(who="bob", owner="bob"), clock=time.monotonic, pace=bed.pace), db.path)
+    await db.close()
+    await lab.disconnect()
+
+
+@pytest.mark.parametrize("kind", ["pause", "cpu", "loss", "disk-slow", "eviction"])
+async def test_fault_is_reported_and_not_stacked(injector: Injector, second: Injector, kind: str) -> None:
+    injection = await injector.inject_or_fail(kind, "tikv1")
+    (fault,) = (await second.actor.check_lab()).faults
+    assert (fault.kind, fault.target) == (kind, "tikv1")
+    assert fault.command == f"CHAOS_CONSOLE_HOME={injector.database.parent} chaos-console revert {injection.id}"
+    assert (await second.inject("cpu", "tikv1", percent=5)).code == "CONFLICT"
+    assert (await injector.actor.check_lab()).list_messages() == []
+
+    await injector.actor.revert_injections([injection.id])
+    assert await read_markers(second.actor.lab) == ([], 0)
+    assert (await second.actor.check_lab()).list_messages() == []
+
+
+async def test_pd_setting_conflicts_through_any_member(injector: Injector, second: Injector) -> None:
+    await injector.inject_or_fail("scheduling-stopped", "pd0")
+    assert (await second.inject("scheduling-stopped", "pd1")).code == "CONFLICT"
+    await second.inject_or_fail("cpu", "tikv1")
+
+
+async def test_race_has_one_winner(injector: Injector, second: Injector, lab: DockerLab) -> None:
+    both_planned = asyncio.Barrier(2)
+
+    async def wait_for_other() -> None:
+        await both_planned.wait()
+
+    injector.actor.renew_lease = second.actor.renew_lease = wait_for_other
+    results = await asyncio.gather(injector.inject("cpu", "tikv1"), second.inject("cpu", "tikv1"))
+    assert [result.code for result in results if isinstance(result, Refusal)] == ["CONFLICT"]
+    (winner,) = (*injector.actor.live, *second.actor.live)
+    markers, _ = await read_markers(lab)
+    assert [marker.id for marker in markers] == [winner.id]
+
+
+@pytest.mark.parametrize(("kind", "repair"), [("pause", ["unpause"]), ("kill", ["start"]), ("partition", ["rm", "-f"])])
+async def test_overdue_fault_is_reported_until_repaired(
+    bed: Bed, injector: Injector, second: Injector, kind: str, repair: list[str]
+) -> None:
+    await injector.inject_or_fail(kind, "tikv1")
+    with mock.patch.object(second.actor.lab, "read_wall", return_value=time.time() + 3600):
+        (fault,) = (await second.actor.check_lab()).faults
+        assert "overdue since" in fault.detail
+        await bed.run_docker(*repair, bed.name("tikv1"))
+        assert (await second.actor.check_lab()).faults == []
+
+
+async def test_markers_are_untrusted(injector: Injector, second: Injector, lab: DockerLab) -> None:
+    await injector.inject_or_fail("cpu", "tikv1")
+    (marker,), _ = await read_markers(lab)
+    await write_marker(lab, replace(marker, owner="\x1b[2J\n" + "x" * 5000, folder="/a; echo b"))
+    await write_marker(lab, replace(marker, id="a; echo b"))
+    await write_marker(lab, replace(marker, id="late", expires=2**62))
+    check = await second.actor.check_lab()
+    (fault,) = check.faults
+    assert str(fault).isprintable()
+    assert len(str(fault)) < 400
+    assert fault.command.startswith("CHAOS_CONSOLE_HOME='/a; echo b' ")
+    assert "2 unreadable keys" in check.errors[0]
+
+
+async def test_unavailable_etcd_blocks_nothing_but_is_reported(injector: Injector, lab: DockerLab) -> None:
+    warnings: list[str] = []
+    lab.wait_listeners.append(warnings.append)
+    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("timed out")):
+        await injector.inject_or_fail("cpu", "tikv1")
+        (result,) = await injector.actor.revert_all("test", disarm=False)
+        assert result.outcome is Outcome.COMPLETE
+        assert (await injector.actor.check_lab()).errors
+    assert "other users cannot see this fault" in warnings[0]
+
+
+async def test_plan_that_others_can_write_is_not_run(bed: Bed, open_injector: InjectorFactory) -> None:
+    owner = await open_injector()
+    await owner.inject_or_fail("pause", "tikv1")
+    owner.database.parent.chmod(0o755)
+    owner.database.chmod(0o666)
+    exposed = await open_injector()
+    (result,) = await exposed.actor.revert_all("test", disarm=False)
+    assert result.outcome is Outcome.FAILED
+    assert (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert (await exposed.inject("cpu", "tikv2")).code == "NO_JOURNAL"
+
+
+async def test_revert_command(bed: Bed, injector: Injector, lab: DockerLab, shell: Shell) -> None:
+    injection = await injector.inject_or_fail("pause", "tikv1")
+    result = await shell.run("revert", "--json", *shell.cluster_options)
+    assert result.code == ExitCode.ROLLBACK
+    assert [(row["target"], row["outcome"]) for row in result.data] == [("tikv1", "FAILED")]
+
+    forget = ("revert", injection.id, "--forget", *shell.cluster_options)
+    assert (await shell.run(*forget)).code == ExitCode.ROLLBACK, "it has not expired"
+    (marker,), _ = await read_markers(lab)
+    await write_marker(lab, replace(marker, expires=1))
+    assert (await shell.run(*forget)).code == ExitCode.OK
+
+    result = await shell.run("revert", *shell.cluster_options)
+    assert result.code == ExitCode.OK
+    assert "tikv1 is paused, with no known fault" in result.err
+
+
+@pytest.mark.usefixtures("no_default_cluster")
+def test_absent_cluster_differs_from_unreachable_one(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["revert"]) == ExitCode.OK
+    assert "no cluster found" in capsys.readouterr().out
+    assert run(["revert", "--docker-host", f"unix://{tmp_path}/s"]) == ExitCode.UNREACHABLE
+    with mock.patch("console.platforms.docker.search._is_engine_listening", side_effect=PermissionError):
+        assert run(["revert"]) == ExitCode.UNREACHABLE
+    assert "no active faults" not in capsys.readouterr().out
