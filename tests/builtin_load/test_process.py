@@ -21,7 +21,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.server import SimServer
 from console.storage.leases import ProcessIdentity
-from tests.cli.console_process import ROOT, run_console
+from tests.cli.console_process import NO_ENGINE, ROOT, run_console
 from tests.consistency.stored_state import count_keys, list_journal
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.sim.wires import wait_until
@@ -91,7 +91,7 @@ async def test_workload_is_shared_and_keys_are_removed_after_sigkill(
     # The workload removes its keys. If it was killed, `revert` does.
     wait_until(lambda: not load.alive, "the end of the load", TIMEOUT_S)
     if is_load_killed:
-        reverted = run_console("revert")
+        reverted = run_console("revert", DOCKER_HOST=NO_ENGINE)
         assert "found leftover keys from load" in reverted.stdout + reverted.stderr
     assert count_keys(server) == 0
     assert list_journal(tmp_path) == []

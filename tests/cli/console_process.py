@@ -8,6 +8,8 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+# `revert` also checks the default engine, where a parallel test may have a fault.
+NO_ENGINE = "unix:///nonexistent/docker.sock"
 
 
 def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str]:

@@ -17,7 +17,7 @@ from console.sim.server import SimServer
 from console.storage import Database
 from console.storage.leases import CONSOLE_LEASE, acquire_lease
 
-from .console_process import run_console
+from .console_process import NO_ENGINE, run_console
 
 pytestmark = pytest.mark.thorough
 
@@ -34,7 +34,7 @@ def run_command(server, tmp_path):
 
     def run_in_home(*words, with_engine=True, home="home"):
         engine_option = ("--docker-host", server.addresses.docker_host) if with_engine else ()
-        return run_console(*words, *engine_option, CHAOS_CONSOLE_HOME=str(tmp_path / home))
+        return run_console(*words, *engine_option, DOCKER_HOST=NO_ENGINE, CHAOS_CONSOLE_HOME=str(tmp_path / home))
 
     yield run_in_home
     run_in_home("revert", with_engine=False)

@@ -20,7 +20,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.server import SimServer
 from console.storage.leases import ProcessIdentity
-from tests.cli.console_process import ROOT, run_console
+from tests.cli.console_process import NO_ENGINE, ROOT, run_console
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.kubernetes.settings import build_settings
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
@@ -85,7 +85,7 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
 
         if is_recorder_killed:
             assert count_keys(server) > 10
-            reverted = run_console("revert")
+            reverted = run_console("revert", DOCKER_HOST=NO_ENGINE)
             assert reverted.returncode == 0
             assert "found leftover keys from consistency check" in reverted.stdout + reverted.stderr
         assert count_keys(server) == 0

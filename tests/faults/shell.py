@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
+from tests.cli.console_process import NO_ENGINE
 
 from .bed import Bed
 from .journal_file import kill_watchdog
@@ -62,8 +63,9 @@ class Shell:
     async def start(self, *words: str) -> asyncio.subprocess.Process:
         """Start a Python process in the repository root, with separate stdout and stderr pipes."""
         pipe = asyncio.subprocess.PIPE
+        env = {"DOCKER_HOST": NO_ENGINE, **self.env} if "revert" in words else self.env
         return await asyncio.create_subprocess_exec(
-            sys.executable, *words, cwd=ROOT, env=self.env, stdin=asyncio.subprocess.DEVNULL, stdout=pipe, stderr=pipe
+            sys.executable, *words, cwd=ROOT, env=env, stdin=asyncio.subprocess.DEVNULL, stdout=pipe, stderr=pipe
         )
 
     async def run(self, *words: str, module: str = "console") -> CommandResult:
