@@ -33,7 +33,7 @@ from tests.support.marks import parametrize_first_quick
 from tests.trials.cluster.builders import judge
 
 from .clusters import FAULT_AT, build_cluster, build_stall, fold_rounds, summarize
-from .test_ground_truth import SOURCES, Simulation
+from .simulation import SOURCES, Simulation
 
 RECORDS = Path(__file__).parents[1] / "records"
 GAPS_PER_RUN = 25
