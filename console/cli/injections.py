@@ -91,6 +91,8 @@ def revert(
     check = LabCheck()
     if injection is None or is_unknown:
         check = _check_labs(report, injection, forget, cluster_values)
+    elif ended is not None:
+        _check_labs(report, injection, forget, cluster_values)  # deletes its marker, if the revert could not
     code = set_exit_code(_choose_exit_code(report, check))
 
     if as_json:

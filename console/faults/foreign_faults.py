@@ -74,7 +74,7 @@ def build_markers(
     ]
 
 
-async def read_claims(lab: Lab, journal: Journal) -> list[Marker]:
+async def read_claims(lab: Lab, journal: Journal, fault: Fault) -> list[Marker]:
     """Return the foreign markers that block injections. `claim_targets` reports an unavailable etcd.
 
     Raises PlatformError or StorageError.
@@ -82,6 +82,8 @@ async def read_claims(lab: Lab, journal: Journal) -> list[Marker]:
     try:
         markers, _ = await read_markers(lab)
     except PlatformError as error:
+        if fault.kind in _LIMIT_KINDS and _is_transient(error):  # its revert would make a foreign limit permanent
+            raise PlatformError(describe_unchecked(lab.project, error), error.status) from error
         LOG.warning("failed to read fault markers: %s", error)
         return []
     return await _select_claims(lab, journal, markers)
@@ -178,8 +180,8 @@ async def _read_for_check(lab: Lab, check: LabCheck) -> list[Marker]:
         markers, unread_count = await read_markers(lab)
     except PlatformError as error:
         # If PD works but does not serve etcd's API, nobody can write markers, and that must not fail every revert.
-        has_answered = error.status not in (None, HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
-        lacks_api = has_answered and (await lab.pd.request_any("GET", "/members")).ok
+        is_denied = error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+        lacks_api = not is_denied and not _is_transient(error) and (await lab.pd.request_any("GET", "/members")).ok
         messages = check.notes if lacks_api else check.errors
         messages.append(describe_unchecked(lab.project, f"cannot read fault markers from {error}"))
         return []
@@ -187,6 +189,10 @@ async def _read_for_check(lab: Lab, check: LabCheck) -> list[Marker]:
         reason = f"PD's etcd has {pluralize(unread_count, 'unreadable key')} under {KEY_PREFIX}; delete with etcdctl"
         check.errors.append(describe_unchecked(lab.project, reason))
     return markers
+
+
+def _is_transient(error: PlatformError) -> bool:
+    return error.status is None or error.status == HTTPStatus.TOO_MANY_REQUESTS or error.status >= 500
 
 
 async def _read_unlisted_stores(lab: Lab, servers: Sequence[InstanceFacts]) -> dict[str, str]:
@@ -217,7 +223,8 @@ async def _may_be_active(lab: Lab, marker: Marker) -> bool:
     if kind is None or marker.resources & _CLUSTER_SETTINGS:
         return True
     has_timer = kind.ends_by_itself or kind.spec.momentary
-    if has_timer and lab.read_wall() > marker.expires + SELF_END_S:
+    has_run_out = has_timer and lab.read_wall() > marker.expires + SELF_END_S
+    if has_run_out and marker.kind != FaultType.RESTART:  # an interrupted restart leaves its target stopped
         return False
     if kind.outlives_instance:
         return True
@@ -228,8 +235,10 @@ async def _may_be_active(lab: Lab, marker: Marker) -> bool:
     target = instances.get(marker.instance)
     if target is None:
         return not (lab.lists_stopped_instances and marker.lab == lab.id)
-    if has_timer or not _is_up(target):
+    if not _is_up(target):
         return True
+    if has_timer:
+        return not has_run_out
     if marker.kind in _LIMIT_KINDS:
         return _select_limits(target) != marker.limits
     return marker.kind not in _STATE_KINDS

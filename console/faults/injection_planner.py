@@ -278,7 +278,7 @@ class InjectionPlanner:
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
         rng = random.Random(f"{self._seed}:{self._request_count}")
         # Read these first. Otherwise, the limit of a foreign fault that is just ending could pass for the original.
-        claims = await read_claims(self._lab, control.journal)
+        claims = await read_claims(self._lab, control.journal, kind.spec)
         lab_instances, lookup, general_availability, live, placement = await asyncio.gather(
             self._lab.list_instances(),
             self._look_up_selector(request.selector),

@@ -63,8 +63,9 @@ async def check_labs(
             for nearby in await asyncio.to_thread(list_nearby_addresses):
                 check.add(await _check_wanted(Options(address=nearby, settings=settings), inspect))
         # Someone who works with another lab may have no default one, or no access to Docker.
-        if default.has_servers or not check.has_servers:
-            check.add(default)
+        if check.has_servers and not default.has_servers:
+            default = LabCheck(notes=default.errors)
+        check.add(default)
         return check
 
 

@@ -254,6 +254,8 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
     """
     leftovers: list[Injection] = []
     async with open_database(get_state_dir(), repair=True) as db:
+        if db.untrusted:  # its owner's next revert closes the entries
+            return leftovers
         for known in await list_labs_with_live(db):
             if _is_of(known.project, project) and not await is_ended_simulation(db, known):
                 journal = Journal(db, known.id)

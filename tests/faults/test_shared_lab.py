@@ -12,10 +12,12 @@ import pytest
 
 from console.cli.main import run
 from console.faults.actor import Actor
+from console.faults.foreign_faults import read_claims
 from console.faults.lab_control import Policy
 from console.faults.markers import read_markers, write_marker
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome, Refusal
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
@@ -84,6 +86,24 @@ async def test_overdue_fault_is_reported_until_repaired(
         assert (await second.actor.check_lab()).faults == []
 
 
+async def test_interrupted_restart_is_reported(bed: Bed, injector: Injector, second: Injector, lab: DockerLab) -> None:
+    await injector.inject_or_fail("kill", "tikv1")
+    (marker,), _ = await read_markers(lab)
+    await write_marker(lab, replace(marker, kind="restart", expires=1))
+    assert (await second.actor.check_lab()).faults
+    await bed.run_docker("start", bed.name("tikv1"))
+    assert not (await second.actor.check_lab()).faults
+
+
+async def test_reverting_an_ended_fault_deletes_its_marker(lab: DockerLab, shell: Shell) -> None:
+    await shell.run("inject", "cpu", "tikv1", *shell.cluster_options)
+    (marker,), _ = await read_markers(lab)
+    await shell.run("revert", marker.id)
+    await write_marker(lab, marker)  # as if PD had been unavailable
+    assert (await shell.run("revert", marker.id)).code == ExitCode.OK
+    assert await read_markers(lab) == ([], 0)
+
+
 async def test_markers_are_untrusted(injector: Injector, second: Injector, lab: DockerLab) -> None:
     await injector.inject_or_fail("cpu", "tikv1")
     (marker,), _ = await read_markers(lab)
@@ -98,11 +118,14 @@ async def test_markers_are_untrusted(injector: Injector, second: Injector, lab: 
     assert "2 unreadable keys" in check.errors[0]
 
 
-async def test_unavailable_etcd_blocks_nothing_but_is_reported(injector: Injector, lab: DockerLab) -> None:
+@pytest.mark.parametrize("status", [None, 503])
+async def test_unavailable_etcd_is_reported(injector: Injector, lab: DockerLab, status: int | None) -> None:
     warnings: list[str] = []
     lab.wait_listeners.append(warnings.append)
-    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("timed out")):
-        await injector.inject_or_fail("cpu", "tikv1")
+    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("unavailable", status)):
+        with pytest.raises(PlatformError, match="other users' faults"):
+            await read_claims(lab, injector.actor.journal, FAULTS["cpu"])
+        await injector.inject_or_fail("pause", "tikv1")
         (result,) = await injector.actor.revert_all("test", disarm=False)
         assert result.outcome is Outcome.COMPLETE
         assert (await injector.actor.check_lab()).errors

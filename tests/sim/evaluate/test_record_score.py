@@ -135,7 +135,7 @@ def test_score_lists_excluded_faults() -> None:
     assert count_left_out(table) == {"too late": 1, "injected, and not in expected.toml": 1}
 
 
-# The points that a recording loses in (host-aware, data-plane) mode. Some faults are invisible without Docker's data, or
+# The points lost per recording in (host-aware, data-plane) mode. Some faults are invisible without Docker's data, or
 # unknown without TCP statistics (docs/internals/evaluation.md). A better result fails too, to keep this table current.
 LOST_POINTS = {
     "bandwidth_store_leader": (0, 0.6),
