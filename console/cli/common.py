@@ -202,12 +202,17 @@ def build_platform_address(**values: PlatformValue | bool) -> str:
     return ""
 
 
-def cluster_options(command: Callback) -> Callback:
-    """Add the options that select and observe a cluster. The command receives them as `cluster_args`."""
+def group_cluster_options(command: Callback) -> Callback:
+    """Pass whichever cluster options a command has as `cluster_args`."""
     # click passes one keyword argument per option, and two wrappers bundle them. The outer one, applied second, moves
     # the platform-specific options into a `platform` dict. The inner one moves that and the rest into `cluster_args`.
     command = group_options("cluster_args", ClusterArgs)(command)
-    command = collect_options("platform", [option.name for option in list_platform_options()], dict)(command)
+    return collect_options("platform", [option.name for option in list_platform_options()], dict)(command)
+
+
+def cluster_options(command: Callback) -> Callback:
+    """Add the options that select and observe a cluster. The command receives them as `cluster_args`."""
+    command = group_cluster_options(command)
     options = (
         click.option("--project", metavar="NAME", help="Docker Compose project of the cluster."),
         click.option(

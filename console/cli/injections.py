@@ -20,11 +20,12 @@ from .common import (
     address_option,
     build_platform_address,
     emit_json,
+    group_cluster_options,
     platform_options,
     print_table,
     run_async,
 )
-from .option_groups import PlatformValue
+from .option_groups import ClusterArgs
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
@@ -64,9 +65,8 @@ def format_outcome(r: Revert) -> str:
 @platform_options()
 @click.option("--live", is_flag=True, hidden=True, expose_value=False)  # accepted like `inject --live`; always true
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
-def revert(
-    injection: str | None, keep_armed: bool, forget: bool, as_json: bool, **cluster_values: PlatformValue
-) -> int:
+@group_cluster_options
+def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """Revert one INJECTION, or all your faults from any console. Reverting all faults disarms each affected lab.
 
     A fault on a host or zone is reverted as a whole. Name any of its injections, or host:NAME or zone:NAME.
@@ -90,9 +90,9 @@ def revert(
         is_unknown = ended is None
     check = LabCheck()
     if injection is None or is_unknown:
-        check = _check_labs(report, injection, forget, cluster_values)
+        check = _check_labs(report, injection, forget, cluster_args)
     elif ended is not None:
-        _check_labs(report, injection, forget, cluster_values)  # deletes its marker, if the revert could not
+        _check_labs(report, injection, forget, cluster_args)  # deletes its marker, if the revert could not
     code = set_exit_code(_choose_exit_code(report, check))
 
     if as_json:
@@ -112,12 +112,11 @@ def revert(
     return code
 
 
-def _check_labs(
-    report: RevertReport, injection: str | None, forget: bool, cluster_values: dict[str, PlatformValue]
-) -> LabCheck:
+def _check_labs(report: RevertReport, injection: str | None, forget: bool, cluster_args: ClusterArgs) -> LabCheck:
     """Look for other users' faults: all of them, or the one with this ID."""
     from console.session.offline_check import check_labs
 
+    cluster_values = {**cluster_args.platform, "project": cluster_args.project, "docker_host": cluster_args.docker_host}
     texts = {name: value for name, value in cluster_values.items() if isinstance(value, str)}
     work = check_labs(
         report,
