@@ -35,6 +35,7 @@ _CLUSTER_SETTINGS = frozenset((DOWN_TIME, LOG_LIMIT))
 # An instance's state or limits show whether these faults are active.
 _STATE_KINDS = (FaultType.KILL, FaultType.STOP, FaultType.PAUSE, FaultType.QUORUM_LOSS, FaultType.CLIENT_PAUSED)
 _LIMIT_KINDS = (FaultType.CPU, FaultType.MEMORY)
+_TRANSIENT_STATUSES = (None, 429, 500, 502, 503, 504)  # None means no response
 
 
 # -- injecting ------------------------------------------------------------------------------------------------------
@@ -82,7 +83,7 @@ async def read_claims(lab: Lab, journal: Journal, fault: Fault) -> list[Marker]:
     try:
         markers, _ = await read_markers(lab)
     except PlatformError as error:
-        if fault.kind in _LIMIT_KINDS and _is_transient(error):  # its revert would make a foreign limit permanent
+        if fault.kind in _LIMIT_KINDS and error.status in _TRANSIENT_STATUSES:  # its revert would make a foreign limit permanent
             raise PlatformError(describe_unchecked(lab.project, error), error.status) from error
         LOG.warning("failed to read fault markers: %s", error)
         return []
@@ -181,7 +182,7 @@ async def _read_for_check(lab: Lab, check: LabCheck) -> list[Marker]:
     except PlatformError as error:
         # If PD works but does not serve etcd's API, nobody can write markers, and that must not fail every revert.
         is_denied = error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
-        lacks_api = not is_denied and not _is_transient(error) and (await lab.pd.request_any("GET", "/members")).ok
+        lacks_api = not is_denied and error.status not in _TRANSIENT_STATUSES and (await lab.pd.request_any("GET", "/members")).ok
         messages = check.notes if lacks_api else check.errors
         messages.append(describe_unchecked(lab.project, f"cannot read fault markers from {error}"))
         return []
@@ -189,10 +190,6 @@ async def _read_for_check(lab: Lab, check: LabCheck) -> list[Marker]:
         reason = f"PD's etcd has {pluralize(unread_count, 'unreadable key')} under {KEY_PREFIX}; delete with etcdctl"
         check.errors.append(describe_unchecked(lab.project, reason))
     return markers
-
-
-def _is_transient(error: PlatformError) -> bool:
-    return error.status is None or error.status == HTTPStatus.TOO_MANY_REQUESTS or error.status >= 500
 
 
 async def _read_unlisted_stores(lab: Lab, servers: Sequence[InstanceFacts]) -> dict[str, str]:
