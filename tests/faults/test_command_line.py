@@ -156,7 +156,8 @@ async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Sh
     assert dry_run.code == ExitCode.OK
     assert dry_run.data["refused"] is None
     assert dry_run.data["targets"] == [bed.name("tikv1")]
-    idle_revert = await shell.run("revert")
+    assert "no active faults" not in (await shell.run("revert")).out, "the default engine could not be checked"
+    idle_revert = await shell.run("revert", *shell.cluster_options)
     assert idle_revert.code == ExitCode.OK
     assert idle_revert.out.strip() == "no active faults"
 
