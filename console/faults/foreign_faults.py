@@ -83,7 +83,8 @@ async def read_claims(lab: Lab, journal: Journal, fault: Fault) -> list[Marker]:
     try:
         markers, _ = await read_markers(lab)
     except PlatformError as error:
-        if fault.kind in _LIMIT_KINDS and error.status in _TRANSIENT_STATUSES:  # its revert would make a foreign limit permanent
+        # The revert of a stacked limit would make the other user's limit permanent.
+        if fault.kind in _LIMIT_KINDS and error.status in _TRANSIENT_STATUSES:
             raise PlatformError(describe_unchecked(lab.project, error), error.status) from error
         LOG.warning("failed to read fault markers: %s", error)
         return []
@@ -182,7 +183,11 @@ async def _read_for_check(lab: Lab, check: LabCheck) -> list[Marker]:
     except PlatformError as error:
         # If PD works but does not serve etcd's API, nobody can write markers, and that must not fail every revert.
         is_denied = error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
-        lacks_api = not is_denied and error.status not in _TRANSIENT_STATUSES and (await lab.pd.request_any("GET", "/members")).ok
+        lacks_api = (
+            not is_denied
+            and error.status not in _TRANSIENT_STATUSES
+            and (await lab.pd.request_any("GET", "/members")).ok
+        )
         messages = check.notes if lacks_api else check.errors
         messages.append(describe_unchecked(lab.project, f"cannot read fault markers from {error}"))
         return []
