@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import ANY, AsyncMock
 
 import pytest
 
@@ -301,10 +302,13 @@ async def test_leftovers_without_a_journal_entry_are_reported(db: Database, monk
         return [(Orphan("rules", "c1", "tikv0", "x1"), ""), (Orphan("helper", "c2", "chx"), "it is busy")]
 
     monkeypatch.setattr(orphans, "sweep", sweep)
+    release_markers = AsyncMock()
+    monkeypatch.setattr("console.session.lab_supervisor.release_markers", release_markers)
     session = FakeSession()
     supervisor = create_supervisor(db, FakeActor(live=(build_injection("mine", OWN_CONSOLE),)))
     await supervisor.claim_lease()
     await supervisor.sweep_leftovers(session)
+    release_markers.assert_awaited_once_with(ANY, {"x1"})
 
     assert sweep_calls == [({"mine"}, {"c" * 64})]  # the active injection and its container ID
     assert session.notes == [
