@@ -9,11 +9,10 @@ from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Kind, Signal
 from console.model.cluster import Cluster, PdStore
 from console.model.health.health_problems import is_joining, is_tombstone
-from console.model.health.reachability import MAX_BUSY_HEARTBEAT_AGE_S
+from console.model.health.reachability import MAX_BUSY_HEARTBEAT_AGE_S, OVERDUE_HEARTBEAT_S
 from console.model.vocabulary import Symptom
 
 HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2
-LATE_HEARTBEAT_S = 12.5  # the interval, plus a margin for delivery and host load
 MIN_KNOWN_SHARE = 0.9  # fraction of the previous total leader count
 LEAVING_S = 20.0  # a pause this long ends a series of leader departures
 
@@ -35,7 +34,7 @@ class PdStoreDetector(Detector):
         pd_stores = {n: pd for n, pd in listed_stores.items() if not is_tombstone(pd) and not pd.is_destroyed}
         ledger.clear_all(self.raises, but=pd_stores)
         late_stores = {
-            n for n, pd in pd_stores.items() if pd.beat_at is not None and pd.at - pd.beat_at > LATE_HEARTBEAT_S
+            n for n, pd in pd_stores.items() if pd.beat_at is not None and pd.at - pd.beat_at > OVERDUE_HEARTBEAT_S
         }
         for name, pd in pd_stores.items():
             _evaluate_heartbeats(name, pd, name in late_stores, len(late_stores) == len(pd_stores) > 1, ledger)
@@ -86,7 +85,7 @@ def _evaluate_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bo
         is_extreme = pd.at - (pd.beat_at or 0.0) > MAX_BUSY_HEARTBEAT_AGE_S
         ledger.report(Symptom.HEARTBEAT_LATE, name, onset, is_extreme=is_extreme)
     # If PD reports a store as down despite a timely heartbeat, PD's clock has jumped. Wait for the next heartbeat.
-    is_clock_jump = pd.beat_at is not None and not is_late and pd.at - pd.state_since < LATE_HEARTBEAT_S
+    is_clock_jump = pd.beat_at is not None and not is_late and pd.at - pd.state_since < OVERDUE_HEARTBEAT_S
     if pd.state not in ("Disconnected", "Down"):
         ledger.clear(Symptom.DISCONNECTED, name, pd.at)
     elif not is_clock_jump and not is_joining(pd):

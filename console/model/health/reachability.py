@@ -16,7 +16,7 @@ MAX_RESPONSE_AGE_S = 3.0  # how long another response outweighs a probe timeout
 MIN_DOWN_SILENCE_S = 6.0  # two probes at the slowest polling rate
 MAX_REPORT_AGE_S = 12.0  # an older report from PD is no second opinion
 MAX_REPORT_ERROR_S = 1.0  # the uncertainty of a time that PD reports
-OVERDUE_HEARTBEAT_S = 12.5  # the default interval is 10s
+OVERDUE_HEARTBEAT_S = 12.5  # the default 10s interval, plus a margin for delivery and host load
 MAX_BUSY_HEARTBEAT_AGE_S = 18.0  # heartbeats were up to 4.5s late on a busy host
 
 
