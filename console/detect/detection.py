@@ -285,8 +285,9 @@ class Detection:
             except Exception as error:  # the failure of one detector must not stop the others
                 LOG.exception("%s failed and was disabled", type(detector).__name__)
                 self._remove_detector(detector, error)
-        if self._ledger.sql_baseline is not self.cluster.sql.baseline:  # The diagnosis compares with it too.
-            self.cluster = replace(self.cluster, sql=replace(self.cluster.sql, baseline=self._ledger.sql_baseline))
+        if self._ledger.sql_recent is not self.cluster.sql.recent:  # The diagnosis compares with it too.
+            sql = replace(self.cluster.sql, baseline=self._ledger.sql_baseline, recent=self._ledger.sql_recent)
+            self.cluster = replace(self.cluster, sql=sql)
         changes = self._ledger.take_changes()
         if changes:
             self._fusion.domains = list_domains(self.cluster)

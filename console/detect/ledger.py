@@ -64,6 +64,7 @@ class Ledger:
         self.active: dict[FindingKey, Finding] = {}
         self.noise = Noise(Cluster(), ())
         self.sql_baseline: SqlRates | None = None
+        self.sql_recent: SqlRates | None = None
         self._t = 0.0
         self._noun = "container"
         self._departed_components: frozenset[str] = frozenset()

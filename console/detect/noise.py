@@ -8,7 +8,7 @@ from functools import cached_property
 
 from console.cluster.pd import OLD_HEARTBEATS_S, has_current_leader_response
 from console.model.cluster import Cluster, Probe
-from console.model.database_time import find_busy_stores, find_saturated_servers, has_load_surged
+from console.model.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.model.health.cluster_level import is_cluster_unreachable, is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
 from console.model.incident import Finding

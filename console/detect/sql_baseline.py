@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from statistics import fmean, median
 
 from console.impact.thresholds import MIN_CLIENT_OPS
+from console.model.database_time import MAX_NORMAL_EXTRA, measure_background_time, measure_extra_time
 from console.model.sql_evidence import SqlMetric, SqlRates
 from console.util.structs import replace
 
@@ -14,60 +16,61 @@ PENDING_WINDOWS = 8  # These are not learned yet, because they may show the star
 MIN_WINDOWS = 5
 PERIOD_WINDOWS = 20
 MAX_PERIODS = 90  # At one window per second, this is half an hour.
-IDLE_WINDOWS = 30  # After this many, the next client may be a different workload.
+BACKGROUND_WINDOWS = 120
+NEW_WORKLOAD_RATIO = 2.0
 
 
 class SqlBaseline:
-    """Averages healthy windows into periods. The normal activity is their median, so a slow decline cannot move it.
+    """Keeps two baselines, from one window of rates per second.
 
     Attributes:
-        normal: None until there has been some traffic.
-        recent: The last few healthy windows, which follow changes in traffic.
+        recent: The median of the last healthy windows. It follows the traffic, and includes background work.
+        normal: The median of the periods without extra time, so that a gradual slowdown cannot move it.
+        backgrounds: The sessions that background work has lately occupied, because a job pauses between statements.
     """
 
     def __init__(self) -> None:
-        self._pending = deque[SqlRates]()
-        self._recent = deque[SqlRates](maxlen=PENDING_WINDOWS)
-        self._windows: list[SqlRates] = []
+        self.pending = deque[SqlRates]()
+        self.windows = deque[SqlRates](maxlen=PERIOD_WINDOWS)
         self.periods = deque[SqlRates](maxlen=MAX_PERIODS)
-        self._idle_windows = 0
+        self.backgrounds = deque[float](maxlen=BACKGROUND_WINDOWS)
+        self._period_windows: list[SqlRates] = []
+        self.recent: SqlRates | None = None
         self.normal: SqlRates | None = None
 
-    @property
-    def recent(self) -> SqlRates:
-        newer = list(self._pending)[: PENDING_WINDOWS // 2] or self._recent
-        return min(
-            _combine(self._recent, fmean), _combine(newer, fmean), key=lambda each: each.get(SqlMetric.STATEMENTS)
-        )
-
-    def discard_pending(self) -> None:
-        self._pending.clear()
-
     def add_healthy(self, rates: SqlRates) -> None:
-        self._pending.append(rates)
-        if len(self._pending) <= PENDING_WINDOWS:
+        self.pending.append(rates)
+        if len(self.pending) <= PENDING_WINDOWS:
             return
-        window = self._pending.popleft()
-        self._recent.append(window)
-        if window.get(SqlMetric.STATEMENTS) >= MIN_CLIENT_OPS:
-            self._idle_windows = 0
-            self._learn(window)
-        elif not window.min_in_flight:
-            self._idle_windows += 1
-            if self._idle_windows == IDLE_WINDOWS:
-                self.forget()
+        window = self.pending.popleft()
+        self.windows.append(window)
+        self.backgrounds.append(measure_background_time(window))
+        self.recent = _combine(list(self.windows)[-PENDING_WINDOWS:], median)
+        if self.normal is None or measure_extra_time(window, self.normal) <= MAX_NORMAL_EXTRA:
+            self._add_to_period(window)
+        elif _is_new_workload(window, self.recent, self.normal):
+            self.periods.clear()
+            self._period_windows = []
+            self.normal = None
 
-    def _learn(self, window: SqlRates) -> None:
-        self._windows.append(window)
-        if len(self._windows) == (PERIOD_WINDOWS if self.periods else MIN_WINDOWS):
-            self.periods.append(_combine(self._windows, fmean))
-            self._windows = []
+    def _add_to_period(self, window: SqlRates) -> None:
+        if window.get(SqlMetric.STATEMENTS) >= MIN_CLIENT_OPS:
+            self._period_windows.append(window)
+        if len(self._period_windows) == (PERIOD_WINDOWS if self.periods else MIN_WINDOWS):
+            self.periods.append(_combine(self._period_windows, fmean))
+            self._period_windows = []
             self.normal = _combine(self.periods, median)
 
-    def forget(self) -> None:
-        self.periods.clear()
-        self._windows = []
-        self.normal = None
+    def measure_usual(self, measure: Callable[[SqlRates], float]) -> float:
+        """Return the usual peak of a failure rate. Failures that grow slowly do not raise the oldest periods."""
+        values = [measure(each) for each in self.periods or self.windows] or [math.inf]
+        return min(max(values[:3]), max(values[-3:]))
+
+
+def _is_new_workload(window: SqlRates, recent: SqlRates, normal: SqlRates) -> bool:
+    """After an idle time or a surge, slower statements come from another workload."""
+    has_started = recent.successes < MIN_CLIENT_OPS <= window.successes
+    return has_started or recent.successes >= NEW_WORKLOAD_RATIO * normal.successes
 
 
 def _combine(windows: Sequence[SqlRates], average: Callable[[Iterable[float]], float]) -> SqlRates:
@@ -78,4 +81,5 @@ def _combine(windows: Sequence[SqlRates], average: Callable[[Iterable[float]], f
         in_flight=average(each.in_flight for each in windows),
         min_in_flight=average(each.min_in_flight for each in windows),
         max_in_flight=average(each.max_in_flight for each in windows),
+        connections=average(each.connections for each in windows),
     )

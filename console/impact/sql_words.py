@@ -14,18 +14,20 @@ WAIT_WINDOW_S = 8.0  # A wait is counted when it ends, and a backoff can last se
 MIN_DATABASE_TIME = 0.01  # per second; below it, the waits are those of TiDB's background requests
 MIN_LISTED_SHARE = 0.1
 MAX_LISTED_WAITS = 3
+NEW_PLAN = "slower with a new plan"
+MIN_BATCH_LATENCY_S = 0.1
 ONSET_MARGIN_S = 10.0  # A statement or plan that began this long before the incident still counts as new.
 
 
 def find_waits(cluster: Cluster) -> list[Wait]:
     rates = cluster.sql.measure_rates(cluster.t, WAIT_WINDOW_S)
     store_names = {str(store.pd.id): name for name, store in cluster.stores.items() if store.pd is not None}
-    return [] if rates is None else list_waits(rates, cluster.sql.baseline, store_names)
+    return [] if rates is None else list_waits(rates, cluster.sql, store_names)
 
 
 def describe_database_time(rates: SqlRates, baseline: SqlRates | None, waits: Sequence[Wait]) -> list[str]:
     """Return sentences on the size of the rise, its destinations, and the statement type that it affects most."""
-    normal = "" if baseline is None else f" (baseline {baseline.get(SqlMetric.SECONDS):.2f}s)"
+    normal = "" if baseline is None else f" (baseline {baseline.database_time or baseline.get(SqlMetric.SECONDS):.2f}s)"
     database_time = rates.database_time or rates.get(SqlMetric.SECONDS)
     sentences = [f"Database time is {database_time:.2f}s per second{normal}."]
     total = sum(wait.seconds for wait in waits)
@@ -37,6 +39,29 @@ def describe_database_time(rates: SqlRates, baseline: SqlRates | None, waits: Se
         latency, normal = (_format_latency(measure_latency(each, name)) for each in (rates, baseline))
         sentences.append(f"{name.upper()} takes {latency} (baseline {normal}).")
     return sentences
+
+
+def describe_lead_statement(statements: Sequence[RunningStatements], incident_age_s: float) -> str:
+    """Describe the statement that best explains an incident: one with a new plan, another change, or most sessions."""
+
+    def rank(running: RunningStatements) -> tuple[bool, bool]:
+        trend = describe_trend(running, incident_age_s)
+        return trend != NEW_PLAN, not trend
+
+    suspects = [each for each in statements if not _is_background(each, incident_age_s)]
+    return next(filter(None, (describe_statement(each, incident_age_s) for each in sorted(suspects, key=rank))), "")
+
+
+def _is_background(running: RunningStatements, incident_age_s: float) -> bool:
+    """Return whether a statement was already running, or already slow, well before the incident."""
+    recent_s = incident_age_s + ONSET_MARGIN_S
+    history = running.history
+    if running.age_s > recent_s:
+        return True
+    if history is None or history.plan_s <= recent_s:
+        return False
+    earlier_s = history.seconds - running.count * recent_s
+    return earlier_s >= MIN_BATCH_LATENCY_S * history.executions
 
 
 def describe_statement(running: RunningStatements, incident_age_s: float) -> str:
@@ -65,7 +90,7 @@ def describe_trend(running: RunningStatements, incident_age_s: float) -> str:
     mean_s = history.seconds / history.executions
     latency_s = running.count / history.current_per_s if history.current_per_s else running.age_s + 1  # Little's law
     if history.plan_s <= recent_s:
-        return "slower with a new plan"
+        return NEW_PLAN
     return "slower" if _is_waiting(running) and latency_s >= 2 * mean_s else ""
 
 

@@ -5,24 +5,18 @@ Its unit is sessions: four sessions that wait all the time add 4 seconds per sec
 
 from __future__ import annotations
 
-import math
-from collections import defaultdict
-from collections.abc import Mapping
-from statistics import fmean, median_high
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from .cluster import Cluster
 from .sql_causes import Layer
-from .sql_evidence import LATENCY_LIMITS, WINDOW_S, SqlMetric, SqlRates, scale_max_age
+from .sql_evidence import LATENCY_LIMITS, SqlEvidence, SqlMetric, SqlRates
 
+MAX_NORMAL_EXTRA = 0.5
+MIN_SLOW_LATENCY_S = 0.128  # one of `LATENCY_LIMITS`
 LARGE_RISE = 3.0  # of the time per statement
 NORMAL_LATENCY_SHARE = 0.9  # of the baseline's statements finish within their normal latency
 MIN_TYPE_RATE = 1.0  # Rarer statement types are too noisy to compare.
-SATURATED_SHARE = 0.8  # of a TiDB server's cores
-SHARED_HOST_SHARE = 0.45  # of the cores, for all TiDB servers together, on a host that they share with the stores
-BUSY_STORE_SHARE = 0.35  # of a store's cores
-MIN_CPU_RISE = 1.5
-MIN_LOAD_RISE = 1.1
+TIFLASH_OR_TIDB = "TiFlash or TiDB"
 
 
 class Wait(NamedTuple):
@@ -58,46 +52,99 @@ def measure_rise_by_type(rates: SqlRates, baseline: SqlRates) -> dict[str, float
     return extra_by_type
 
 
+def measure_foreground_time(rates: SqlRates) -> float:
+    """Return the database time that follows the traffic. Quota waits and a slow minority of statements do not."""
+    quick_count = quick_s = 0.0
+    for name, seconds in rates.list_by_label(SqlMetric.SECONDS_BY_TYPE):
+        count = estimate_s = 0.0
+        for limit in LATENCY_LIMITS[: LATENCY_LIMITS.index(str(MIN_SLOW_LATENCY_S)) + 1]:
+            in_bucket = rates.get(f"{SqlMetric.FINISHED_WITHIN}{name}/{limit}") - count
+            estimate_s += in_bucket * float(limit) / 2
+            count += in_bucket
+        quick_count += count
+        quick_s += min(seconds, estimate_s)
+    if quick_count > rates.get(SqlMetric.STATEMENTS) / 2:
+        return quick_s
+    return max(0.0, rates.get(SqlMetric.SECONDS) - rates.throttled)
+
+
+def measure_background_time(rates: SqlRates) -> float:
+    return max(0.0, rates.in_flight - measure_foreground_time(rates))
+
+
 def measure_extra_time(rates: SqlRates, baseline: SqlRates) -> float:
     """Return the database time that a large rise in latency has added, for all statements or for some types."""
-    expected = rates.get(SqlMetric.STATEMENTS) * measure_latency(baseline)
-    actual = rates.database_time - baseline.unfinished
+    expected = measure_foreground_time(baseline) * _measure_load(rates, baseline)
+    actual = rates.database_time - measure_background_time(baseline)
     if actual >= LARGE_RISE * expected:
         return actual - expected
     partial = sum(measure_rise_by_type(rates, baseline).values()) + rates.unfinished - baseline.unfinished
-    return max(0.0, min(actual, partial))
+    # A long statement adds its whole latency when it ends, but was only ever one statement in flight.
+    return max(0.0, min(partial, actual - expected, actual - expected + rates.in_flight - rates.database_time))
 
 
-def measure_timely_share(rates: SqlRates, baseline: SqlRates, recent: SqlRates) -> float:
-    """Return the rate of statements that finish on time, relative to the `recent` healthy rate, for the worst type.
+def measure_slow_time(rates: SqlRates, baseline: SqlRates | None) -> float:
+    """Return the extra time, unless all statements are still quick. Without a baseline, only unfinished ones count."""
+    if baseline is None:
+        return max(rates.unfinished, rates.min_in_flight - 2 * rates.successes)
+    extra = measure_extra_time(rates, baseline)
+    latency_s = max(measure_latency(rates, name) for name in ("", *list_statement_types(baseline)))
+    return extra if latency_s >= MIN_SLOW_LATENCY_S else min(extra, rates.unfinished)
+
+
+def measure_timely_share(rates: SqlRates, recent: SqlRates, windows: Sequence[SqlRates]) -> float:
+    """Return the rate of statements that finish on time, relative to the quietest of `windows`, for the worst type.
 
     A batch job adds slow statements, and leaves this at 1. In an outage, the slow statements replace timely ones.
     """
-    shares = []
-    for name in list_statement_types(baseline):
-        metric = _choose_timely_bucket(baseline, name)
-        if (normal := recent.get(metric)) >= MIN_TYPE_RATE:
-            margin = math.sqrt(normal) / 2  # Arrivals are random, which matters at low rates.
-            shares.append((rates.get(metric) + margin) / normal)
-    if not shares and measure_latency(rates) >= LARGE_RISE * measure_latency(baseline):
-        return 0.0 if recent.successes >= MIN_TYPE_RATE else 1.0
-    return min([*shares, rates.successes / recent.successes if recent.successes >= MIN_TYPE_RATE else 1.0])
+    metrics = [_list_timely_buckets(recent, name)[1] for name in list_statement_types(recent)]
+    shares = [1.0]
+    for metric in (SqlMetric.STATEMENTS, *metrics):
+        usual = max(min(each.get(metric) for each in windows), recent.get(metric) / 2)
+        if usual >= MIN_TYPE_RATE:
+            shares.append(rates.get(metric) / usual)
+    return min(shares)
 
 
-def _choose_timely_bucket(baseline: SqlRates, statement_type: str) -> str:
-    """Return the metric that counts the statements within four times their normal latency."""
+def measure_late_share(rates: SqlRates, baseline: SqlRates) -> float:
+    """Return the fraction of the most frequent statement type that exceeds its normal latency."""
+    types = list_statement_types(baseline)
+    if not types:  # Without histograms, the mean stands for every statement.
+        seconds = min(rates.get(SqlMetric.SECONDS), rates.min_in_flight) - rates.throttled
+        return float(seconds >= LARGE_RISE * measure_latency(baseline) * rates.get(SqlMetric.STATEMENTS))
+    count = rates.get(SqlMetric.COUNT_BY_TYPE + types[0])
+    return 1 - rates.get(_list_timely_buckets(baseline, types[0])[0]) / count if count >= MIN_TYPE_RATE else 0.0
+
+
+def _list_timely_buckets(baseline: SqlRates, statement_type: str) -> list[str]:
+    """Return the metrics that count the statements within their normal latency, and within four times that."""
     total = SqlMetric.COUNT_BY_TYPE + statement_type
     buckets = [f"{SqlMetric.FINISHED_WITHIN}{statement_type}/{limit}" for limit in LATENCY_LIMITS]
     normal = [each for each in buckets if baseline.get(each) >= NORMAL_LATENCY_SHARE * baseline.get(total)]
-    return normal[1] if len(normal) > 1 else total
+    return [*normal, total, total][:2]
+
+
+def choose_baseline(rates: SqlRates, evidence: SqlEvidence) -> SqlRates | None:
+    """Prefer the recent baseline, which includes background work, unless it has absorbed a gradual slowdown."""
+    if evidence.recent is not None and measure_extra_time(rates, evidence.recent) > MAX_NORMAL_EXTRA:
+        return evidence.baseline and evidence.recent
+    return evidence.baseline
+
+
+def _measure_load(rates: SqlRates, baseline: SqlRates) -> float:
+    return rates.get(SqlMetric.STATEMENTS) / max(1.0, baseline.get(SqlMetric.STATEMENTS))
 
 
 def subtract_baseline(rates: SqlRates, baseline: SqlRates | None, metric: str) -> float:
     """Return the part of a rate that the statements would not have caused at the baseline."""
     if baseline is None:
         return rates.get(metric)
-    load = rates.get(SqlMetric.STATEMENTS) / max(1.0, baseline.get(SqlMetric.STATEMENTS))
-    return max(0.0, rates.get(metric) - load * baseline.get(metric))
+    return max(0.0, rates.get(metric) - _measure_load(rates, baseline) * baseline.get(metric))
+
+
+def measure_quota_time(rates: SqlRates, baseline: SqlRates) -> float:
+    """Return the extra time spent on quotas. A throttled job waits just as much when other traffic falls."""
+    return max(0.0, rates.throttled - baseline.throttled)
 
 
 def measure_lock_time(rates: SqlRates, baseline: SqlRates | None) -> float:
@@ -108,12 +155,13 @@ def measure_lock_time(rates: SqlRates, baseline: SqlRates | None) -> float:
     )
 
 
-def list_waits(rates: SqlRates, baseline: SqlRates | None, store_names: Mapping[str, str]) -> list[Wait]:
+def list_waits(rates: SqlRates, evidence: SqlEvidence, store_names: Mapping[str, str]) -> list[Wait]:
     """Return where the extra time goes, largest first. The time that no request accounts for is TiDB's own.
 
     Args:
         store_names: By store ID.
     """
+    baseline = choose_baseline(rates, evidence)
 
     def measure(metric: str) -> float:
         return subtract_baseline(rates, baseline, metric)
@@ -131,56 +179,12 @@ def list_waits(rates: SqlRates, baseline: SqlRates | None, store_names: Mapping[
                 store = store_names.get(store_id, f"store {store_id}")
                 waits.append(Wait(measure(prefix + store_id), Layer.STORES, f"{requests} {store}"))
     extra = rates.database_time if baseline is None else measure_extra_time(rates, baseline)
+    extra -= rates.throttled if baseline is None else measure_quota_time(rates, baseline)
     remainder = extra - sum(wait.seconds for wait in waits)
     if SqlMetric.STORE_SECONDS in rates.rates:  # Older recordings omit scans and lock requests.
         waits.append(Wait(remainder, None, "unrecorded waits"))
+    elif any(sample.uses_tiflash for sample in evidence.samples):  # TiDB does not time its waits for TiFlash.
+        waits.append(Wait(remainder, None, TIFLASH_OR_TIDB))
     else:
         waits.append(Wait(remainder, Layer.TIDB, "TiDB itself"))
     return sorted((wait for wait in waits if wait.seconds > 0), key=lambda wait: -wait.seconds)
-
-
-def find_saturated_servers(cluster: Cluster) -> dict[str, float]:
-    """Return the cores in use on each TiDB server that has run out of CPU.
-
-    Such a server is late to read every response, so its waits for PD and the stores say nothing about those.
-    """
-    usage = defaultdict[str, list[float]](list)
-    cores = {}
-    for sample in cluster.sql.samples:
-        if sample.cores and cluster.t - sample.t < scale_max_age(WINDOW_S, sample.seconds):
-            usage[sample.server].append(sample.increases.get(SqlMetric.CPU_SECONDS, 0.0) / sample.seconds)
-            cores[sample.server] = sample.cores
-    used = {name: max(median_high(values), fmean(values[-2:])) for name, values in usage.items()}
-    total = sum(used.values())
-    baseline = cluster.sql.baseline
-    has_risen = baseline is not None and total >= MIN_CPU_RISE * baseline.get(SqlMetric.CPU_SECONDS)
-    if cores and has_risen and total >= SHARED_HOST_SHARE * max(cores.values()) and _is_host_shared(cluster):
-        return {name: each for name, each in used.items() if each >= max(used.values()) / 2}
-    return {name: each for name, each in used.items() if each >= SATURATED_SHARE * cores[name]}
-
-
-def _is_host_shared(cluster: Cluster) -> bool:
-    """Return whether TiDB competes with the other servers for CPU, as it does in a lab."""
-    hosts = {
-        name.rpartition(":")[0] or name for name in (*cluster.stores, *(each.server for each in cluster.sql.samples))
-    }
-    return len(hosts) == 1 or cluster.observer.is_host_busy
-
-
-def find_busy_stores(cluster: Cluster, since: float) -> list[str]:
-    """Return the stores that work hard while statements are slow. A network fault would leave them idle instead."""
-    return [
-        name
-        for name, store in cluster.stores.items()
-        if (metrics := store.metrics) is not None
-        and metrics.at - metrics.seconds >= since
-        and metrics.rates.get("cpu_s", 0.0) >= BUSY_STORE_SHARE * (metrics.values.get("cores") or math.inf)
-    ]
-
-
-def has_load_surged(cluster: Cluster) -> bool:
-    """Return whether more statements finish than at the baseline, and more run than it had connections."""
-    baseline = cluster.sql.baseline
-    if baseline is None or (rates := cluster.sql.measure_rates(cluster.t)) is None:
-        return False
-    return rates.in_flight > baseline.connections > 0 and rates.successes >= MIN_LOAD_RISE * baseline.successes

@@ -52,6 +52,8 @@ _MEANING_BY_CODE = {
     "9004": "resolve lock timeout",
     "9005": "region unavailable",
     "9007": "write conflict",
+    "9012": "TiFlash timeout",
+    "9013": "TiFlash busy",
 }
 
 

@@ -115,6 +115,7 @@ ERROR_GROUPS = (
         is_routine=True,
         statement_types=("Insert",),
     ),
+    ErrorGroup("9012 9013", Layer.STORES, "Check the TiFlash servers' load and logs.", is_never_normal=True),
     ErrorGroup("9001", Layer.PD, "Check the PD leader, and the network between TiDB and PD.", is_never_normal=True),
     ErrorGroup(
         "9002 9003 9005 9008 9010 9011",

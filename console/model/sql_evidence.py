@@ -10,6 +10,8 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from .sql_causes import OTHER_ERRORS, ErrorGroup, find_error_group
+
 SQL_MONITOR = "sql monitor"  # source name; the space keeps it distinct from component names
 PROBE_KIND = "probe"
 INSPECTION_KIND = "inspection"
@@ -46,6 +48,9 @@ class SqlMetric(StrEnum):
     TIMED = "sql_timed_n"
     LOCK_WAITS = "sql_lock_waits"  # rises about once per second for each statement that waits for a lock
     IN_FLIGHT = "sql_in_flight"
+    DDL_IN_FLIGHT = "sql_ddl_in_flight"  # sessions that wait for their DDL job
+    TIFLASH_IN_FLIGHT = "sql_tiflash_in_flight"  # running MPP queries
+    TIFLASH_SECONDS = "sql_tiflash_s"  # only until a result stream opens, so it shows use, but not the whole wait
     CONNECTIONS = "sql_connections"
     FAILED_LOGINS = "sql_failed_logins"
     TIMESTAMPS = "sql_timestamps"  # received from PD; even an idle server requests several per second
@@ -72,9 +77,10 @@ class SqlSample(Struct, frozen=True):
     server: str
     seconds: float
     increases: Mapping[str, float]
-    in_flight: float
+    in_flight: float  # without DDL statements, which wait for a background job
     connections: float
     cores: float = 0.0
+    uses_tiflash: bool = False
 
     def is_current(self, now: float) -> bool:
         return now - self.t < scale_max_age(MAX_EVIDENCE_AGE_S, self.seconds)
@@ -98,6 +104,10 @@ class SqlRates(Struct, frozen=True):
         """Return the nonzero rates of a labeled metric, highest first."""
         pairs = [(name.removeprefix(prefix), rate) for name, rate in self.rates.items() if name.startswith(prefix)]
         return sorted((pair for pair in pairs if pair[1]), key=lambda pair: -pair[1])
+
+    def sum_errors(self, group: ErrorGroup) -> float:
+        by_code = self.list_by_label(SqlMetric.ERRORS_BY_CODE) or [("", self.get(SqlMetric.ERRORS))]
+        return sum(rate for code, rate in by_code if find_error_group(code) is group)
 
     @property
     def successes(self) -> float:
@@ -219,6 +229,7 @@ class SqlEvidence(Struct, frozen=True):
     inspection: SqlInspection | None = None
     login_problem: str = ""  # why the console monitors without a login, and what to do about it
     baseline: SqlRates | None = None  # the normal activity, which detection learns
+    recent: SqlRates | None = None  # the last healthy activity, which includes background work
 
     def find_round(self, now: float) -> SqlProbeRound | None:
         """Return the latest probe round, or None if it is stale."""
@@ -234,6 +245,15 @@ class SqlEvidence(Struct, frozen=True):
             len(times) >= MIN_SUSTAINED_SAMPLES and times[-1] - times[0] >= MIN_SUSTAINED_S
             for times in times_by_server.values()
         )
+
+    def list_sustained_errors(self) -> list[ErrorGroup]:
+        """Return the groups of the error codes that keep occurring. Older recordings have no codes."""
+        if not self.is_sustained(SqlMetric.ERRORS):
+            return []
+        prefix = SqlMetric.ERRORS_BY_CODE
+        names = sorted({name for each in self.samples for name in each.increases if name.startswith(prefix)})
+        groups = [find_error_group(name.removeprefix(prefix)) for name in names if self.is_sustained(name)]
+        return list(dict.fromkeys(groups)) if names else [OTHER_ERRORS]
 
     def measure_rates(self, now: float, window_s: float = WINDOW_S) -> SqlRates | None:
         """Sum the servers that have at least two recent samples, or return None if there are none."""

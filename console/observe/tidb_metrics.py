@@ -31,6 +31,11 @@ _METRIC_BY_SERIES: dict[tuple[str, str], str] = {
     (_DURATION_COUNT, ""): SqlMetric.TIMED,
     (_DURATION_SUM, ""): SqlMetric.SECONDS,
     ("tidb_server_tokens", ""): SqlMetric.IN_FLIGHT,
+    ("tidb_ddl_waiting_jobs", ""): SqlMetric.DDL_IN_FLIGHT,
+    ("tidb_executor_mpp_coordinator_stats", "active"): SqlMetric.TIFLASH_IN_FLIGHT,
+    (_REQUEST_SECONDS, "BatchCop"): SqlMetric.TIFLASH_SECONDS,
+    (_REQUEST_SECONDS, "DispatchMPPTask"): SqlMetric.TIFLASH_SECONDS,
+    (_REQUEST_SECONDS, "EstablishMPPConnection"): SqlMetric.TIFLASH_SECONDS,
     ("tidb_server_connections", ""): SqlMetric.CONNECTIONS,
     ("tidb_server_handshake_error_total", ""): SqlMetric.FAILED_LOGINS,
     ("tidb_server_get_token_duration_seconds_sum", ""): SqlMetric.TOKEN_WAIT_US,  # Despite its name.

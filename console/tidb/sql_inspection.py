@@ -27,7 +27,7 @@ from .sql_errors import DENIED_CODES, classify_error
 from .sql_pool import SqlSession
 
 QUERY_TIMEOUT_S = 3.0
-MAX_ROWS = 5
+MAX_ROWS = 10  # Background jobs must not crowd out the app's statements.
 MAX_TEXT_LENGTH = 160
 RATE_INTERVAL_S = 1.0
 _SELECT = f"SELECT /*+ MAX_EXECUTION_TIME({int(1000 * QUERY_TIMEOUT_S)}) */ /* chaos-console */"

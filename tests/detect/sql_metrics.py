@@ -15,6 +15,7 @@ REGION_UNAVAILABLE = 9005
 
 # One second of TiDB metrics. `sql_n` counts statements, and `sql_s` is their total duration in seconds.
 NORMAL = {"sql_n": 100, "sql_s": 1, "sql_in_flight": 1, "sql_timestamps": 100}
+GAUGES = ("sql_in_flight", "sql_ddl_in_flight", "sql_tiflash_in_flight", "sql_connections", "sql_cores")
 IDLE = {"sql_n": 0, "sql_s": 0, "sql_in_flight": 0}
 HUNG = {**IDLE, "sql_in_flight": 8}
 
@@ -36,6 +37,6 @@ class TidbFeed:
         """Report one second of NORMAL metrics, overridden by `changes`."""
         metrics = NORMAL | changes
         self._totals.update(metrics)
-        scraped = {**self._totals, "sql_in_flight": metrics["sql_in_flight"]}
+        scraped = {name: metrics.get(name, 0) if name in GAUGES else total for name, total in self._totals.items()}
         self._pipeline.feed(Observation(t, "tidb0", "status", {"status": 200, "rtt_ms": 1}))
         self._pipeline.feed(Observation(t, "tidb0", "sql-metrics", scraped))

@@ -8,8 +8,10 @@ import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.impact.cluster_status import build_cluster_status
+from console.model.cluster import Cluster, Observer, Store
+from console.model.cpu_saturation import find_saturated_servers
 from console.model.observation import Observation
-from console.model.sql_evidence import SQL_MONITOR
+from console.model.sql_evidence import SQL_MONITOR, SqlEvidence, SqlRates, SqlSample
 from console.observe.record import read_record
 from console.observe.tidb_metrics import reduce_sql_metrics
 from console.session.simulation.sql_evaluation import run_sql_outage
@@ -83,6 +85,10 @@ def diagnose_change(
         pytest.param(HUNG | {"sql_store_s": 8}, "unknown on stores", id="time is spent in store requests"),
         pytest.param(HUNG | {"sql_timestamps": 0}, "unknown on pd", id="no timestamps from PD"),
         pytest.param(HUNG, "unknown on tidb", id="TiDB by elimination"),
+        pytest.param(HUNG | {"sql_tiflash_in_flight": 8}, "unknown on cluster", id="MPP queries are running"),
+        pytest.param(HUNG | {"sql_tiflash_s": 0.01}, "unknown on cluster", id="TiFlash receives requests"),
+        pytest.param(failing(9012, percent=5), "sql-errors on stores", id="TiFlash timeout"),
+        pytest.param(failing(DUPLICATE_KEY, percent=30), "sql-errors on tidb", id="routine error replaces a part"),
         pytest.param(HUNG | {"sql_store_s": 0}, "unknown on cluster", id="0.8.0 did not record all waits"),
         pytest.param(
             {"sql_n": 150, "sql_in_flight": 30, "sql_s": 30, "sql_lock_s": 28},
@@ -100,7 +106,7 @@ def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
     [
         pytest.param(NORMAL, IDLE, id="client finishes"),
         pytest.param(IDLE, failing(DUPLICATE_KEY, percent=100), id="client starts with duplicate keys"),
-        pytest.param(NORMAL, failing(DUPLICATE_KEY, percent=50), id="more duplicate keys"),
+        pytest.param(NORMAL, failing(DUPLICATE_KEY, percent=50) | {"sql_n": 150}, id="new client with duplicate keys"),
         pytest.param(failing(NO_SUCH_TABLE, percent=20), failing(NO_SUCH_TABLE, percent=30), id="normal errors"),
         pytest.param(NORMAL, {"sql_n": 800, "sql_in_flight": 9, "sql_s": 9}, id="more traffic at the same latency"),
         pytest.param({"sql_in_flight": 4}, IDLE | {"sql_in_flight": 3}, id="long reports outlast the client"),
@@ -110,12 +116,12 @@ def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
             failing(DUPLICATE_KEY, percent=9) | {"sql_n": 10},
             id="only duplicates remain",
         ),
-        pytest.param(NORMAL, failing(LOCK_NOWAIT, percent=30), id="NOWAIT"),
+        pytest.param(failing(LOCK_NOWAIT, percent=15), failing(LOCK_NOWAIT, percent=30), id="NOWAIT"),
         pytest.param({"sql_failed_logins": 5}, IDLE | {"sql_failed_logins": 5}, id="health checks"),
     ],
 )
 def test_ordinary_traffic_opens_no_incident(before: dict, after: dict) -> None:
-    """Symptoms must be new. Routine errors (duplicate keys, NOWAIT) must also replace most successful statements."""
+    """Symptoms must be new. Routine errors (duplicate keys, NOWAIT) must also replace successful statements."""
     assert diagnose_change(before, after) == []
 
 
@@ -184,6 +190,25 @@ def test_session_setup_is_not_traffic() -> None:
     assert values["sql_n"] == 7
     assert values["sql_errors"] == 7
     assert values["sql_error/1146"] == 7
+
+
+def test_ddl_and_tiflash_series_are_read() -> None:
+    values = reduce_sql_metrics(
+        'tidb_ddl_waiting_jobs{type="add index"} 2\n'
+        'tidb_executor_mpp_coordinator_stats{type="active"} 3\n'
+        'tidb_executor_mpp_coordinator_stats{type="total"} 90\n'
+        'tidb_tikvclient_request_seconds_sum{store="0",type="DispatchMPPTask"} 0.5\n'
+    )
+    assert (values["sql_ddl_in_flight"], values["sql_tiflash_in_flight"], values["sql_tiflash_s"]) == (2, 3, 0.5)
+
+
+@pytest.mark.parametrize(("store", "is_saturated"), [("10.0.0.1:20160", True), ("10.0.0.2:20160", False)])
+def test_half_the_cores_saturate_tidb_only_on_a_shared_host(store: str, is_saturated: bool) -> None:
+    """The load on the console's host says nothing about the cluster's hosts."""
+    samples = tuple(SqlSample(t, "10.0.0.1:4000", 1, {"sql_cpu_s": 8}, 0, 0, cores=16) for t in (1, 2, 3))
+    sql = SqlEvidence(samples, baseline=SqlRates(0, {"sql_cpu_s": 2}, 0, 0, 0, ()))
+    cluster = Cluster(t=3, stores={store: Store(store)}, sql=sql, observer=Observer(pressure=90))
+    assert bool(find_saturated_servers(cluster)) == is_saturated
 
 
 def test_only_failed_prepares_are_statements() -> None:

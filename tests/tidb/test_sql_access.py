@@ -75,7 +75,7 @@ async def test_queries_are_limited_and_select_no_literals() -> None:
     assert session.execute.call_count == 4  # earlier queries, running statements, transactions and DDL jobs
     for (query,), _ in session.execute.call_args_list:
         assert query.startswith("SELECT /*+ MAX_EXECUTION_TIME(3000) */")
-        assert re.search(r"LIMIT [15]$", query)
+        assert re.search(r"LIMIT 10?$", query)
         # These columns can hold user data. Only the database and table names in `key_info` are safe.
         assert not re.search(r"\b((?<!INSTR\()info|query|key|key_info(?!->>'\$\.(db|table)_name'))\b", query)
 

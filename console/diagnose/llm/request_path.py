@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 
 from console.impact.sql_words import describe_database_time, find_waits
 from console.model.cluster import Cluster
+from console.model.database_time import choose_baseline
 from console.model.error_codes import describe_code, describe_error_codes, sum_error_codes
 from console.model.sql_evidence import SqlInspection, SqlMetric, SqlRates
 
@@ -70,7 +71,7 @@ def describe_request_path(cluster: Cluster, began: float, baseline: Mapping[str,
             if values:
                 yield f"TiDB {topic} since {rates.began - began:+.1f}: {'; '.join(values)}"
         if rates.database_time >= 1:
-            yield from describe_database_time(rates, cluster.sql.baseline, find_waits(cluster))
+            yield from describe_database_time(rates, choose_baseline(rates, cluster.sql), find_waits(cluster))
         if rates.without_timestamps:
             yield f"received no PD timestamps: {', '.join(rates.without_timestamps)}"
     if reads := cluster.reads.find_present_round(cluster.t):

@@ -6,14 +6,32 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from console.detect.detectors.sql import MAX_NORMAL_EXTRA, MIN_OUTAGE_SHARE
-from console.impact.sql_words import describe_database_time, describe_statement, find_waits
+from console.detect.sql_rules import MIN_HARMFUL_EXTRA, MIN_OUTAGE_SHARE
+from console.impact.sql_words import describe_database_time, describe_lead_statement, find_waits
 from console.model.cluster import Cluster
 from console.model.component import format_names
-from console.model.database_time import Wait, find_saturated_servers, measure_latency, subtract_baseline
+from console.model.cpu_saturation import find_saturated_servers
+from console.model.database_time import (
+    MAX_NORMAL_EXTRA,
+    TIFLASH_OR_TIDB,
+    Wait,
+    choose_baseline,
+    measure_background_time,
+    measure_extra_time,
+    measure_latency,
+    subtract_baseline,
+)
 from console.model.error_codes import OTHER_CODE, describe_code
 from console.model.incident import Incident
-from console.model.sql_causes import LIMIT_ERRORS, LOCK_ERRORS, Layer, SqlCause, SqlExplanation, find_error_group
+from console.model.sql_causes import (
+    LIMIT_ERRORS,
+    LOCK_ERRORS,
+    OTHER_ERRORS,
+    Layer,
+    SqlCause,
+    SqlExplanation,
+    find_error_group,
+)
 from console.model.sql_evidence import (
     PROXY_ERROR_CODE,
     ConnectResult,
@@ -124,20 +142,23 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
         "Check the client's own errors, and TiDB's slow query log.",
     )
     explanation = next(filter(None, (rule(facts) for rule in _RULES)), unlocated)
-    suspects = (explanation.layer, Layer.PROXY if Symptom.SQL_ENDPOINT_DOWN in facts.symptoms else None)
+    suspects = [explanation.layer, Layer.PROXY if Symptom.SQL_ENDPOINT_DOWN in facts.symptoms else None]
+    if TIFLASH_OR_TIDB in explanation.headline:
+        suspects += (Layer.STORES, Layer.TIDB)
     ruled_out = [hop.clause for layer, hop in facts.hops.items() if hop.is_healthy and layer not in suspects]
     evidence = explanation.evidence
     if explanation.cause is not SqlCause.ENDPOINT_DOWN and facts.inspection.problem:
         evidence += (f"Sessions and locks were not fully inspected: {facts.inspection.problem}.",)
+    background = measure_background_time(cluster.sql.recent or _NO_RATES)
+    in_flight = sum({each.server: each.in_flight for each in cluster.sql.samples}.values())
     return replace(
         explanation,
         ruled_out=tuple(ruled_out),
         evidence=evidence,
         successes=facts.rates.successes,
-        database_time=facts.rates.database_time,
+        database_time=max(0.0, facts.rates.database_time - background),
         error_share=facts.rates.error_share,
-        is_draining=sum({each.server: each.in_flight for each in cluster.sql.samples}.values())
-        < facts.rates.max_in_flight / 2,
+        is_draining=max(0.0, in_flight - background) < (facts.rates.max_in_flight - background) / 2,
     )
 
 
@@ -183,29 +204,37 @@ def _explain_login_failure(facts: _Facts, latest: SqlProbeRound) -> SqlExplanati
 
 
 def _explain_throttling(facts: _Facts) -> SqlExplanation | None:
+    """Blame a quota only for new waits that account for the slowdown, because batch jobs are throttled on purpose."""
     rates = facts.rates
-    min_waiting = max(1.0, MIN_SHARE * rates.in_flight)
-    if rates.throttled >= min_waiting:
-        group, waiting = rates.list_by_label(SqlMetric.THROTTLED_SECONDS)[0]
-        headline = f"Resource group {group} is throttling its clients."
-        action = f"Raise RU_PER_SEC of resource group {group}, or reduce its load."
-        evidence = (f"On average, {waiting:.1f} requests wait for its quota.", *_describe_ddl(facts))
-        return SqlExplanation(Layer.TIDB, SqlCause.THROTTLING, headline, action, evidence)
-    return None
+    before = facts.cluster.sql.recent or _NO_RATES
+    waits = dict(rates.list_by_label(SqlMetric.THROTTLED_SECONDS))
+    rises = {group: waiting - before.get(SqlMetric.THROTTLED_SECONDS + group) for group, waiting in waits.items()}
+    if max(rises.values(), default=0.0) < max(MIN_HARMFUL_EXTRA, measure_extra_time(rates, before) / 2):
+        return None
+    group = max(rises, key=rises.__getitem__)
+    headline = f"Resource group {group} is throttling its clients."
+    action = f"Raise RU_PER_SEC of resource group {group}, or reduce its load."
+    evidence = (
+        f"On average, {waits[group]:.1f} requests wait for its quota.",
+        *_describe_ddl(facts, can_be_index=False),
+    )
+    return SqlExplanation(Layer.TIDB, SqlCause.THROTTLING, headline, action, evidence)
 
 
 def _explain_blocker(facts: _Facts) -> SqlExplanation | None:
-    """Blame a transaction that others wait for, unless it is itself waiting for a failed hop."""
+    """Blame a transaction that others wait for, unless it is itself waiting for a quota or a failed hop."""
     if facts.top_error and find_error_group(facts.top_error) not in (LOCK_ERRORS, LIMIT_ERRORS):
         return None
     waiters = sum(each.waiters for each in facts.inspection.transactions)  # Waiters can block others in turn.
     if waiters < MIN_SHARE * facts.rates.in_flight and facts.slow_layer is not Layer.TRANSACTIONS:
         return None
-    is_storage_slow = _explain_failed_hop(facts) is not None or facts.slow_layer in (Layer.STORES, Layer.PD)
+    may_be_waiting = (
+        _explain_throttling(facts) or _explain_failed_hop(facts) or facts.slow_layer in (Layer.STORES, Layer.PD)
+    )
     waiting = [f"Waiting: {statement}"] if (statement := _describe_statement(facts)) else []
     for blocker in facts.inspection.transactions:
         is_blocking = blocker.waiters and blocker.age_s >= MIN_BLOCKER_AGE_S and blocker.state != "LockWaiting"
-        if is_blocking and (blocker.state == "Idle" or not is_storage_slow):
+        if is_blocking and (blocker.state == "Idle" or not may_be_waiting):
             return SqlExplanation(
                 Layer.TRANSACTIONS,
                 SqlCause.LOCK_WAIT,
@@ -223,6 +252,10 @@ def _explain_errors(facts: _Facts) -> SqlExplanation | None:
     if not code:
         return None
     group = find_error_group(code)
+    is_quota_effect = group in (LIMIT_ERRORS, LOCK_ERRORS, OTHER_ERRORS) or group.cause is SqlCause.THROTTLING
+    throttling = _explain_throttling(facts)
+    if is_quota_effect and throttling:
+        return throttling
     if (code == OTHER_CODE or group is LIMIT_ERRORS) and (
         cause := _explain_failed_hop(facts) or _explain_database_time(facts)
     ):
@@ -230,7 +263,8 @@ def _explain_errors(facts: _Facts) -> SqlExplanation | None:
     errors = facts.rates.get(SqlMetric.ERRORS)
     statements = max(errors, facts.rates.get(SqlMetric.STATEMENTS))
     reason = "errors that have no code in its metrics" if code == OTHER_CODE else describe_code(code)
-    evidence = (f"{errors:,.1f} of {statements:,.1f} statements per second fail.", *_describe_ddl(facts))
+    ddl = () if group.is_never_normal else _describe_ddl(facts, can_be_index=group.is_routine)
+    evidence = (f"{errors:,.1f} of {statements:,.1f} statements per second fail.", *ddl)
     headline = f"TiDB fails statements with {reason}."
     return SqlExplanation(group.layer, group.cause, headline, group.action, evidence, is_rejection=True)
 
@@ -289,7 +323,7 @@ def _explain_database_time(facts: _Facts) -> SqlExplanation | None:
             return None
         if is_queued:
             layer = Layer.TIDB
-        elif any(wait.layer is None for wait in facts.waits):
+        elif any(wait.layer is None for wait in facts.waits) and not facts.saturated_servers:
             layer = None
     destination = next((wait.name for wait in facts.waits if wait.layer is layer), "TiDB itself")
     recent = facts.cluster.sql.measure_rates(facts.cluster.t, math.inf) or facts.rates
@@ -306,12 +340,19 @@ def _explain_database_time(facts: _Facts) -> SqlExplanation | None:
         destination = f"TiDB's CPU on {format_names(saturated)}"
         evidence.append(f"TiDB uses {sum(saturated.values()):.1f} cores there.")
         waits = ()
+    evidence += describe_database_time(facts.rates, choose_baseline(facts.rates, facts.cluster.sql), waits)
+    headline = f"Statements wait for {destination}."
+    action = _SLOW_ACTION_BY_LAYER[layer]
+    if destination == TIFLASH_OR_TIDB:
+        action = "Check the TiFlash servers' load, and TiDB's slow query log."
+    elif layer is None:
+        headline = "Statements are slow, and no layer accounts for it yet."
     return SqlExplanation(
         layer,
         SqlCause.LOCK_WAIT if layer is Layer.TRANSACTIONS else SqlCause.UNKNOWN,
-        f"Statements wait for {destination}." if layer else "Statements are slow, and no layer accounts for it yet.",
-        _SLOW_ACTION_BY_LAYER[layer],
-        (*evidence, *describe_database_time(facts.rates, facts.cluster.sql.baseline, waits), *_describe_ddl(facts)),
+        headline,
+        action,
+        (*evidence, *_describe_ddl(facts, can_be_index=True)),
         statement=_describe_statement(facts),
         is_by_time=True,
     )
@@ -338,22 +379,24 @@ def _describe_transaction(transaction: OpenTransaction, facts: _Facts) -> str:
 
 
 def _describe_statement(facts: _Facts) -> str:
-    return next((describe_statement(each, facts.age_at_inspection_s) for each in facts.inspection.statements), "")
+    return describe_lead_statement(facts.inspection.statements, facts.age_at_inspection_s)
 
 
-def _describe_ddl(facts: _Facts) -> tuple[str, ...]:
+def _describe_ddl(facts: _Facts, *, can_be_index: bool) -> tuple[str, ...]:
+    """Mention a schema change from the start of the incident. An older one is background work."""
     for job in facts.inspection.ddl_jobs:
-        if job.age_s <= facts.age_at_inspection_s + MAX_DDL_LEAD_S or job.state == "running":
+        is_relevant = can_be_index or not job.type.startswith("add index")
+        if is_relevant and job.age_s <= facts.age_at_inspection_s + MAX_DDL_LEAD_S:
             return (f"Latest schema change: {job.type} {job.target} ({job.state}).",)
     return ()
 
 
 _RULES: tuple[Callable[[_Facts], SqlExplanation | None], ...] = (
     _explain_endpoint,
-    _explain_throttling,
     _explain_blocker,
     _explain_errors,
     _explain_failed_logins,
+    _explain_throttling,
     _explain_failed_hop,
     _explain_database_time,
     _explain_missing_requests,

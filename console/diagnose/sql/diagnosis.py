@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.detect.detectors.sql import MIN_HARMFUL_EXTRA
+from console.detect.sql_rules import MIN_HARMFUL_EXTRA
 from console.diagnose.severity import MIN_CERTAIN_CONFIDENCE
 from console.impact.words import list_impact_sentences
 from console.model.cluster import Cluster
@@ -74,7 +74,7 @@ def _keep_peak(previous: SqlExplanation, current: SqlExplanation) -> SqlExplanat
 def _is_recovering(previous: SqlExplanation, current: SqlExplanation) -> bool:
     if previous.is_by_time and current.is_draining:
         return True
-    if current.database_time > max(previous.database_time, MIN_HARMFUL_EXTRA):
+    if not current.is_rejection and current.database_time > max(previous.database_time, MIN_HARMFUL_EXTRA):
         return False
     if previous.is_rejection and current.error_share < PEAK_SHARE * previous.error_share:
         return True
