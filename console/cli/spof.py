@@ -10,6 +10,8 @@ from msgspec import to_builtins
 from console.faults.single_points import SinglePointSearch
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
+from console.tidb.table_names import read_table_names
+from console.util.structs import replace
 
 from .common import (
     CommandError,
@@ -73,7 +75,12 @@ async def _read_cluster(options: Any) -> tuple[SinglePointSearch, list[str]]:
         if not complete and not placement.stores:
             raise build_unobserved_failure(session)
         peers = await lab.pd_queries.read_region_peers()
-        search = SinglePointSearch(session.view().cluster, placement, peers)
+        cluster = session.view().cluster
+        search = SinglePointSearch(cluster, placement, peers)
+        table_ids = {point.table_id for point in search.find_points() if point.table_id}
+        if table_ids:
+            peers = replace(peers, table_names=await read_table_names(lab, table_ids))
+            search = SinglePointSearch(cluster, placement, peers)
         return search, [m.name for m in await lab.list_machines()]
     except PlatformError as error:
         raise CommandError(f"failed to query the engine: {error}", ExitCode.UNREACHABLE) from error

@@ -11,7 +11,7 @@ from typing import Any
 from console.faults.lab import Lab, read_loop_time
 from console.faults.scratch.record import use_lab
 from console.faults.server_endpoint import open_store_endpoint
-from console.model.consistency import OperationOutcome, format_database
+from console.model.consistency import OperationOutcome, StoreRoles, format_database
 from console.model.fault_catalogue import BACKGROUND_KINDS
 from console.model.platform import PlatformError
 from console.storage import Database, StorageError
@@ -21,9 +21,11 @@ from console.tikv.address import STORE_PORT
 from console.tikv.cluster_identity import ClusterIdentity, ClusterReplacedError
 from console.tikv.grpc_channel import Endpoint
 from console.tikv.raw_client import RawClient
+from console.tikv.region_route import RegionRoute
 
 from . import keys
 from .config import REMOVE_TIMEOUT_S, CheckConfig
+from .key_placement import KeyPlacement, read_key_placement
 from .sql_client import SqlClient, SqlProfile
 from .workloads.base import Workload
 
@@ -33,6 +35,7 @@ SPREAD_TIMEOUT_S = 10.0
 SPREAD_STEP_S = 0.5  # interval between leader transfers during setup
 SQL_SPREAD_STEP_S = 1.0  # any faster, and TiDB's metrics would look like steady user traffic
 SPREAD_PERIOD_S = 2.0  # interval between leader checks during the run
+RULES_PERIOD_S = 6.0  # how long placement rules are cached, because there can be thousands
 
 
 class KeySpace:
@@ -62,7 +65,8 @@ class KeySpace:
             profile = sql_profile or SqlProfile()
             self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster, profile, config.seed)
         self.client = self.sql or self._raw_client
-        self.unled: tuple[str, ...] = ()  # running stores that lead none of the keys
+        self.unled: tuple[str, ...] = ()  # see `CheckState`
+        self.roles = StoreRoles()
         self._rows: dict[int, dict[str, Any]] = {}  # store rows by ID, cached for PD outages
         self._sql_leaders: dict[int, int] = {}  # leader store ID by region ID
         self._is_lab_ending = False  # the scratch lab is being destroyed, along with the keys
@@ -72,7 +76,7 @@ class KeySpace:
         return RawClient(self._lab.pd, self._find_endpoint, self._lab.load_tls(self._config.settings))
 
     def list_stores(self) -> set[str]:
-        """Return the stores that may lead keys."""
+        """Return the TiKV stores."""
         return {row["component"] for row in self._rows.values()}
 
     def list_sql_leaders(self) -> set[str]:
@@ -104,7 +108,7 @@ class KeySpace:
         return use_lab(self._config.project, stop_for_teardown)
 
     async def create(self, workloads: Sequence[Workload] = ()) -> None:
-        """Split the key ranges, and try to give each store a leader. Raises PlatformError."""
+        """Split the key ranges, and spread them over the stores as far as PD allows. Raises PlatformError."""
         starts = [keys.format_range_start(part, is_encoded=not self.sql) for part in range(self._config.parts)]
         if self.sql:
             await self.sql.create_tables(starts[1:], workloads)
@@ -114,12 +118,11 @@ class KeySpace:
                 await self._raw_client.read_region(start)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SPREAD_TIMEOUT_S):
-                while await self._note_stores_without_leader():
-                    await self._spread_leaders()
+                while await self._spread_once():  # noqa: ASYNC110 - PD can only be polled
                     await asyncio.sleep(SQL_SPREAD_STEP_S if self.sql else SPREAD_STEP_S)
 
     async def keep_spreading(self) -> None:
-        """Keep transferring leaders until canceled, so that every store leads some of the keys.
+        """Keep transferring leaders until canceled, so that every store that can lead has some of the keys.
 
         This is needed because PD moves leaders itself, and assigns none to a store that has just restarted. Transfers
         pause while a fault is active, so that they do not counteract it. They continue during background faults, so
@@ -134,8 +137,8 @@ class KeySpace:
                     faults = [injection for injection in injections if injection.kind not in BACKGROUND_KINDS]
                     if any(not injection.state.undone for injection in faults):
                         self.unled = ()  # Missing leaders are caused by the fault, and could reveal a hidden one.
-                    elif await self._note_stores_without_leader():
-                        await self._spread_leaders()
+                    else:
+                        await self._spread_once()
 
     async def remove(self) -> None:
         """Remove the keys, then their journal entry. Raises KeysRemainError or StorageError."""
@@ -188,7 +191,7 @@ class KeySpace:
         return await open_store_endpoint(self._lab, added_instance, row["addr"])
 
     async def _list_serving(self) -> list[int]:
-        """Return the IDs of the running stores that can be leaders."""
+        """Return the IDs of the running TiKV stores."""
         instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         running = {instance.service for instance in instances if instance.running and not instance.paused}
         all_rows = await self._lab.pd_queries.list_stores()
@@ -220,27 +223,50 @@ class KeySpace:
                 raise PlatformError(f"the stores do not serve API V1 raw reads ({result.error})")
             await asyncio.sleep(keys.RETRY_S)
 
-    async def _note_stores_without_leader(self) -> bool:
-        """Record the stores that lead none of the keys, and return whether there are any."""
+    async def _spread_once(self) -> bool:
+        """Update `unled` and `roles`, and ask PD for one round of moves. Return whether another round is needed."""
         stores = await self._list_serving()
+        regions: list[RegionRoute] = []
         if self.sql:
             self._sql_leaders = await self.sql.map_leaders() or self._sql_leaders
             leaders = set(self._sql_leaders.values())
         else:
-            leaders = await keys.list_leaders(self._lab.pd, self._config.parts) or set()
+            regions = await keys.list_range_regions(self._lab.pd, self._config.parts)
+            leaders = {region.leader for region in regions}
         if not leaders:  # The leaders are unknown, so keep the previous result.
             return False
-        self.unled = tuple(self._rows[store]["component"] for store in stores if store not in leaders)
-        return bool(self.unled)
+        idle = [self._rows[store]["component"] for store in stores if store not in leaders]
+        if not idle:
+            self._record_roles(StoreRoles(), idle)
+            return False
 
-    async def _spread_leaders(self) -> None:
-        """Ask PD for one round of region changes, with the goal of placing a leader on each store."""
-        stores = await self._list_serving()
-        if self.sql:
-            await keys.spread_regions(self._lab.pd, self.cluster, list(self._sql_leaders), stores)
-        else:
+        try:
+            placement = await self._lab.request_once("key placement", self._read_placement, RULES_PERIOD_S)
+            regions = regions or await self._list_table_regions()
+        except PlatformError as error:
+            self._record_roles(StoreRoles(doubt=str(error)), idle)
+            return True
+        self._record_roles(placement.find_roles(regions, stores), idle)
+        if not self.unled:
+            return False
+        if not self.sql:
             await keys.split_ranges(self._lab.pd, self.cluster, self._config.parts)  # PD may have merged them.
-            await keys.spread_leaders(self._lab.pd, self.cluster, self._config.parts, stores)
+            regions = await keys.list_range_regions(self._lab.pd, self._config.parts)
+        await keys.spread_leaders(self.cluster, placement.plan_operators(regions, stores))
+        return True
+
+    async def _read_placement(self) -> KeyPlacement:
+        return await read_key_placement(self._lab)
+
+    async def _list_table_regions(self) -> list[RegionRoute]:
+        regions = await keys.list_regions_by_id(self._lab.pd, list(self._sql_leaders))
+        if not regions:
+            raise PlatformError("failed to read the regions of the checked tables from PD")
+        return regions
+
+    def _record_roles(self, roles: StoreRoles, idle_stores: Sequence[str]) -> None:
+        self.roles = roles
+        self.unled = tuple(name for name in idle_stores if name not in (*roles.followers, *roles.nonvoters))
 
 
 class KeysRemainError(PlatformError):

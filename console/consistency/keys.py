@@ -15,17 +15,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from itertools import cycle
 
 from console.faults.lab import read_loop_time
 from console.model.consistency import KEY_PREFIX, OperationOutcome
 from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
 from console.tikv.key_encoding import encode_key
-from console.tikv.leader_move import build_leader_step, read_store_labels
 from console.tikv.pd_client import PdClient
 from console.tikv.raw_client import SCAN_LIMIT, RawClient
-from console.tikv.region_route import parse_region, request_region
+from console.tikv.region_route import RegionRoute, parse_region, request_region
 from console.tikv.region_split import build_split_request
 
 SPLIT_DEADLINE_S = 20.0
@@ -68,39 +66,26 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
     raise PlatformError(f"PD failed to split the key ranges ({failure})", retryable=is_transient)
 
 
-async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
-    """Return the IDs of the stores that lead the ranges, or None if PD does not report all of them."""
-    regions = [await request_region(pd, format_range_start(part)) for part in range(parts)]
-    leaders = [region.leader for region in regions if region is not None]
-    return set(leaders) if len(leaders) == parts else None
+async def list_range_regions(pd: PdClient, parts: int) -> list[RegionRoute]:
+    """Return the region of each range, or an empty list if PD does not report all of them."""
+    return _require_all([await request_region(pd, format_range_start(part)) for part in range(parts)])
 
 
-async def spread_leaders(pd: PdClient, cluster: ClusterIdentity, parts: int, stores: Sequence[int]) -> None:
-    """Submit one PD operator for each range whose leader is not yet on its assigned store.
-
-    Ranges are assigned to `stores` round-robin. Call this repeatedly, because moving a leader can take several
-    operators.
-    """
-    labels = await read_store_labels(pd)
-    if labels is None:
-        return
-    for part, store in zip(range(parts), cycle(stores)):
-        region = await request_region(pd, format_range_start(part))
-        if region is None or region.leader == store or region.start != format_range_start(part):
-            continue
-        await cluster.request_pd("POST", "/operators", build_leader_step(region, store, labels))
+async def list_regions_by_id(pd: PdClient, region_ids: Sequence[int]) -> list[RegionRoute]:
+    """Return these regions, or an empty list if PD does not report all of them."""
+    responses = [await pd.request_any("GET", f"/region/id/{region_id}") for region_id in region_ids]
+    return _require_all([parse_region(response.body) if response.ok else None for response in responses])
 
 
-async def spread_regions(pd: PdClient, cluster: ClusterIdentity, regions: Sequence[int], stores: Sequence[int]) -> None:
-    """Do the same as `spread_leaders` for regions with known IDs, such as those of a table."""
-    labels = await read_store_labels(pd)
-    if labels is None:
-        return
-    for region_id, store in zip(regions, cycle(stores)):
-        response = await pd.request_any("GET", f"/region/id/{region_id}")
-        region = parse_region(response.body) if response.ok else None
-        if region is not None and region.leader != store:
-            await cluster.request_pd("POST", "/operators", build_leader_step(region, store, labels))
+def _require_all(regions: Sequence[RegionRoute | None]) -> list[RegionRoute]:
+    found = [region for region in regions if region is not None]
+    return found if len(found) == len(regions) else []
+
+
+async def spread_leaders(cluster: ClusterIdentity, operators: Sequence[dict[str, object]]) -> None:
+    """Submit one round of operators. PD rejects one for a region that is still moving, so a later round repeats it."""
+    for operator in operators:
+        await cluster.request_pd("POST", "/operators", operator)
 
 
 async def remove_keys(

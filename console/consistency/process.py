@@ -218,6 +218,7 @@ class CheckProcess:
         serving_servers = recorder.take_serving_servers()
         if serving_servers:  # With SQL, these are TiDB servers, so add the leader stores behind them.
             serving_servers |= self._keys.list_sql_leaders()
+        coverage.roles = self._keys.roles
         try:
             coverage.add_sample(await self._journal.list_recent(), serving_servers, self._keys.list_stores())
         except StorageError as error:
@@ -256,7 +257,7 @@ class CheckProcess:
 
     def _update_and_emit(self) -> None:
         """Bring the state up to date with the recorder, and emit it."""
-        state = replace(self._state, ticks=(), unled=self._keys.unled)  # `unled`: stores that lead no checked key
+        state = replace(self._state, ticks=(), unled=self._keys.unled, roles=self._keys.roles)
         if self._recorder is not None:
             state = self._add_recorder_results(state, self._recorder)
         self._state = state

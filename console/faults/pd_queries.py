@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from console.boundary.shapes import read_mapping
 from console.model.component import Role
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
-from console.model.placement import PlacedStore, Placement, RegionPeers, VoterLayout
+from console.model.placement import PlacedStore, Placement, RegionPeers, RuleRange
 from console.model.platform import PlatformError
 from console.model.store_return import SERVING_STATES
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import AddressBook, find_component_at, replace_shared_names
 from console.tikv.pd_client import PdClient
 from console.tikv.pd_responses import ResponseError, find_superseded, reduce_flow, reduce_labels, reduce_stores
-from console.tikv.placement_rules import parse_layouts, parse_location_labels, parse_replication_config
+from console.tikv.placement_rules import list_layouts, parse_location_labels, parse_ranges, parse_replication_config
 from console.util.structs import replace
 
 from .region_peers import read_region_peers
@@ -143,17 +144,19 @@ class PdQueries:
         placement = parse_replication_config(config, stores)
         if str(config.get("enable-placement-rules")).lower() == "true":
             try:
-                placement = replace(placement, layouts=await self._read_layouts(stores))
+                ranges = await self._read_ranges(stores)
             except ResponseError as error:
                 return replace(
                     placement,
                     doubt=f"failed to read PD placement rules ({error})",
                     is_stale=isinstance(error, _NoResponseError),
+                    ranges=(),
                 )
+            placement = replace(placement, layouts=list_layouts(ranges), ranges=ranges)
         self._placement = placement
         return placement
 
-    async def _read_layouts(self, stores: Mapping[str, PlacedStore]) -> tuple[VoterLayout, ...]:
+    async def _read_ranges(self, stores: Mapping[str, PlacedStore]) -> tuple[RuleRange, ...]:
         rules, groups = await asyncio.gather(
             self._lab.pd.request_any("GET", "/config/rules"), self._lab.pd.request_any("GET", "/config/rule_groups")
         )
@@ -162,11 +165,13 @@ class PdQueries:
                 raise _NoResponseError(response.failure)
         if not rules.ok:
             raise ResponseError(rules.failure)
-        return parse_layouts(rules.body, groups.body if groups.ok else None, stores)
+        if not groups.ok and groups.status != HTTPStatus.NOT_FOUND:  # An unread group may override any rule.
+            raise ResponseError(groups.failure)
+        return parse_ranges(rules.body, groups.body if groups.ok else None, stores)
 
     async def _read_placed_stores(self) -> dict[str, PlacedStore]:
         rows = await self.list_stores()
-        names = _map_store_names(rows)
+        names = map_store_names(rows)
         has_region_counts = any(row["regions"] for row in rows)  # A new PD leader may not have loaded regions yet.
         stores = {}
         for row in rows:
@@ -191,7 +196,7 @@ class PdQueries:
 
     async def read_region_peers(self) -> RegionPeers:
         """Return the actual voters of all regions, or of the under-replicated ones if there are too many."""
-        names = _map_store_names(await self.list_stores())
+        names = map_store_names(await self.list_stores())
         return await self._lab.request_once(
             "region peers", lambda: read_region_peers(self._lab.pd, names), SHARED_RESPONSE_S
         )
@@ -228,7 +233,7 @@ def _find_member_component(name: str, client_url: str, members: Sequence[Instanc
     return find_component_at(name, members) or name
 
 
-def _map_store_names(rows: Sequence[Mapping[str, Any]]) -> dict[int, str]:
+def map_store_names(rows: Sequence[Mapping[str, Any]]) -> dict[int, str]:
     """Return a unique name for each store ID. Shared component names are resolved as in `cluster/pd_stores.py`."""
     names = replace_shared_names([row["component"] for row in rows], [str(row["addr"]) for row in rows])
     names = replace_shared_names(names, [f"store-{row['id']}" for row in rows])

@@ -24,6 +24,9 @@ class SinglePoint(Struct, frozen=True):
     what: str  # a component, a label such as `zone=a`, or a platform location such as `host:a`
     takes: str  # a description of the lost quorum
     remedy: str
+    rules: tuple[str, ...] = ()  # The last three fields describe the region in `takes`. See `RegionOwner`.
+    table_id: int | None = None
+    table: str | None = None
 
 
 class SinglePointSearch:
@@ -147,9 +150,10 @@ def _build_point(what: str, loss: QuorumLoss, design_remedy: str) -> SinglePoint
         votes += f" ({format_names(loss.holders)})"
     subject = "region" if loss.role is Role.STORE else loss.subject
     takes = "; ".join((f"{subject} quorum: {votes}", *loss.describe_unavailable()))
+    remedy = design_remedy
     if loss.unavailable and loss.held_count <= loss.tolerance:
-        return SinglePoint(what, takes, f"restore or replace {format_names(loss.unavailable)}")
-    return SinglePoint(what, takes, design_remedy)
+        remedy = f"restore or replace {format_names(loss.unavailable)}"
+    return SinglePoint(what, takes, remedy, loss.owner.rules, loss.owner.table_id, loss.owner.table)
 
 
 def list_servers_beside(address: str, cluster: Cluster) -> frozenset[str]:

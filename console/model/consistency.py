@@ -101,6 +101,23 @@ class CheckTick(Struct, frozen=True):
     error_codes: dict[str, int] = {}  # failed SQL operations by error code
 
 
+class StoreRoles(Struct, frozen=True):
+    """The stores on which PD allows no leader of a checked key. Any other store must lead one to be tested."""
+
+    nonleaders: tuple[str, ...] = ()
+    followers: tuple[str, ...] = ()  # those of them that hold an up-to-date voter of a checked key
+    nonvoters: tuple[str, ...] = ()  # those of them that may hold only a learner, or no replica
+    doubt: str = ""  # why the roles are unknown
+
+    def is_follower_only(self, stores: set[str]) -> bool:
+        """Return whether none of these stores can lead, and at least one votes on the check's writes."""
+        return stores.issubset(self.nonleaders) and not stores.isdisjoint(self.followers)
+
+    def is_voteless(self, stores: set[str]) -> bool:
+        """Return whether the rules keep the check's voters off all of these stores."""
+        return bool(stores) and stores.issubset(self.nonvoters)
+
+
 class CheckState(Struct, frozen=True):
     """The state of a running or finished check.
 
@@ -118,11 +135,12 @@ class CheckState(Struct, frozen=True):
     ticks: tuple[CheckTick, ...] = ()
     history: str = ""  # path of the recorded history
     error: str = field(default="", name="trouble")  # why the check stopped, or why cleanup failed
-    unled: tuple[str, ...] = ()  # stores that lead none of the checked keys
+    unled: tuple[str, ...] = ()  # stores that still need a leader of a checked key, or a voter if they cannot lead
     oracles: tuple[OracleResult, ...] = ()  # set when the check ends
     is_cluster_gone: bool = False  # the cluster was replaced, so no keys are left to clean up
     waiting: str = ""  # the latest transient failure that delayed the start
     longest_unwritten_s: float = 0.0  # like `longest_gap_s`, but including time in which no write was attempted
+    roles: StoreRoles = StoreRoles()
     # The fold derives the following fields from earlier states.
     launched: float | None = None  # when the check was requested; `began` moves on until it is recording
     was_stale: bool = False  # stale reads were enabled before any violation was found
@@ -137,7 +155,9 @@ class CheckState(Struct, frozen=True):
         """Return a warning that names the stores that are not the leader for any checked key, or an empty string."""
         if not self.unled:
             return ""
-        return f"no checked key has its leader on {join_words(self.unled)}, so a fault there would test nothing"
+        replica = "a voter" if set(self.unled).issubset(self.roles.nonleaders) else "its leader"
+        warning = f"no checked key has {replica} on {join_words(self.unled)}, so a fault there would test nothing"
+        return f"{warning}; {self.roles.doubt}" if self.roles.doubt else warning
 
     def draw_lanes(self, began: float, cell_s: float, cells: int) -> list[str]:
         """Return one timeline per client, starting at `began`. Each cell shows the worst outcome in its time range."""

@@ -6,6 +6,7 @@ are lowercase because PD compares them case-insensitively.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Mapping
 
 from msgspec import Struct
@@ -13,6 +14,7 @@ from msgspec import Struct
 from .cluster import EMPTY_MAPPING
 
 DEFAULT_REPLICAS = 3
+DEFAULT_RULE = "pd/default"
 
 
 class PlacedStore(Struct, frozen=True):
@@ -37,6 +39,32 @@ class VoterRule(Struct, frozen=True):
 VoterLayout = tuple[VoterRule, ...]  # the rules that apply to one key range
 
 
+class ReplicaRule(Struct, frozen=True):
+    """Where a rule of any role lets new replicas go. `VoterRule` says where existing voters may be."""
+
+    name: str  # `group/id`
+    role: str  # voter, leader, follower or learner
+    count: int
+    stores: frozenset[str]  # the stores that match its label constraints
+    location_labels: tuple[str, ...] = ()
+    isolation_level: str = ""
+    is_witness: bool = False
+
+
+class RuleRange(Struct, frozen=True):
+    """The rules in effect from one key to the start of the next range."""
+
+    start: str = ""  # lowercase hex
+    rules: tuple[ReplicaRule, ...] = ()
+    layout: VoterLayout = ()
+
+    @property
+    def voter_rule_names(self) -> tuple[str, ...]:
+        """The rules that place its voters; empty if that is only PD's default rule."""
+        names = tuple(rule.name for rule in self.rules if rule.role != "learner")
+        return () if names == (DEFAULT_RULE,) else names
+
+
 class RegionVoters(Struct, frozen=True):
     """The stores that hold a region's voters. A region in joint consensus has two entries, and needs quorum in both."""
 
@@ -44,6 +72,8 @@ class RegionVoters(Struct, frozen=True):
     voters: frozenset[str]
     lagging: frozenset[str] = frozenset()  # down or pending peers
     witnesses: frozenset[str] = frozenset()
+    start: str = ""  # its first key, in lowercase hex
+    table_id: int | None = None  # the TiDB table or partition of that key
 
 
 class RegionPeers(Struct, frozen=True):
@@ -52,6 +82,7 @@ class RegionPeers(Struct, frozen=True):
     regions: tuple[RegionVoters, ...] = ()
     is_complete: bool = False
     unread: str = ""  # why under-replicated regions may be missing from an incomplete list
+    table_names: Mapping[int, str] = EMPTY_MAPPING  # by table ID, for those that were looked up
 
 
 class Placement(Struct, frozen=True):
@@ -62,6 +93,12 @@ class Placement(Struct, frozen=True):
     location_labels: tuple[str, ...] = ()  # `replication.location-labels`; each rule has its own
     doubt: str = ""  # why the layouts may be wrong
     is_stale: bool = False  # the doubt is that PD did not respond
+    ranges: tuple[RuleRange, ...] = ()  # in key order; empty if the rules are unknown
+
+    def find_range(self, key: str) -> RuleRange:
+        """Return the range that contains a key in lowercase hex. It has no rules if none is known."""
+        index = bisect_right(self.ranges, key, key=lambda each: each.start)
+        return self.ranges[index - 1] if index else RuleRange()
 
     @staticmethod
     def from_count(replicas: int, doubt: str = "") -> Placement:

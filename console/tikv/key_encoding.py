@@ -62,6 +62,17 @@ def abbreviate_table_key(stored_key: bytes) -> bytes:
     return b"_".join(filter(None, (b"t", _format_id(table), kind, _format_id(number), rest)))
 
 
+def find_table_id(hex_key: str) -> int | None:
+    """Return the ID of the TiDB table or partition that a region boundary belongs to, or None for other keys."""
+    try:
+        stored_key = bytes.fromhex(hex_key)
+    except ValueError:
+        return None
+    key = decode_key(stored_key)
+    match = _TABLE_KEY_PATTERN.fullmatch(key)
+    return int(_format_id(match[1])) if match and key != stored_key else None
+
+
 def _format_id(encoded_id: bytes) -> bytes:
     return b"%d" % (int.from_bytes(encoded_id) - (1 << 63)) if encoded_id else b""
 

@@ -13,13 +13,24 @@ from typing import Any, Literal
 
 import msgspec
 
-from console.model.placement import DEFAULT_REPLICAS, PlacedStore, Placement, VoterLayout, VoterRule
+from console.model.placement import (
+    DEFAULT_REPLICAS,
+    DEFAULT_RULE,
+    PlacedStore,
+    Placement,
+    ReplicaRule,
+    RuleRange,
+    VoterLayout,
+    VoterRule,
+)
+from console.util.safe_output import clean_line
 
 from .pd_responses import ResponseError
 
 MAX_RULES = 20_000  # TiDB creates a few per table or partition with a placement policy
 MAX_RULES_PER_RANGE = 100
 MAX_LOCATION_LABELS = 20
+MAX_NAME_CHARS = 100
 _EXCLUSIVE_LABELS = ("engine", "exclusive")  # and every label that starts with `$`
 
 
@@ -66,7 +77,8 @@ def parse_replication_config(config: Mapping[str, Any], stores: Mapping[str, Pla
     labels = _normalize_labels(parse_location_labels(config))
     isolation_level = str(config.get("isolation-level") or "").lower()
     only_layout = (VoterRule(replicas, frozenset(), labels, isolation_level),)
-    return Placement((only_layout,), stores, labels)
+    only_rule = ReplicaRule(DEFAULT_RULE, "voter", replicas, frozenset(stores), labels, isolation_level)
+    return Placement((only_layout,), stores, labels, ranges=(RuleRange("", (only_rule,), only_layout),))
 
 
 def parse_location_labels(config: Mapping[str, Any]) -> tuple[str, ...]:
@@ -77,8 +89,13 @@ def parse_location_labels(config: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(name for name in stripped_names if name)
 
 
-def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, PlacedStore]) -> tuple[VoterLayout, ...]:
-    """Return the distinct sets of voter rules that apply to any key range. Raises ResponseError.
+def list_layouts(ranges: Sequence[RuleRange]) -> tuple[VoterLayout, ...]:
+    """Return the distinct sets of voter rules that apply to any key range."""
+    return tuple(dict.fromkeys(each.layout for each in ranges if each.layout))
+
+
+def parse_ranges(rules_body: Any, groups_body: Any, stores: Mapping[str, PlacedStore]) -> tuple[RuleRange, ...]:
+    """Return the rules in effect for each key range. Raises ResponseError.
 
     The bodies are PD's responses to `/config/rules` and `/config/rule_groups`.
     """
@@ -91,7 +108,7 @@ def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, Placed
         raise ResponseError(f"more than {MAX_RULES:,} rules")
     default_groups = {rule.group_id: _Group(rule.group_id) for rule in rules}
     groups = default_groups | groups
-    rules_by_range = [_select_rules(covering, groups) for covering in _list_ranges(rules)]
+    rules_by_range = {start: _select_rules(covering, groups) for start, covering in _map_ranges(rules).items()}
 
     # A store is *rejected* by a rule if its labels do not match, and *misplaced* if it holds data although every rule
     # rejects it. A rule *excludes* the rejected stores that are not misplaced.
@@ -101,7 +118,7 @@ def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, Placed
 
     # A store that matches no rule keeps its old replicas until PD has moved them, so it may hold any voter.
     all_constraints: set[tuple[_Constraint, ...] | None] = set()
-    for range_rules in rules_by_range:
+    for range_rules in rules_by_range.values():
         all_constraints.update(rule.label_constraints for rule in range_rules)
     misplaced = {name for name, store in stores.items() if not store.is_empty}
     for constraints in all_constraints:
@@ -111,18 +128,23 @@ def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, Placed
     def list_excluded(constraints: tuple[_Constraint, ...] | None) -> frozenset[str]:
         return list_rejected(constraints) - misplaced
 
-    layouts = []
-    for range_rules in rules_by_range:
+    @cache
+    def list_matching(constraints: tuple[_Constraint, ...] | None) -> frozenset[str]:
+        return frozenset(stores) - list_rejected(constraints)
+
+    ranges = []
+    for start, range_rules in rules_by_range.items():
         voter_rules = [rule for rule in range_rules if _has_voters(rule)]
-        if voter_rules:
-            layouts.append(tuple(_build_rule(rule, list_excluded(rule.label_constraints)) for rule in voter_rules))
-    if not layouts:
+        layout = tuple(_build_rule(rule, list_excluded(rule.label_constraints)) for rule in voter_rules)
+        replica_rules = tuple(_build_replica_rule(rule, list_matching(rule.label_constraints)) for rule in range_rules)
+        ranges.append(RuleRange(start, replica_rules, layout))
+    if not any(each.layout for each in ranges):
         raise ResponseError("no rule specifies a voter")
-    return tuple(dict.fromkeys(layouts))
+    return tuple(ranges)
 
 
-def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
-    """Split the key space at rule boundaries, and return the rules that cover each range.
+def _map_ranges(rules: Sequence[_Rule]) -> dict[str, frozenset[_Rule]]:
+    """Split the key space at rule boundaries, and return the rules that cover each range, by its first key.
 
     The keys are not decoded, because hexadecimal strings sort in the same order as the bytes that they encode.
     """
@@ -133,13 +155,13 @@ def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
         if rule.end_key:
             rules_by_end.setdefault(rule.end_key.lower(), []).append(rule)
     covering_rules: set[_Rule] = set()
-    ranges = []
+    ranges = {}
     for key in sorted(rules_by_start.keys() | rules_by_end.keys()):
         covering_rules.update(rules_by_start.get(key, ()))
         covering_rules.difference_update(rules_by_end.get(key, ()))
         if len(covering_rules) > MAX_RULES_PER_RANGE:
             raise ResponseError(f"more than {MAX_RULES_PER_RANGE} rules for one key range")
-        ranges.append(frozenset(covering_rules))
+        ranges[key] = frozenset(covering_rules)
     return ranges
 
 
@@ -179,6 +201,12 @@ def _has_voters(rule: _Rule) -> bool:
 def _build_rule(rule: _Rule, excluded: frozenset[str]) -> VoterRule:
     labels = _normalize_labels(rule.location_labels or ())
     return VoterRule(rule.count, excluded, labels, rule.isolation_level.lower(), rule.is_witness)
+
+
+def _build_replica_rule(rule: _Rule, stores: frozenset[str]) -> ReplicaRule:
+    name = clean_line(f"{rule.group_id}/{rule.id}"[:MAX_NAME_CHARS])
+    labels = _normalize_labels(rule.location_labels or ())
+    return ReplicaRule(name, rule.role, rule.count, stores, labels, rule.isolation_level.lower(), rule.is_witness)
 
 
 def _normalize_labels(labels: Sequence[str]) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from console.model.placement import RegionVoters
 from console.util.finite_number import parse_int, read_finite
 from console.util.safe_output import clean_line
 
-from .key_encoding import abbreviate_table_key
+from .key_encoding import abbreviate_table_key, find_table_id
 from .pd_responses import ResponseError, reduce_operators
 
 HOT_FACTOR = 2.0  # multiple of the average flow; under even load, PD lists every busy region as hot
@@ -92,7 +92,12 @@ def _parse_voters(region: Mapping[str, Any], store_names: Mapping[int, str]) -> 
     outgoing = name_stores([peer for peer in voters if peer.get("role_name") != "IncomingVoter"])
     incoming = name_stores([peer for peer in voters if peer.get("role_name") != "DemotingVoter"])
     configurations = [outgoing] if outgoing == incoming else [outgoing, incoming]
-    return [RegionVoters(region_id, stores, lagging & stores, witnesses & stores) for stores in configurations]
+    start = str(region.get("start_key") or "")[: caps.MAX_KEY_DIGITS].lower()
+    table_id = find_table_id(start)
+    return [
+        RegionVoters(region_id, stores, lagging & stores, witnesses & stores, start, table_id)
+        for stores in configurations
+    ]
 
 
 def covers_key_space(body: Any) -> bool:

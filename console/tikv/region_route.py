@@ -16,7 +16,7 @@ from console.util.finite_number import parse_int
 
 from .key_encoding import KeyRange
 from .pd_client import PdClient
-from .region_responses import is_learner
+from .region_responses import is_learner, reduce_region
 
 
 class RegionRoute(Struct):
@@ -32,6 +32,9 @@ class RegionRoute(Struct):
     is_doubted: bool = False
     served_by: int | None = None  # the store that last responded as leader
     former_leader: int | None = None  # the previous leader, until it confirms that it lost leadership
+    learners: frozenset[int] = frozenset()  # store IDs, like the next two
+    witnesses: frozenset[int] = frozenset()
+    lagging: frozenset[int] = frozenset()  # down or pending peers
 
     def note_leader(self, store: int) -> None:
         """Record that a store has responded as the region's leader."""
@@ -58,9 +61,11 @@ async def request_region(pd: PdClient, key: bytes) -> RegionRoute | None:
 
 
 def parse_region(body: Any) -> RegionRoute | None:
-    """Parse a PD region into a route, or return None if it is invalid. Learners, such as TiFlash, are omitted."""
+    """Parse a PD region into a route, or return None if it is invalid. `peers` omits learners, such as TiFlash."""
     row = read_mapping(body)
-    voters = (peer for peer in map(read_mapping, read_list(row.get("peers"))) if not is_learner(peer))
+    reduced = reduce_region(row)
+    voters = [peer for peer in map(read_mapping, read_list(row.get("peers"))) if not is_learner(peer)]
+    witnesses = [peer.get("store_id") for peer in voters if peer.get("is_witness")]
     peer_ids = ((peer.get("store_id"), peer.get("id")) for peer in voters)
     peers: dict[Any, Any] = {store: peer for store, peer in peer_ids if _is_id(store) and _is_id(peer)}
     epoch = {name: read_mapping(row.get("epoch")).get(name, 0) for name in ("conf_ver", "version")}
@@ -75,6 +80,9 @@ def parse_region(body: Any) -> RegionRoute | None:
                 epoch=epoch,
                 peers=peers,
                 leader=leader if leader in peers else next(iter(peers)),
+                learners=frozenset(reduced.get("learners", ())),
+                witnesses=frozenset(store for store in peers if store in witnesses),
+                lagging=frozenset((*reduced.get("pending", ()), *reduced.get("down", ()))),
             )
     return None
 

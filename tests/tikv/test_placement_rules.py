@@ -6,9 +6,13 @@ import pytest
 
 from console.model.placement import PlacedStore, VoterRule
 from console.tikv.pd_responses import ResponseError
-from console.tikv.placement_rules import parse_layouts, parse_replication_config
+from console.tikv.placement_rules import list_layouts, parse_ranges, parse_replication_config
 
 STORES = {name: PlacedStore({"zone": name[0]}) for name in ("a1", "a2", "b1", "b2", "c1")}  # a1 is in zone a.
+
+
+def parse_layouts(rules, groups_body, stores):
+    return list_layouts(parse_ranges(rules, groups_body, stores))
 
 
 def build_rule(name: str, count: int, role: str = "voter", zone: str = "", **more: object) -> dict:

@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from console.model.cluster import EMPTY_MAPPING, Cluster
 from console.model.component import VOTING_ROLES, Role, format_names, natural_sort_key
-from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterLayout
+from console.model.placement import PlacedStore, Placement, RegionPeers, VoterLayout
 from console.util.structs import replace
 
 from .component_health import Condition, evaluate_component
@@ -57,6 +57,26 @@ class Server(Protocol):
         """Whether its process is paused."""
 
 
+class RegionOwner(Struct, frozen=True):
+    """A region's table and placement rules, as far as they are known."""
+
+    rules: tuple[str, ...] = ()
+    table_id: int | None = None
+    table: str | None = None
+
+    def describe(self, region: str) -> str:
+        """Return text such as `region 7 (table shop.orders, rule pd/east)`."""
+        details = []
+        if self.table_id is not None:
+            details.append(f"table {self.table}" if self.table else f"table ID {self.table_id}")
+        if len(self.rules) == 1:
+            details.append(f"rule {self.rules[0]}")
+        elif self.rules:
+            groups = sorted({name.partition("/")[0] for name in self.rules})
+            details.append(f"rule group {format_names(groups)}")
+        return f"{region} ({', '.join(details)})" if details else region
+
+
 class QuorumLoss(Struct, frozen=True):
     """A voting group that loses quorum if the queried servers fail."""
 
@@ -69,6 +89,7 @@ class QuorumLoss(Struct, frozen=True):
     unavailable: Mapping[str, str]  # the group's other unavailable voters, with the reason
     is_worst_case: bool = False  # the rules allow this placement; it was not observed
     is_data_only: bool = False  # the counts exclude witnesses, which cannot serve without a full replica
+    owner: RegionOwner = RegionOwner()
 
     def describe(self, what: str) -> str:
         """Return the reason as one clause about `what`, such as `zone a holds 2 of 3 PD members`."""
@@ -103,6 +124,7 @@ class _Group(Struct, frozen=True):
     unavailable: Mapping[str, str] = EMPTY_MAPPING  # in this group only
     allowed: AllowedPlacements | None = None  # set if the group is derived from placement rules
     is_data_only: bool = False  # witnesses are left out, and one remaining full replica is enough
+    owner: RegionOwner = RegionOwner()
 
     @property
     def tolerance(self) -> int:
@@ -187,7 +209,7 @@ class Quorums:
         other_unavailable = (relevant - servers) & unavailable.keys()
         return QuorumLoss(
             role=group.role,
-            subject=group.subject,
+            subject=group.owner.describe(group.subject),
             voter_count=group.voter_count,
             tolerance=group.tolerance,
             held_count=_count_votes(group, roster, servers),
@@ -195,6 +217,7 @@ class Quorums:
             unavailable={name: unavailable[name] for name in _sort(other_unavailable)},
             is_worst_case=group.allowed is not None,
             is_data_only=group.is_data_only,
+            owner=group.owner,
         )
 
 
@@ -216,7 +239,7 @@ def build_quorums(
     peers = peers or RegionPeers()
     rosters = {role: _build_roster(cluster, role, placement, servers) for role in VOTING_ROLES}
     groups = [_build_member_group(role, roster) for role, roster in rosters.items() if role is not Role.STORE]
-    groups += _build_region_groups(peers.regions, placement)
+    groups += _build_region_groups(peers, placement)
     if peers.is_complete:
         return Quorums(groups, rosters)
 
@@ -224,7 +247,7 @@ def build_quorums(
     known_stores = {name: placement.stores.get(name, PlacedStore()) for name in roster.voters}
     stores = {name: store for name, store in known_stores.items() if store.is_up or not store.is_empty}
     for layout in placement.layouts:
-        groups += _build_rule_groups(layout, stores, is_spread=_is_settled(layout, stores))
+        groups += _build_rule_groups(layout, placement, stores, is_spread=_is_settled(layout, stores))
     return Quorums(groups, rosters, placement.doubt or peers.unread)
 
 
@@ -236,7 +259,7 @@ def build_planned_quorums(placement: Placement) -> Quorums:
     stores = {name: store for name, store in placement.stores.items() if not store.is_leaving}
     groups: list[_Group] = []
     for layout in placement.layouts:
-        groups += _build_rule_groups(layout, stores, is_spread=True)
+        groups += _build_rule_groups(layout, placement, stores, is_spread=True)
     roster = _Roster(frozenset(stores), unavailable=EMPTY_MAPPING, unidentified=frozenset(), unmatched=frozenset())
     return Quorums(groups, {Role.STORE: roster}, placement.doubt)
 
@@ -329,10 +352,10 @@ def _build_member_group(role: Role, roster: _Roster) -> _Group:
     return _Group(role, role.name, roster.voters, len(roster.voters))
 
 
-def _build_region_groups(regions: Iterable[RegionVoters], placement: Placement) -> Iterator[_Group]:
+def _build_region_groups(peers: RegionPeers, placement: Placement) -> Iterator[_Group]:
     """Yield a voting group for each region, skipping regions with the same peers as an earlier one."""
     seen = set()
-    for region in regions:
+    for region in peers.regions:
         key = (region.voters, region.lagging, region.witnesses)
         if key in seen or not region.voters:
             continue
@@ -340,7 +363,9 @@ def _build_region_groups(regions: Iterable[RegionVoters], placement: Placement) 
         unavailable = dict.fromkeys(region.lagging, _LAGGING)
         if placement.stores:
             unavailable.update({store: _DOWN for store in region.voters if store not in placement.stores})
-        group = _Group(Role.STORE, f"region {region.id}", region.voters, len(region.voters), unavailable)
+        table = peers.table_names.get(region.table_id) if region.table_id else None
+        owner = RegionOwner(placement.find_range(region.start).voter_rule_names, region.table_id, table)
+        group = _Group(Role.STORE, f"region {region.id}", region.voters, len(region.voters), unavailable, owner=owner)
         yield group
         if not region.witnesses:
             continue
@@ -349,11 +374,21 @@ def _build_region_groups(regions: Iterable[RegionVoters], placement: Placement) 
             yield replace(group, servers=full_replicas, voter_count=len(full_replicas), is_data_only=True)
 
 
-def _build_rule_groups(layout: VoterLayout, stores: Mapping[str, PlacedStore], *, is_spread: bool) -> list[_Group]:
+def _build_rule_groups(
+    layout: VoterLayout, placement: Placement, stores: Mapping[str, PlacedStore], *, is_spread: bool
+) -> list[_Group]:
+    owner = RegionOwner(next((each.voter_rule_names for each in placement.ranges if each.layout == layout), ()))
+
     def build_group(rules: VoterLayout, *, is_data_only: bool) -> _Group:
         allowed = AllowedPlacements(rules, stores, is_spread=is_spread)
         return _Group(
-            Role.STORE, "a region", allowed.stores, allowed.voter_count, allowed=allowed, is_data_only=is_data_only
+            Role.STORE,
+            "a region",
+            allowed.stores,
+            allowed.voter_count,
+            allowed=allowed,
+            is_data_only=is_data_only,
+            owner=owner,
         )
 
     groups = [build_group(layout, is_data_only=False)]

@@ -34,7 +34,8 @@ _WORKLOAD_STEP = "Keep the workload running: remove its time limit, and make it 
 
 def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
     """Run the checks, and return the result with the explanation of the check that decided it."""
-    checks = [*check_lifecycle(evidence), _check_data(evidence.data)]
+    data_check = _explain_voteless(_check_data(evidence.data), evidence)
+    checks = [*check_lifecycle(evidence), data_check]
     if evidence.data.verdict is DataVerdict.VIOLATED:
         checks.insert(0, checks.pop())  # No other failure may hide a lost write.
     checks += _check_service(evidence)
@@ -45,6 +46,7 @@ def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
     decisive = merge_results([*checks, *setup_checks])
     has_passed = decisive.status is CheckStatus.PASS
     has_missed_rto = decisive.status is CheckStatus.FAIL and decisive.name in FAILOVER_CHECKS
+    lacks_voters = evidence.is_voteless and decisive == data_check and decisive.status is CheckStatus.UNKNOWN
     return ScenarioResult(
         name=evidence.scenario.name,
         verdict=VERDICT_BY_STATUS[decisive.status],
@@ -64,7 +66,7 @@ def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
             if problem in injection.note
         ),
         rollback=evidence.rollback,
-        is_untestable=decisive in setup_checks,
+        is_untestable=lacks_voters or decisive in setup_checks,
         checks=(*checks, *setup_checks),
     )
 
@@ -149,6 +151,13 @@ def _check_data(data: DataResult) -> CheckResult:
         next_step = f"Keep the server logs and the history in {data.history}, and report this to PingCAP."
         return CheckResult(name, CheckStatus.FAIL, f"Acknowledged writes were lost or reordered: {detail}.", next_step)
     return CheckResult(name, CheckStatus.UNKNOWN, f"The data was not checked: {detail}.", _STATUS_STEP)
+
+
+def _explain_voteless(check: CheckResult, evidence: ScenarioEvidence) -> CheckResult:
+    if check.status is not CheckStatus.UNKNOWN or not evidence.is_voteless:
+        return check
+    next_step = "Test a location that holds voters. No write waits for a learner or for a store without a replica."
+    return replace(check, next_step=next_step)
 
 
 def _check_failover(evidence: ScenarioEvidence) -> CheckResult:

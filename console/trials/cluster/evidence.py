@@ -34,6 +34,8 @@ class ScenarioEvidence(Evidence):
     servers: tuple[str, ...] = ()
     sql_targets: tuple[str, ...] = ()  # The TiDB servers among the targets.
     unlocated: tuple[str, ...] = ()  # See `ScenarioTarget`.
+    is_follower_only: bool = False  # See `StoreRoles`, also for the next field.
+    is_voteless: bool = False
     raft: RaftSettings | None = None  # Set if a store was targeted.
     pd: PdSettings | None = None  # Set if the PD leader was targeted.
 

@@ -82,6 +82,13 @@ def add_http_check(shell: ShellOptions) -> ShellOptions:
 
 def explain_pass(evidence: ScenarioEvidence) -> str:
     """Describe what clients experienced in a run that passed every check."""
+    impact = _describe_impact(evidence)
+    if evidence.is_follower_only:
+        return f"{impact} PD allows no leader of the checked keys there, so this tested the loss of followers."
+    return impact
+
+
+def _describe_impact(evidence: ScenarioEvidence) -> str:
     measurement = evidence.measurement
     assert measurement is not None, "a pass requires a measurement"
     if evidence.scenario.scope is Scope.PD_LEADER and not evidence.has_tidb and not measurement.outage_s:

@@ -14,7 +14,7 @@ from console.model.checklist import ScenarioChart
 from console.model.component import Role
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.fault import Injection, InjectionRequest
-from console.model.health.membership import list_components
+from console.model.health.membership import has_votes, list_components
 from console.model.platform import PlatformError, load_traits
 from console.model.session_api import RefusedError
 from console.model.view import ChartMark
@@ -140,7 +140,9 @@ class ScenarioTrial(Trial):
         target = self._choose_target(rates)  # The PD leader may have changed during the wait.
         self._record_target(target)
         if not evidence.requests_error:
-            evidence.target_requests_per_s = sum(rates.get(name, 0) for name in evidence.sql_targets or target.servers)
+            # Followers receive no client requests. They replicate those that the other stores serve.
+            servers = tuple(self.session.cluster.stores) if evidence.is_follower_only else target.servers
+            evidence.target_requests_per_s = sum(rates.get(name, 0) for name in evidence.sql_targets or servers)
         return target
 
     def _has_idle_sql_server(self, rates: Mapping[str, float]) -> bool:
@@ -193,6 +195,11 @@ class ScenarioTrial(Trial):
             return
         evidence.unlocated = target.unlocated
         evidence.sql_targets = tuple(name for name in target.servers if find_role(cluster, name) is Role.TIDB)
+        check = self.session.consistency.state
+        if check is not None:
+            stores = {name for name in target.servers if name in cluster.stores and has_votes(cluster.stores[name].pd)}
+            evidence.is_follower_only = check.roles.is_follower_only(stores)
+            evidence.is_voteless = check.roles.is_voteless(stores)
         if any(name in cluster.stores for name in target.servers):
             evidence.raft = find_slowest(read_raft_settings(cluster))
         if cluster.leader in target.servers:

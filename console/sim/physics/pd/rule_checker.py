@@ -29,10 +29,16 @@ def apply_placement_rules(pd: PdCluster) -> None:
         rules.append(_RuleMatch(rule, matching_stores))
     rules.sort(key=lambda match: len(match.stores))  # The rule with the fewest stores chooses first.
 
+    pd.schedule.follower_stores = {meta.id for meta in pd.stores.metas.values() if _is_follower_only(meta, rules)}
+
     for region in pd.raft.regions.values():
         voters = _choose_voters(pd, region, rules)
         if region.healthy and voters and voters != region.peers.keys():
             pd.repair.set_voters(region, voters)
+
+
+def _is_follower_only(meta: StoreMeta, rules: Sequence[_RuleMatch]) -> bool:
+    return {rule["role"] for rule, _ in rules if matches_constraints(meta, rule)} == {"follower"}
 
 
 def matches_constraints(meta: StoreMeta, rule: Json) -> bool:

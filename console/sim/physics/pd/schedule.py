@@ -126,6 +126,7 @@ class Scheduling:
         self.schedulers: dict[str, float] = dict.fromkeys(DEFAULT_SCHEDULERS, NOT_PAUSED)
         self._checkers: dict[str, float] = dict.fromkeys(CHECKER_NAMES, NOT_PAUSED)
         self.evicted_stores: set[int] = set()
+        self.follower_stores: set[int] = set()  # the stores that only follower rules match
         self.slow_hold = SlowStoreHold()
         self.operators: dict[int, PdOperator] = {}  # running operators by region ID
         self.finished_operators: deque[PdOperator] = deque(maxlen=200)
@@ -225,6 +226,7 @@ class Scheduling:
 
     def _list_evictions(self) -> Iterable[tuple[str, int]]:
         """Yield the operator description and store ID for each store that must give up its leaders."""
+        yield from (("fix-follower-role", store_id) for store_id in sorted(self.follower_stores))
         if self._is_running("evict-stopping-store-scheduler"):
             yield from (("evict-stopping-store", meta.id) for meta in self.stores.metas.values() if meta.stopping)
         if self._is_running("evict-leader-scheduler"):
@@ -234,7 +236,7 @@ class Scheduling:
 
     def _list_targets(self) -> list[StoreMeta]:
         """Return the stores that may receive leaders."""
-        evicted_ids = {*self.evicted_stores, self.slow_hold.store}
+        evicted_ids = {*self.evicted_stores, *self.follower_stores, self.slow_hold.store}
         weighted_stores = (meta for meta in self.stores.metas.values() if meta.leader_weight)
         return [meta for meta in weighted_stores if self.stores.is_available(meta) and meta.id not in evicted_ids]
 

@@ -176,6 +176,8 @@ def _transfer_leader(world: World, region: Region | None, body: dict[str, Any], 
         return build_pretty_response(f"[PD:core:ErrRegionNotFound]region {region_id} not found", 500)
     if int(target_id) not in region.peers:
         return build_pretty_response(f"region has no voter in store {int(target_id)}", 500)
+    if target_id in world.pd.schedule.follower_stores:
+        return build_pretty_response("cannot create operator: target leader is not allowed", 500)
     if region.id in world.pd.schedule.operators:
         return build_pretty_response(HAS_OPERATOR, 500)
     world.pd.schedule.transfer_leader(region, int(target_id), "admin-transfer-leader")
