@@ -23,6 +23,7 @@ from console.trials.cluster.plan import plan_test
 from console.trials.cluster.results import ClusterReport
 from console.trials.cluster.scenarios import SCENARIOS
 from console.trials.cluster.series import run_scenarios
+from console.trials.cluster.setup import start_workload
 from console.util.structs import replace
 
 NAMES = dict(enumerate(["a1", "a2", "b1", "b2", "c1", "c2", "d1", "exclusive"], start=1))
@@ -175,6 +176,7 @@ def test_standby_site_is_judged_in_one_run(role, voters, tidb, verdict, text) ->
             for body in (rule("voter", voters, "ab", id="default"), rule(role, 1, "c")):
                 assert (await harness.actor.lab.pd.request_any("POST", "/config/rule", body)).ok
             await asyncio.sleep(30)
+            await start_workload(harness, client_timeout_s=None)
             scenarios = [each for each in SCENARIOS if each.name == "zone-kill"]
             plan = await plan_test(harness, scenarios, duration_s=120, location="c")
             report = ClusterReport(project="lab", mode="SIMULATED", began_wall=0.0, rto_s=30)
