@@ -59,7 +59,8 @@ class SqlBaseline:
         if len(self._period_windows) == (PERIOD_WINDOWS if self.periods else MIN_WINDOWS):
             self.periods.append(_combine(self._period_windows, fmean))
             self._period_windows = []
-            self.normal = _combine(self.periods, median)
+            connections = min(each.connections for each in self.periods)  # without those of occasional clients
+            self.normal = replace(_combine(self.periods, median), connections=connections)
 
     def measure_usual(self, measure: Callable[[SqlRates], float]) -> float:
         """Return the usual peak of a failure rate. Failures that grow slowly do not raise the oldest periods."""

@@ -25,6 +25,7 @@ class Wait(NamedTuple):
     seconds: float  # per second
     layer: Layer | None
     name: str  # Completes the phrase "statements wait for".
+    is_read: bool = False
 
 
 def measure_latency(rates: SqlRates, statement_type: str = "") -> float:
@@ -164,7 +165,10 @@ def list_waits(rates: SqlRates, evidence: SqlEvidence, store_names: Mapping[str,
     baseline = choose_baseline(rates, evidence)
 
     def measure(metric: str) -> float:
-        return subtract_baseline(rates, baseline, metric)
+        extra = subtract_baseline(rates, baseline, metric)
+        if baseline is not None and baseline.get(metric) > measure_foreground_time(baseline):
+            return min(extra, rates.get(metric) - baseline.get(metric))  # Background work continues at any traffic.
+        return extra
 
     waits = [
         Wait(measure(SqlMetric.PD_SECONDS), Layer.PD, "PD timestamps"),
@@ -177,10 +181,17 @@ def list_waits(rates: SqlRates, evidence: SqlEvidence, store_names: Mapping[str,
         for store_id, _ in rates.list_by_label(prefix):
             if store_id != "0":  # This ID stands for the system tables of other TiDB servers.
                 store = store_names.get(store_id, f"store {store_id}")
-                waits.append(Wait(measure(prefix + store_id), Layer.STORES, f"{requests} {store}"))
+                waits.append(
+                    Wait(
+                        measure(prefix + store_id),
+                        Layer.STORES,
+                        f"{requests} {store}",
+                        prefix is SqlMetric.READ_SECONDS,
+                    )
+                )
     extra = rates.database_time if baseline is None else measure_extra_time(rates, baseline)
     extra -= rates.throttled if baseline is None else measure_quota_time(rates, baseline)
-    remainder = extra - sum(wait.seconds for wait in waits)
+    remainder = extra - sum(max(0.0, wait.seconds) for wait in waits)
     if SqlMetric.STORE_SECONDS in rates.rates:  # Older recordings omit scans and lock requests.
         waits.append(Wait(remainder, None, "unrecorded waits"))
     elif any(sample.uses_tiflash for sample in evidence.samples):  # TiDB does not time its waits for TiFlash.

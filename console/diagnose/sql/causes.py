@@ -310,6 +310,10 @@ def _find_slow_layer(waits: Sequence[Wait], rates: SqlRates, *, is_tidb_saturate
     storage = max((Layer.STORES, Layer.PD), key=shares.__getitem__)
     if shares[Layer.TRANSACTIONS] < MIN_SHARE:
         return storage if shares[storage] >= MIN_SHARE else Layer.TIDB
+    if shares[Layer.STORES] < shares[Layer.TRANSACTIONS]:  # A job's scans do not explain the locks.
+        shares[Layer.STORES] = (
+            sum(each.seconds for each in waits if each.layer is Layer.STORES and not each.is_read) / total
+        )
     are_commits_slow = shares[storage] and measure_latency(rates, "Commit") >= SLOW_COMMIT_S
     return storage if are_commits_slow or shares[storage] >= MIN_SHARE / 2 else Layer.TRANSACTIONS
 
