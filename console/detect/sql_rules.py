@@ -69,8 +69,10 @@ def has_replaced_successes(window: SqlWindow, group: ErrorGroup) -> bool:
     for before in filter(None, (window.baseline.recent, window.baseline.normal)):
         new_errors = window.rates.sum_errors(group) - before.sum_errors(group)
         for metric in (SqlMetric.STATEMENTS, *(SqlMetric.COUNT_BY_TYPE + name for name in group.statement_types)):
-            has_same_total = abs(window.rates.get(metric) - before.get(metric)) < new_errors / 2
-            if has_same_total and MIN_REPLACED_SHARE * before.get(metric) <= new_errors <= 2 * before.get(metric):
+            count, usual = window.rates.get(metric), before.get(metric)
+            lost = usual - (count - new_errors)
+            is_replaced = min(new_errors / 2, MIN_TYPE_SHARE * usual) < lost <= 2 * new_errors
+            if is_replaced and MIN_REPLACED_SHARE * usual <= new_errors <= 2 * count:
                 return True
     return False
 

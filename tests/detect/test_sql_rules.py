@@ -67,6 +67,7 @@ THRESHOLDS = {
     "routine errors: share": (ERRORS, HEALTHY, lambda n: errors(DUPLICATE_KEY, n), 99, 100),
     "routine errors: one type": (ERRORS, FEW_INSERTS, lambda n: errors(DUPLICATE_KEY, n, inserts=10), 3.9, 4),
     "routine errors: added traffic": (ERRORS, HEALTHY, lambda n: errors(DUPLICATE_KEY, 200, quick=n), 1105, 1095),
+    "routine errors: fast retries": (ERRORS, HEALTHY, lambda n: errors(DUPLICATE_KEY, 3000, quick=n), 3610, 3590),
     "logins: lost traffic": (LOGINS, HEALTHY, lambda n: logins(2, quick=n), 750, 740),
     "logins: lost connections": (LOGINS, HEALTHY, lambda n: logins(2, connections=n), 30, 29),
     "logins: rate": (LOGINS, HEALTHY, lambda n: logins(n, quick=0), 0.45, 0.5),

@@ -23,6 +23,11 @@ OUTAGES = {
     ],
     "go_driver": [(50, "schema-mismatch", "tidb", ["rename table shop.products"])],
     "batch_with_traffic_drop": [],
+    "busy_cluster": [
+        (66, "read-only", "tidb", []),
+        (141, "failed-logins", "client", []),
+        (216, "unknown", "stores", ["from sbtest1 where id between", "slower with a new plan"]),
+    ],
 }
 
 

@@ -55,9 +55,8 @@ class SqlTrafficDetector(Detector):
     def _measure_symptoms(self, evidence: SqlEvidence, window: rules.SqlWindow) -> dict[Symptom, float]:
         rates = window.rates
         values = {}
-        errors = sum(
-            rates.sum_errors(each) for each in evidence.list_sustained_errors() if self._is_failing(window, each)
-        )
+        groups = [each for each in evidence.list_sustained_errors() if self._is_failing(window, each)]
+        errors = sum(map(rates.sum_errors, groups))
         if errors >= rules.MIN_FAILURES_PER_S:
             values[Symptom.SQL_ERRORS] = 100 * errors / max(errors, rates.get(SqlMetric.STATEMENTS))
         if evidence.is_sustained(SqlMetric.FAILED_LOGINS) and rules.has_failed_logins(window):
@@ -92,10 +91,8 @@ class SqlTrafficDetector(Detector):
             self._slow_since = None
             return False
         self._slow_since = self._slow_since or rates.began
-        is_stalled = (
-            rates.unfinished >= rates.successes / 2
-            or min(rates.unfinished, rates.get(SqlMetric.LOCK_WAITS)) >= rules.MIN_HARMFUL_EXTRA
-        )
+        is_blocked = min(rates.unfinished, rates.get(SqlMetric.LOCK_WAITS)) >= rules.MIN_HARMFUL_EXTRA
+        is_stalled = is_blocked or rates.unfinished >= rates.successes / 2
         is_open = Symptom.SQL_STUCK in self._last_seen
         return is_open or is_stalled or rates.began - self._slow_since >= HOLD_S
 

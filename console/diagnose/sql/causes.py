@@ -12,6 +12,7 @@ from console.model.cluster import Cluster
 from console.model.component import format_names
 from console.model.cpu_saturation import find_saturated_servers
 from console.model.database_time import (
+    LARGE_RISE,
     MAX_NORMAL_EXTRA,
     TIFLASH_OR_TIDB,
     Wait,
@@ -207,11 +208,16 @@ def _explain_throttling(facts: _Facts) -> SqlExplanation | None:
     """Blame a quota only for new waits that account for the slowdown, because batch jobs are throttled on purpose."""
     rates = facts.rates
     before = facts.cluster.sql.recent or _NO_RATES
-    waits = dict(rates.list_by_label(SqlMetric.THROTTLED_SECONDS))
-    rises = {group: waiting - before.get(SqlMetric.THROTTLED_SECONDS + group) for group, waiting in waits.items()}
-    if max(rises.values(), default=0.0) < max(MIN_HARMFUL_EXTRA, measure_extra_time(rates, before) / 2):
+    min_waiting = max(MIN_HARMFUL_EXTRA, measure_extra_time(rates, before) / 2)
+    waits = {
+        group: waiting
+        for group, waiting in rates.list_by_label(SqlMetric.THROTTLED_SECONDS)
+        # A wait is counted when it ends, so a steady job's waits can briefly double.
+        if waiting >= max(min_waiting, LARGE_RISE * before.get(SqlMetric.THROTTLED_SECONDS + group))
+    }
+    if not waits:
         return None
-    group = max(rises, key=rises.__getitem__)
+    group = max(waits, key=waits.__getitem__)
     headline = f"Resource group {group} is throttling its clients."
     action = f"Raise RU_PER_SEC of resource group {group}, or reduce its load."
     evidence = (
