@@ -177,4 +177,6 @@ def _describe_status_error(error: Any) -> str:
     """Describe an API error. An error that occurs mid-stream has status 200."""
     kind = getattr(error, "type", None) or "error"
     detail = "mid-response" if error.status_code == 200 else f"status {error.status_code}"
-    return clean_line(f"{kind}, {detail}: {_get_api_message(error)}", 200)
+    message = _get_api_message(error)
+    remedy = "; check ANTHROPIC_WORKSPACE_ID" if "workspace" in message.lower() and "limit" not in message else ""
+    return clean_line(f"{kind}, {detail}: {message}", 200) + remedy

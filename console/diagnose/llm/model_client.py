@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import importlib
 import os
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any
 
@@ -30,6 +31,7 @@ from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_promp
 DEFAULT_MODEL = DiagnoseSettings().model
 UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp accepts any model name
 ANTHROPIC_URL = "https://api.anthropic.com"
+WORKSPACE_HEADER = "anthropic-workspace-id"  # required for a key that is not scoped to a workspace
 NO_MODEL_REASON = "ANTHROPIC_API_KEY is not set and diagnose.base_url is not a local model"
 MAX_ANSWER_S = 240.0  # the API may take 180s to compile a new schema
 MAX_LOCAL_ANSWER_S = 600.0
@@ -105,6 +107,9 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
             is_local=True,
             has_key=has_key,
         )
+    workspace = environ.get("ANTHROPIC_WORKSPACE_ID", "").strip()
+    if workspace and WORKSPACE_HEADER not in map(str.lower, headers):
+        headers[WORKSPACE_HEADER] = workspace
     return ModelSettings(
         model=model,
         base_url=url,
@@ -124,9 +129,15 @@ def _resolve_header(value: str, environ: Mapping[str, str]) -> str:
     return value
 
 
+def _normalize_model_id(model: str) -> str:
+    """Remove a gateway's prefix and version suffix, as in `us.anthropic.claude-haiku-5-5-v1:0`."""
+    match = re.search(r"claude-[a-z]+-\d+[-.]\d\d?(?!\d)", model.lower())
+    return match[0].replace(".", "-") if match else model
+
+
 def estimate_cost(model: str, usage: TokenUsage, unknown_price: tuple[float, float] | None = None) -> float | None:
     """Estimate the cost in USD. Unknown models use `unknown_price`, or return None if it is not given."""
-    price = PRICE_BY_MODEL.get(model, unknown_price)
+    price = PRICE_BY_MODEL.get(_normalize_model_id(model), unknown_price)
     if price is None:
         return None
     input_price, output_price = price
