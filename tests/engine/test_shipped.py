@@ -78,6 +78,23 @@ async def test_excessive_open_file_limit_is_a_one_line_error(unstarted_lab: Ship
     assert unstarted_lab.list_remains() == ""
 
 
+async def test_lab_starts_without_a_workload_image_that_cannot_run(unstarted_lab: Shipped, tmp_path: Path) -> None:
+    """The image's shell gives an `exec format error`, as one for another architecture does."""
+    image = f"{unstarted_lab.project}-foreign"
+    (tmp_path / "image/bin").mkdir(parents=True)
+    (tmp_path / "image/bin/sh").touch(mode=0o755)
+    unstarted_lab.run_docker_now("import", shutil.make_archive(tmp_path / "image", "tar", tmp_path / "image"), image)
+    shell = unstarted_lab.create_shell(tmp_path, YCSB_IMAGE=image)
+    try:
+        started = await shell.run("up", "--project", unstarted_lab.project)
+        assert started.code == 0, started.out + started.err
+        assert "continuing without go-ycsb" in started.out + started.err
+        assert "ycsb" not in unstarted_lab.list_remains()
+    finally:
+        await shell.run("down", "--volumes", "--project", unstarted_lab.project)
+        unstarted_lab.run_docker_now("rmi", image)
+
+
 async def test_lab_works_with_the_older_compose(unstarted_lab: Shipped, tmp_path: Path) -> None:
     """`docker compose` is preferred if both are there; `docker-compose` reads the same file a little differently."""
     old = shutil.which("docker-compose")

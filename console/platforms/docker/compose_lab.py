@@ -55,6 +55,10 @@ def list_workload_boundaries() -> list[bytes]:
     return [encode_key(key) for key in find_split_keys(YCSB_RECORDS, REGIONS_PER_STORE * STORES, YCSB_PREFIX)]
 
 
+class _WorkloadError(Exception):
+    """The go-ycsb image cannot run, for example because it was built for another architecture."""
+
+
 class ComposeLab:
     """Implements `up`. `start` runs preflight checks, pulls images, starts containers and distributes regions."""
 
@@ -67,6 +71,7 @@ class ComposeLab:
         self._stall_s = stall_s
         self._emit = emit
         self._has_sql = SQL_PROFILE in profiles
+        self._has_ycsb = not self._has_sql
         self._project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
         self._cleanup_hint = f"`chaos-console down --volumes{self._project_option}` removes the lab"
         self._lab = DockerLab("up", ComposeProject(project, [engine]))
@@ -76,13 +81,31 @@ class ComposeLab:
         try:
             await self._refuse_mixed_data()
             variables = await self._prepare_engine()
-            await self._create_containers(variables)
-            await self._wait_until_healthy()
-            await self._spread_regions(self._lab.pd)
+            try:
+                await self._start_containers(variables)
+            except _WorkloadError as error:
+                self._skip_ycsb(error)
+                await self._start_containers(variables)
         except (ComposeError, EngineError) as error:
             raise CommandError(str(error), ExitCode.UNREACHABLE) from error
         finally:
             await self._lab.disconnect()
+
+    async def _start_containers(self, variables: Mapping[str, str]) -> None:
+        try:
+            await self._create_containers(variables)
+        except ComposeError as error:
+            stopped = [each for each in await self._lab.list_instances() if each.state != "running"]
+            if self._has_ycsb and [each.service for each in stopped] == [RAW_SERVICE]:
+                raise _WorkloadError(error) from error
+            raise ComposeError(f"{error}; {self._cleanup_hint}") from error
+        await self._wait_until_healthy()
+        await self._spread_regions(self._lab.pd)
+
+    def _skip_ycsb(self, error: Exception) -> None:
+        self._has_ycsb = False
+        self._emit(f"warning: continuing without go-ycsb: {clean_line(error, 400)}")
+        self._emit("Press y in the dashboard to start the built-in workload, or set YCSB_IMAGE to another build")
 
     async def _refuse_mixed_data(self) -> None:
         rows = await list_project_containers(self._engine, self._project)
@@ -108,19 +131,26 @@ class ComposeLab:
         except EngineError as error:
             raise CommandError(str(error), ExitCode.NOT_RUN) from error
 
-        image_names = [service.image for service in services.values() if service.image]
+        image_names = [service.image for name, service in services.items() if service.image and name != RAW_SERVICE]
         await images.pull_missing(self._engine, image_names, self._emit, self._stall_s)
+        if self._has_ycsb:
+            try:
+                await images.pull_missing(self._engine, [services[RAW_SERVICE].image], self._emit, self._stall_s)
+            except EngineError as error:
+                self._skip_ycsb(error)
         await images.provide_helper(self._engine, self._emit, self._stall_s)
         return {
             "TIKV_MEMORY_USAGE_LIMIT": format_megabytes(budget.compute_usage_limit({})),
             "CONSOLE_DATA": str(get_state_dir()),
+            # Compose needs an image even for a service without containers.
+            "YCSB_IMAGE": services[RAW_SERVICE].image if self._has_ycsb else store.image,
         }
 
     async def _create_containers(self, variables: Mapping[str, str]) -> None:
         arguments = [*build_profile_options(self._profiles), "up", "-d"]
         if self._profiles:  # a profile's configuration may be newer than its image
             arguments.append("--build")
-        if self._has_sql:
+        if not self._has_ycsb:
             arguments += ["--scale", f"{RAW_SERVICE}=0"]
 
         self._emit("Starting containers")
@@ -136,20 +166,17 @@ class ComposeLab:
         self, arguments: list[str], variables: Mapping[str, str], docker_config: Path | None
     ) -> None:
         shown_at = read_loop_time()
-        try:
-            async for line in run_compose(
-                self._project,
-                *arguments,
-                variables=variables,
-                has_sql=self._has_sql,
-                stall_s=self._stall_s,
-                docker_config=docker_config,
-            ):
-                if read_loop_time() - shown_at >= images.PROGRESS_PERIOD_S:
-                    shown_at = read_loop_time()
-                    self._emit(clean_line(line.strip(), 200))
-        except ComposeError as error:
-            raise ComposeError(f"{error}; {self._cleanup_hint}") from error
+        async for line in run_compose(
+            self._project,
+            *arguments,
+            variables=variables,
+            has_sql=self._has_sql,
+            stall_s=self._stall_s,
+            docker_config=docker_config,
+        ):
+            if read_loop_time() - shown_at >= images.PROGRESS_PERIOD_S:
+                shown_at = read_loop_time()
+                self._emit(clean_line(line.strip(), 200))
 
     async def _wait_until_healthy(self) -> None:
         """Wait until the servers and the workload are ready. The timeout resets whenever the lab makes progress."""
@@ -176,26 +203,31 @@ class ComposeLab:
                     self._emit(wait.text)
 
                 if now - advanced_at >= self._stall_s:
-                    detail = await self._quote_client(session) if wait.stage in _CLIENT_STAGES else ""
-                    message = f"the lab made no progress for {self._stall_s:g}s: {wait.text}{detail}"
+                    message = f"the lab made no progress for {self._stall_s:g}s: {wait.text}"
+                    if wait.stage in _CLIENT_STAGES:
+                        message += await self._quote_client(session)
+                    if wait.stage is LabStage.CLIENT and self._has_ycsb:
+                        raise _WorkloadError(message)
                     raise CommandError(f"{message}; {self._cleanup_hint}", ExitCode.NOT_RUN)
                 await asyncio.sleep(POLL_S)
         finally:
             await close_session(session, "the lab is up")
 
     async def _check_containers(self) -> None:
-        """Raise CommandError if a server or the workload has exited. Nothing in the lab restarts automatically."""
+        """Raise an error if a server or the workload has exited. Nothing in the lab restarts automatically."""
         rows = await list_project_containers(self._engine, self._project)
         if all(row.get("State") != "exited" for row in rows):
             return
         exited = [c for c in await self._lab.list_instances() if c.state == "exited" and c.role is not Role.OTHER]
         if exited:
-            culprit = max(exited, key=lambda container: container.oom)  # prefer one that was OOM-killed
+            culprit = max(exited, key=lambda container: (container.role is not Role.LOAD, container.oom))
             raise await self._explain_exit(culprit)
 
-    async def _explain_exit(self, container: InstanceFacts) -> CommandError:
+    async def _explain_exit(self, container: InstanceFacts) -> Exception:
         output = await self._engine.read_log_tail(container.id, caps.LAST_OUTPUT.most_items)
         failure = describe_start_failure(preflight.read_exit(container.service, container), [output])
+        if container.service == RAW_SERVICE and self._has_ycsb:
+            return _WorkloadError(failure)
         return CommandError(f"{failure}; {self._cleanup_hint}", ExitCode.NOT_RUN)
 
     async def _quote_client(self, session: Session) -> str:
