@@ -136,7 +136,8 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
     for option, seconds in (("--rto", args.rto_s), ("--client-timeout", args.client_timeout_s)):
         if seconds is not None and not MIN_RTO_S <= seconds <= MAX_RTO_S:
             raise CommandError(f"{option} must be {MIN_RTO_S:g}s to {MAX_RTO_S:g}s, got {seconds:g}s", ExitCode.USAGE)
-    if not (args.yes or args.dry_run or sys.stdin.isatty()):
+    is_harmless = args.dry_run or (cluster_args.sim and args.during is None)
+    if not (args.yes or is_harmless or sys.stdin.isatty()):
         raise CommandError("confirmation requires a terminal; pass --yes to skip it", ExitCode.USAGE)
     options = build_options(cluster_args, reverts_own_only=True, record=not args.dry_run)
     require_platform(options, "a test")
@@ -252,7 +253,12 @@ async def _run_test(
         click.echo(format_plan(test.report, test.plan, args.repeat, options) + "\n", err=True)
         if test.running_names and test.problem:
             raise CommandError(test.problem, ExitCode.NOT_RUN)
-        if test.running_names and not args.yes and not await _confirm(_build_question(test.plan[0].scenario.command)):
+        confirmed_by = _choose_confirmation(args, options)
+        if (
+            test.running_names
+            and confirmed_by == "prompt"
+            and not await _confirm(_build_question(test.plan[0].scenario.command))
+        ):
             raise CommandError("nothing was run", ExitCode.USAGE)
 
         if (link := DASHBOARD_LINK.get()) is not None:
@@ -264,12 +270,19 @@ async def _run_test(
         )
         try:
             with display.show():
-                await test.start(display.handle_event, confirmed_by="--yes" if args.yes else "prompt")
+                await test.start(display.handle_event, confirmed_by=confirmed_by)
                 note_start((test.report, display))
                 await test.run(display.handle_event)
         except TrialError as error:
             raise CommandError(str(error), error.code) from error
     return test.report
+
+
+def _choose_confirmation(args: _TestArgs, options: Options) -> str:
+    """A simulated test can harm nothing, unless it runs the user's maintenance command."""
+    if args.yes:
+        return "--yes"
+    return "--sim" if options.sim and args.during is None else "prompt"
 
 
 def _build_question(command: LoadCommand | None) -> str:

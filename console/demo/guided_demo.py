@@ -226,7 +226,7 @@ class GuidedDemo:
         stopped_instances = await list_stopped_instances(self._session)
         names = ", ".join(c.service for c in stopped_instances)
         if not stopped_instances:
-            self._stage.show_live_caption(lambda: f"The cluster is not healthy yet: {self._describe_unhealthy()}.")
+            self._stage.show_live_caption(self._describe_startup)
         elif self._options.auto:
             command = shlex.join(["docker", "start", *(c.name for c in stopped_instances)])
             self._stage.print_line(f"{names} is not running; on Docker, start it with `{command}`")
@@ -236,6 +236,11 @@ class GuidedDemo:
             await self._stage.wait_for_presenter(chapter, next_step=f"starts {names}")
             await start_instances(self._session, stopped_instances)
         return True
+
+    def _describe_startup(self) -> str:
+        if self._is_healthy():
+            return "The cluster is healthy."
+        return f"The cluster is not healthy yet: {self._describe_unhealthy()}."
 
     def _is_healthy(self) -> bool:
         view = self._session.view()
@@ -430,7 +435,8 @@ class GuidedDemo:
             for health in evaluate_components(view.cluster, role):
                 if not health.well:
                     reasons[health.name] = health.why
-        return "; ".join(f"{name}: {reason}" for name, reason in reasons.items()) or status.state.summary
+        summary = "waiting for every server to report" if status.state.summary == "healthy" else status.state.summary
+        return "; ".join(f"{name}: {reason}" for name, reason in reasons.items()) or summary
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)

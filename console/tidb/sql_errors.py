@@ -29,7 +29,9 @@ _REMEDY_BY_CODE = {
     # Without TLS, TiDB cannot do the key exchange for caching_sha2_password, and closes the connection.
     CONNECTION_LOST_CODE: f"see the TiDB log; caching_sha2_password users require `tls = true`: {_SEE_SETTINGS}",
     **dict.fromkeys(
-        LOGIN_DENIED_CODES, f"{_SEE_SETTINGS}; caching_sha2_password and REQUIRE SSL users require `tls = true`"
+        LOGIN_DENIED_CODES,
+        f"set CHAOS_CONSOLE_SQL_USER and CHAOS_CONSOLE_SQL_PASSWORD, or {_SEE_SETTINGS}; "
+        "caching_sha2_password and REQUIRE SSL users require `tls = true`",
     ),
     **dict.fromkeys(
         (CANNOT_CONNECT_CODE, TIMEOUT_CODE), "check that its SQL port is reachable; --sql HOST:PORT sets the endpoint"

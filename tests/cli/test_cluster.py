@@ -23,7 +23,8 @@ COMMAND = [sys.executable, "-m", "console", "cluster", "test", "--sim"]
         pytest.param(["--only", "zone-kil", "--yes"], "zone-kill", id="typo gets a suggestion"),
         (["--rto", "20m", "--yes"], "--rto must be 1s to 500s"),
         (["--client-timeout", "20m", "--yes"], "--client-timeout must be 1s to 500s"),
-        pytest.param([], "confirmation requires a terminal", id="no --yes"),
+        pytest.param(["--live"], "confirmation requires a terminal", id="no --yes"),
+        pytest.param(["--during", "true"], "confirmation requires a terminal", id="a real command needs --yes"),
     ],
 )
 def test_bad_request_is_refused_before_anything_starts(words: list[str], message: str) -> None:
@@ -56,7 +57,7 @@ def test_missing_load_tool_is_reported_before_any_fault(option: str) -> None:
 
 @pytest.mark.thorough
 def test_interrupt_reverts_and_still_reports(tmp_path: Path) -> None:
-    words = ["--speed", "2", "--yes", "--json", "--only", "store-kill,store-pause", "--html", str(tmp_path / "r.html")]
+    words = ["--speed", "2", "--json", "--only", "store-kill,store-pause", "--html", str(tmp_path / "r.html")]
     with subprocess.Popen([*COMMAND, *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             # Interrupt the second scenario while its fault is active.

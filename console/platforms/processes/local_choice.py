@@ -123,4 +123,4 @@ def _describe_absence(found_servers: Sequence[LocalServer]) -> str:
         address = pd_addresses[0]
         remedy = f"use `--pd {address}` to observe their cluster, or `--tiup NAME` for a multi-host cluster"
         return clean_line(f"{problem}, and the other servers use PD at {address}; {remedy}", 600)
-    return f"{problem}; `tiup playground --kv 3 --pd 3 --tiflash 0 --without-monitor --tag lab` starts a cluster"
+    return f"{problem}; `tiup playground --kv 3 --pd 3 --db 2 --tiflash 0 --without-monitor --tag lab` starts a cluster"

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from console.experiments.runs.harness import RunHarness
+from console.faults.single_points import list_servers_beside
 from console.model.checklist import Checklist, ChecklistRow
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
@@ -113,12 +114,14 @@ async def prepare_test(
         raise TrialError(str(error), ExitCode.REFUSED) from error
     except PlatformError as error:
         raise TrialError(str(error), ExitCode.UNREACHABLE) from error
+    address = harness.settings.sql.address
     report = ClusterReport(
         project=harness.project,
         mode=harness.mode.value,
         began_wall=time.time(),
         rto_s=rto_s,
         client_timeout_s=client_timeout_s,
+        may_use_virtual_ip=bool(address) and not list_servers_beside(address, harness.session.cluster),
         warnings=await list_warnings(harness),
         servers=await list_servers(harness),
         workload=describe_workload(harness),

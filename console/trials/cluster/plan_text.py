@@ -33,8 +33,8 @@ def list_cautions(report: ClusterReport, plan: Sequence[PlannedScenario]) -> lis
     cautions = []
     if any(scenario.scope in DOMAIN_TYPE_BY_SCOPE for scenario in running):
         cautions.append("Host and zone scenarios may exceed safety.limit.")
-        if any(server.role == Role.TIPROXY.value for server in report.servers):
-            cautions.append("A killed TiProxy server leaves its virtual IP on the host until the revert.")
+        if report.may_use_virtual_ip and any(server.role == Role.TIPROXY.value for server in report.servers):
+            cautions.append("A killed TiProxy server leaves any virtual IP on the host until the revert.")
     if any(scenario.command for scenario in running):
         cautions.append("The console cannot revert this command, and never stops it, even on Ctrl+C.")
         if report.mode == Mode.SIMULATED:

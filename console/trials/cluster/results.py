@@ -182,6 +182,7 @@ class ClusterReport(Struct, kw_only=True):
     rto_s: float
     client_timeout_s: float | None = None  # assumed for SQL clients; None if they wait indefinitely
     through_sql: bool = False
+    may_use_virtual_ip: bool = False  # the SQL endpoint is not the address of any server
     servers: list[ServerRow] = field(default_factory=list)
     workload: str = ""
     runs: list[ScenarioResult] = field(default_factory=list)  # every repeat, in order
