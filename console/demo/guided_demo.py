@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from console.session.live import Session
 
 SETTLE_S = 10.0  # How long to wait before reporting the cluster as unhealthy.
+AWAITING_REPORTS = "waiting for every server to report"
 HEALTH_TIMEOUT_S = 90.0  # How long to wait for a healthy cluster before giving up.
 LOAD_TIMEOUT_S = 30.0
 MIN_LOAD_INTERVALS = 10  # Reporting intervals to wait for before showing the throughput.
@@ -226,7 +227,7 @@ class GuidedDemo:
         stopped_instances = await list_stopped_instances(self._session)
         names = ", ".join(c.service for c in stopped_instances)
         if not stopped_instances:
-            self._stage.show_live_caption(self._describe_startup)
+            self._stage.show_live_caption(self._describe_health)
         elif self._options.auto:
             command = shlex.join(["docker", "start", *(c.name for c in stopped_instances)])
             self._stage.print_line(f"{names} is not running; on Docker, start it with `{command}`")
@@ -237,10 +238,11 @@ class GuidedDemo:
             await start_instances(self._session, stopped_instances)
         return True
 
-    def _describe_startup(self) -> str:
+    def _describe_health(self) -> str:
         if self._is_healthy():
             return "The cluster is healthy."
-        return f"The cluster is not healthy yet: {self._describe_unhealthy()}."
+        reason = self._describe_unhealthy()
+        return f"{reason.capitalize()}." if reason == AWAITING_REPORTS else f"The cluster is not healthy yet: {reason}."
 
     def _is_healthy(self) -> bool:
         view = self._session.view()
@@ -398,7 +400,7 @@ class GuidedDemo:
     def _describe_recovery(self) -> str:
         if self._is_healthy():
             return "The fault is fully reverted and the cluster is healthy."
-        return f"The fault is reverted, but the cluster is not healthy yet ({self._describe_unhealthy()})."
+        return f"The fault is reverted. {self._describe_health()}"
 
     @property
     def _has_guess(self) -> bool:
@@ -435,7 +437,7 @@ class GuidedDemo:
             for health in evaluate_components(view.cluster, role):
                 if not health.well:
                     reasons[health.name] = health.why
-        summary = "waiting for every server to report" if status.state.summary == "healthy" else status.state.summary
+        summary = AWAITING_REPORTS if status.state.summary == "healthy" else status.state.summary
         return "; ".join(f"{name}: {reason}" for name, reason in reasons.items()) or summary
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
