@@ -62,6 +62,7 @@ GITHUB_DELIVERY = Cap(26_300_000, 3_000_000)  # GitHub sends up to 25 MB (docs/f
 EXPERIMENT_FILE = Cap(1_000_000, 100_000)  # a YAML or JSON file, with aliases expanded
 # A file that the console wrote but that anyone may have modified, such as a report, notes or a theme.
 OWN_FILE = Cap(32_000_000, 2_000_000)
+TASK_UPDATE = Cap(32_000_000)  # a background task's checklist, and the view of its simulator
 TEST_RESULT = Cap(2_000_000)  # a stored checklist, with a chart for each scenario
 LOG_FILE = Cap(10_000_000_000)  # decompressed; logs are read in blocks, so this only bounds the run time
 HISTORY_FILE = Cap(2_000_000_000, 10_000_000)  # decompressed bytes and events; a check writes 720,000 per hour

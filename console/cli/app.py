@@ -239,7 +239,7 @@ async def _run_test(
             await refuse_api_v2(harness.actor.lab)
             await test.prepare()
             try:
-                with display.show():
+                with display.show(), display.share_view(session.view):
                     await test.run_faults(faults, is_chosen=is_chosen)
             finally:
                 result = test.build_result()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import os
 import select
@@ -11,8 +12,7 @@ import threading
 
 import msgspec
 
-from console.trials.background import DASHBOARD_LINK, DashboardLink
-from console.trials.cluster.results import ScenarioResult
+from console.trials.background import DASHBOARD_LINK, DashboardLink, encode_line
 from console.util.installation import remember_source
 
 from .main import run
@@ -23,7 +23,7 @@ SEND_TIMEOUT_S = 60.0
 
 def main() -> int:
     remember_source()
-    link = DashboardLink(msgspec.msgpack.decode(bytes.fromhex(sys.stdin.readline()), type=list[ScenarioResult]))
+    link = msgspec.msgpack.decode(base64.b64decode(sys.stdin.readline()), type=DashboardLink)
     DASHBOARD_LINK.set(link)
     has_ended = threading.Event()
     sender = threading.Thread(target=_serve_dashboard, args=(link, os.dup(1), has_ended), daemon=True)
@@ -38,15 +38,15 @@ def main() -> int:
 
 
 def _serve_dashboard(link: DashboardLink, descriptor: int, has_ended: threading.Event) -> None:
-    """Send the latest checklist, and stop the command when stdin closes. A full pipe blocks only this thread."""
-    sent = None
+    """Send the latest update, and stop the command when stdin closes. A full pipe blocks only this thread."""
+    sent = view = None
     is_last = is_stopping = False
     while not is_last:
         is_last = has_ended.wait(UPDATE_PERIOD_S)
-        if link.checklist is not sent:
-            sent = link.checklist
+        if link.checklist is not sent or link.view is not view:
+            sent, view = link.checklist, link.view
             with contextlib.suppress(BrokenPipeError), open(descriptor, "wb", closefd=False) as pipe:
-                pipe.write(msgspec.json.encode(sent) + b"\n")
+                pipe.write(encode_line((sent, view)))
         is_running = not is_last and (sent is None or sent.is_running)
         if is_running and not is_stopping and select.select([sys.stdin], [], [], 0)[0]:
             is_stopping = True

@@ -269,7 +269,7 @@ async def _run_test(
             replace(checklist, limit_s=args.rto_s), session.now, is_virtual=options.can_use_virtual_time
         )
         try:
-            with display.show():
+            with display.show(), display.share_view(session.view):
                 await test.start(display.handle_event, confirmed_by=confirmed_by)
                 note_start((test.report, display))
                 await test.run(display.handle_event)

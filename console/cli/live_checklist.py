@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import sys
+import time
 from collections.abc import Callable, Iterator
 from itertools import chain
 from pathlib import Path
@@ -17,8 +19,9 @@ from rich.text import Text
 
 from console.model.checklist import Checklist, ChecklistRow
 from console.model.run_values import RunEvent
+from console.model.view import View
 from console.storage.checklists import save_checklist
-from console.trials.background import show_on_dashboard
+from console.trials.background import DASHBOARD_LINK, DashboardLink, show_on_dashboard
 from console.trials.checklist import apply_event
 from console.trials.progress import WARNING_STEP, ProgressEvent
 from console.ui.result_table import draw_rows
@@ -32,6 +35,8 @@ from .standard_streams import ErrorStream
 REFRESHES_PER_S = 2
 RESERVED_ROWS = 7  # For the title, column headings and latest step.
 MAX_STEP_LENGTH = 1000
+FRAME_S = 4.0  # The virtual time between two views for the dashboard.
+WATCHED_FRAME_S = 0.5  # The same interval in real time, while the user watches.
 
 
 class LiveChecklist:
@@ -43,6 +48,7 @@ class LiveChecklist:
     def __init__(self, checklist: Checklist, now: Callable[[], float], *, is_virtual: bool) -> None:
         self.checklist = checklist
         self._now = now
+        self._read_view: Callable[[], View | None] = lambda: None
         self._began = now()
         self._is_virtual = is_virtual
         self._terminal = Console(file=sys.__stderr__)  # `sys.stderr` removes escape sequences.
@@ -70,10 +76,33 @@ class LiveChecklist:
             with contextlib.suppress(OSError):  # The terminal may have closed.
                 live.stop()
 
+    @contextlib.contextmanager
+    def share_view(self, read_view: Callable[[], View]) -> Iterator[None]:
+        """If a dashboard started this test, show it the cluster under test during the block."""
+        link = DASHBOARD_LINK.get()
+        if link is None:
+            yield
+            return
+        self.checklist = replace(self.checklist, earlier_figures=link.earlier_figures)
+        self._read_view = read_view
+        frames = asyncio.create_task(self._publish_frames(link))
+        try:
+            yield
+        finally:
+            frames.cancel()
+
+    async def _publish_frames(self, link: DashboardLink) -> None:
+        while True:
+            link.view = self._read_view()
+            due = time.monotonic() + WATCHED_FRAME_S
+            await asyncio.sleep(FRAME_S)
+            if self._is_virtual and self._now() - self._began < link.watched_s:
+                await asyncio.to_thread(time.sleep, max(0.0, due - time.monotonic()))  # Virtual time stops meanwhile.
+
     def handle_event(self, event: ProgressEvent) -> None:
         event = replace(event, step=RunEvent.find_label(event.step))
         self.checklist = apply_event(self.checklist, event, self._now())
-        show_on_dashboard(self.checklist)
+        show_on_dashboard(self.checklist, self._read_view())
         if not event.step:
             return
         stays_on_screen = not event.trial or event.step == WARNING_STEP

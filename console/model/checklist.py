@@ -97,10 +97,11 @@ class Checklist(Struct, frozen=True, kw_only=True):
     chart: ScenarioChart | None = None
     facts: Facts = ()  # What qualifies the verdict, such as a warning or a cost.
     notes: Facts = ()  # Background, such as the report's path.
-    setup: Facts = ()  # The cluster and workload. The terminal omits them, because it has printed the plan.
-    is_background: bool = False  # It runs on its own cluster, which the dashboard does not show.
+    setup: Facts = ()  # Such as the cluster and workload. Only a row's details and the HTML report show it.
+    is_background: bool = False  # It runs on its own cluster, instead of the dashboard's.
     simulator_options: tuple[str, ...] = ()  # The options that rerun a simulated test, with its fix if there is one.
     has_simulated_fix: bool = False
+    earlier_figures: Facts = ()  # By scenario, from the result that this one reruns.
 
     @property
     def heading(self) -> str:
@@ -131,6 +132,21 @@ class Checklist(Struct, frozen=True, kw_only=True):
     def find_row(self, name: str) -> ChecklistRow | None:
         return next((row for row in self.rows if row.name == name), None)
 
+    def list_figures(self) -> Facts:
+        return tuple((row.name, row.figure) for row in self.rows if row.figure)
+
+    def format_change(self, row: ChecklistRow) -> str:
+        """Return a row's figure. After a rerun, it follows the earlier one, as in `>60s → 12s`."""
+        earlier = dict(self.earlier_figures).get(row.name)
+        return f"{earlier} → {row.figure or '?'}" if earlier else row.figure
+
+    def find_reason(self, row: ChecklistRow) -> str:
+        """Return the reason for a row's verdict, unless the advice already gives it."""
+        if row.summary is None:
+            return ""
+        advice = () if self.summary is None else self.summary.advice
+        return "" if any(row.summary.reason in each.why for each in advice) else row.summary.reason
+
     def list_failures(self) -> tuple[str, ...]:
         """Return the `--only` names of the scenarios that failed, were inconclusive, or were never reached."""
         rows = (row for row in self.rows if row.status in (CheckStatus.FAIL, CheckStatus.UNKNOWN) or row.is_unreached)
@@ -153,7 +169,7 @@ class Checklist(Struct, frozen=True, kw_only=True):
         if not is_simulator_only(self.simulator_options):
             return None
         options = (*self.simulator_options, f"--only={','.join(self.list_failures())}")
-        return TaskPlan(task=self.task, options=options, is_background=True)
+        return TaskPlan(task=self.task, options=options, is_background=True, earlier_figures=self.list_figures())
 
     def describe_progress(self, now: float | None) -> str:
         """Return text such as `2/9 · ~8min left`. Without `now`, the time is omitted."""

@@ -10,6 +10,7 @@ from msgspec import Struct
 from .application import SIMULATED_SCHEME
 
 TEST_RUNNING = "a test is running; X stops it"
+TASK_STOPPING = "the task stops and reverts its own faults; see its result"
 _SIMULATOR_FLAGS = ("--sim", "--blind", "--raw")
 _SIMULATOR_OPTIONS = (
     *("--stores", "--tidb", "--zones", "--seed", "--set"),
@@ -52,7 +53,9 @@ class TaskPlan(Struct, frozen=True, kw_only=True):
     problem: str = ""  # Why it cannot start, and how to fix that.
     needs_own_session: bool = False  # The console exits, and the shell command takes its place.
     is_background: bool = False  # The shell command runs on its own cluster, and the dashboard shows its progress.
-    with_tidb: TaskPlan | None = None  # The alternative for a simulated cluster that has no TiDB servers.
+    quick_test: TaskPlan | None = None  # On the simulator: a short test of a TiDB cluster, in virtual time.
+    preselected: tuple[str, ...] = ()  # By default, every available scenario.
+    earlier_figures: tuple[tuple[str, str], ...] = ()  # By scenario, from the result that this plan reruns.
 
     @property
     def available_names(self) -> list[str]:

@@ -249,6 +249,8 @@ class View(Struct, frozen=True):
     # Special modes
     experiment: ExperimentRun | None = None
     checklist: Checklist | None = None  # the running or most recent test
+    task_view: View | None = None  # the cluster of a running background task, if it has exactly one
+    test_verdicts: tuple[str, ...] = ()  # one line for each finished test of this session
     drill: DrillSheet | None = None
     why_simulated: str = ""  # why the simulator replaced a real cluster; empty if it was requested
     is_opinion_hidden: bool = False  # incidents and diagnoses are hidden so that participants can find the fault
@@ -264,6 +266,21 @@ class View(Struct, frozen=True):
     def is_testing(self) -> bool:
         """Whether a test controls the faults and the workload."""
         return self.checklist is not None and self.checklist.is_running
+
+    @property
+    def background_task(self) -> Checklist | None:
+        """The task that is running on a cluster other than this one."""
+        return self.checklist if self.checklist and self.checklist.is_background and self.is_testing else None
+
+    @property
+    def needs_attention(self) -> bool:
+        """Whether this cluster has a problem that the screen of another cluster must not hide."""
+        is_unhealthy = self.level is not Level.GREEN and not self.starting
+        return is_unhealthy or bool(self.active) or any(not incident.ended for incident in self.incidents)
+
+    @property
+    def is_hidden_by_task(self) -> bool:
+        return self.background_task is not None and not self.needs_attention
 
     def find_record(self, incident: str) -> FaultRecord | None:
         """Return the latest fault record that contains an incident."""

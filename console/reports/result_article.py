@@ -61,7 +61,14 @@ def _build_rows(result: Checklist) -> Element | None:
     for row in result.ranked_rows:
         cells = [dict(row.columns).get(title, "") for title in titles]
         rows.append(
-            (build_badge(row.verdict, row.status), row.name, row.figure, _draw_bar(row, result), row.clients, *cells)
+            (
+                build_badge(row.verdict, row.status),
+                row.name,
+                result.format_change(row),
+                _draw_bar(row, result),
+                row.clients,
+                *cells,
+            )
         )
     table = build_table(("", result.row_title, result.figure_title, limit, "clients", *titles), rows, "results")
     return None if table is None else tag("div", table, class_="scrolls")

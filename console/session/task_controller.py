@@ -8,6 +8,8 @@ from typing import Protocol
 from console.model.checklist import Checklist
 from console.model.session_api import RefusedError
 from console.model.tasks import Task, TaskPlan
+from console.model.view import View
+from console.util.structs import replace
 
 UNAVAILABLE = "tasks are unavailable in this session; open the console with `chaos-console`"
 
@@ -16,6 +18,8 @@ class Launcher(Protocol):
     """Plans and runs tasks, as described by `TasksApi`."""
 
     checklist: Checklist | None  # The running or most recent test.
+    task_view: View | None
+    verdicts: tuple[str, ...]
 
     async def plan(self, task: Task) -> TaskPlan: ...
     def start(self, plan: TaskPlan, selection: Collection[str]) -> None: ...
@@ -33,6 +37,14 @@ class TaskController:
     @property
     def checklist(self) -> Checklist | None:
         return None if self._launcher is None else self._launcher.checklist
+
+    def add_to_view(self, view: View) -> View:
+        launcher = self._launcher
+        if launcher is None:
+            return view
+        return replace(
+            view, checklist=launcher.checklist, task_view=launcher.task_view, test_verdicts=launcher.verdicts
+        )
 
     async def _load(self) -> Launcher | None:
         if self._launcher is None and self.load_launcher is not None:

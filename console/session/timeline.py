@@ -13,6 +13,7 @@ from console.impact.lag import (
 )
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
 from console.model.cluster import Cluster, EngineEvent
+from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
 from console.model.failure_words import describe_failure
 from console.model.fault import Outcome
@@ -104,7 +105,7 @@ class Timeline:
 
     def _render_records(self) -> dict[str, _RenderedRecord]:
         """Return the lines of the latest records by key, reusing those of records that have not changed."""
-        failures = [event for event in self._log if event.action and event.tone != "good"]
+        failures = [event for event in self._log if event.action and event.tone in ("warn", "bad")]
         rendered_by_key = {}
         for record in self._records[-MAX_RECORDS:]:
             earlier = self._lines_by_record.get(record.key)
@@ -208,7 +209,9 @@ class Timeline:
 
         template, tone = WORDING_BY_ACTION[event.action]
         line = f"{event.service} {template.format(signal=event.signal or '?')}"
-        if event.exit_code is not None:
+        if event.exit_code == 0 and instance is not None and instance.role is Role.LOAD:
+            line, tone = f"{event.service} stopped", "info"
+        elif event.exit_code is not None:
             line += f" with code {event.exit_code}"
         if instance is not None and instance.host:
             line += f" on {instance.host}"

@@ -60,9 +60,8 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         starting=starting,
         record_path=record_path,
         experiment=experiment,
-        checklist=parts.operations.launcher.checklist,
     )
-    return apply_records(view, parts.tracker.records)
+    return apply_records(parts.operations.launcher.add_to_view(view), parts.tracker.records)
 
 
 def _describe_disarming(parts: SessionParts, *, is_presented: bool) -> str:

@@ -1,13 +1,14 @@
 """Runs a task's shell command in a child process, which has its own cluster and can use virtual time.
 
 A thread would compete with the dashboard and its reverts for the interpreter. The child (`cli/background_task.py`)
-reads the finished scenarios from stdin, and writes its checklist to stdout, as one line of JSON for each update. It
+reads a `DashboardLink` from stdin, and writes its checklist and its view to stdout, as one line for each update. It
 stops as on Ctrl+C when stdin closes, so it also cleans up after a dashboard that was killed.
 """
 
 from __future__ import annotations
 
 import asyncio
+import base64
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -17,8 +18,9 @@ from subprocess import PIPE
 import msgspec
 
 from console.boundary import caps
-from console.model.checklist import Checklist
+from console.model.checklist import Checklist, Facts
 from console.model.exit_codes import ExitCode
+from console.model.view import View
 from console.util.own_process import build_own_command, build_own_environment
 from console.util.safe_output import clean_line
 
@@ -33,22 +35,30 @@ MAX_ERROR_BYTES = 2000
 class DashboardLink:
     """What a command shares with the dashboard that started it."""
 
-    finished: list[ScenarioResult]  # The scenarios that ran before the test was fast-forwarded.
+    finished: Sequence[ScenarioResult] = ()  # The scenarios that ran before the test was fast-forwarded.
+    earlier_figures: Facts = ()
+    watched_s: float = 0.0  # For this long, virtual time runs slowly enough to watch.
     checklist: Checklist | None = None
+    view: View | None = None
 
 
+UpdateListener = Callable[[Checklist, View | None], None]
 DASHBOARD_LINK = ContextVar[DashboardLink | None]("dashboard link", default=None)
 
 
-def show_on_dashboard(checklist: Checklist) -> None:
+def encode_line(message: object) -> bytes:
+    """Encode a message as MessagePack, because JSON has no infinity."""
+    return base64.b64encode(msgspec.msgpack.encode(message, enc_hook=dict)) + b"\n"
+
+
+def show_on_dashboard(checklist: Checklist, view: View | None = None) -> None:
     """Publish a command's progress or result, if a dashboard started it. This never blocks."""
     if (link := DASHBOARD_LINK.get()) is not None:
         link.checklist = checklist
+        link.view = view
 
 
-async def run_in_background(
-    arguments: Sequence[str], home: Path, show: Callable[[Checklist], None], finished: Sequence[ScenarioResult] = ()
-) -> None:
+async def run_in_background(arguments: Sequence[str], home: Path, show: UpdateListener, link: DashboardLink) -> None:
     """Run a command, and pass each update to `show`. Raises TrialError if it ends without a result.
 
     The first cancellation stops the command and waits for its result. After a second one, it cleans up by itself.
@@ -59,7 +69,7 @@ async def run_in_background(
         stdout=PIPE,
         stderr=PIPE,
         env={**build_own_environment(), "CHAOS_CONSOLE_HOME": str(home)},
-        limit=caps.TEST_RESULT.most_bytes,
+        limit=caps.TASK_UPDATE.most_bytes,
         start_new_session=True,  # It must not get the terminal's signals in addition to the stop.
     )
     assert process.stdin is not None
@@ -67,7 +77,7 @@ async def run_in_background(
     assert process.stderr is not None
     output = asyncio.gather(_read_updates(process.stdout, show), _read_last_line(process.stderr), process.wait())
     try:
-        process.stdin.write(msgspec.msgpack.encode(finished).hex().encode() + b"\n")  # JSON has no infinity.
+        process.stdin.write(encode_line(link))
         has_result, error, code = await asyncio.shield(output)
     finally:
         process.stdin.close()
@@ -77,13 +87,13 @@ async def run_in_background(
         raise TrialError(error.removeprefix("chaos-console: ") or f"exit code {code}", ExitCode.NOT_RUN)
 
 
-async def _read_updates(stream: asyncio.StreamReader, show: Callable[[Checklist], None]) -> bool:
+async def _read_updates(stream: asyncio.StreamReader, show: UpdateListener) -> bool:
     """Return whether the last update was a result."""
     has_result = False
     async for update in stream:
-        checklist = msgspec.json.decode(update, type=Checklist)
+        checklist, view = msgspec.msgpack.decode(base64.b64decode(update), type=tuple[Checklist, View | None])
         has_result = not checklist.is_running
-        show(checklist)
+        show(checklist, view)
     return has_result
 
 

@@ -12,6 +12,7 @@ from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
 from console.model.fault import Outcome
 from console.model.fault_record import align_periods
+from console.model.impact_periods import ImpactPeriod, ImpactType, measure_overlap
 from console.model.result_summary import ResultSummary
 from console.model.tasks import Task
 from console.model.view import View
@@ -85,13 +86,25 @@ def capture_chart(view: View, fault: Period, baseline_ops: float | None = None) 
     )
 
 
+def add_hang(chart: ScenarioChart, hang: Period, *, is_lower_bound: bool) -> ScenarioChart:
+    """Draw a hang in place of the stalls and slowdowns that it covers, so that one outage has one label."""
+    drops = (ImpactType.STALLED, ImpactType.DEGRADED)
+    kept = [
+        each for each in chart.periods if each.type not in drops or measure_overlap(each.span, hang) < each.seconds / 2
+    ]
+    period = ImpactPeriod(ImpactType.DEGRADED, chart.source, *hang, has_hung=True, is_end_unknown=is_lower_bound)
+    return replace(chart, periods=(*kept, period))
+
+
 def count_verdicts(rows: Sequence[ChecklistRow], *, passed: str, failed: str) -> str:
     """Return a headline such as `3 of 15 scenarios failed, 1 skipped`, with the given words for the outcome."""
     statuses = [row.status for row in rows]
     judged = len(rows) - statuses.count(None)
     status, outcome = (CheckStatus.FAIL, failed) if CheckStatus.FAIL in statuses else (CheckStatus.PASS, passed)
     parts = [f"{statuses.count(status)} of {pluralize(judged, 'scenario')} {outcome}"] if status in statuses else []
-    for other, word in ((CheckStatus.UNKNOWN, "inconclusive"), (None, "skipped")):
-        if count := statuses.count(other):
+    unreached = sum(row.is_unreached or not row.verdict for row in rows)
+    skipped = (unreached, "not run") if unreached else (statuses.count(None), "skipped")
+    for count, word in ((statuses.count(CheckStatus.UNKNOWN), "inconclusive"), skipped):
+        if count:
             parts.append(f"{count if parts else pluralize(count, 'scenario')} {word}")
     return ", ".join(parts) or "no scenarios ran"

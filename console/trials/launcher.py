@@ -17,7 +17,7 @@ from console.model.result_summary import build_unmeasured_summary
 from console.model.session_api import RefusedError
 from console.model.session_events import Noted
 from console.model.tasks import TEST_RUNNING, Task, TaskPlan, is_simulator_only
-from console.model.view import Mode
+from console.model.view import Mode, View
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
 from console.storage.checklists import save_checklist
@@ -27,7 +27,7 @@ from . import task_plans
 from .app.document import add_result
 from .app.faults import APPLICATION_FAULTS
 from .app.series import ApplicationTest, refuse_api_v2
-from .background import run_in_background
+from .background import DashboardLink, run_in_background
 from .checklist import apply_event, create_checklist, finish_checklist
 from .cluster.lifecycle import ClusterTest, finish_test, prepare_test
 from .cluster.results import ScenarioVerdict
@@ -40,6 +40,7 @@ from .shell_options import ShellOptions
 LOG = logging.getLogger(__name__)
 DISARM_POLL_S = 0.25
 STARTUP_TIMEOUT_S = 20.0
+WATCHED_S = 200.0  # Covers the quick test. The rest of a longer test runs at full speed.
 _TONE_BY_STATUS = {None: "info", CheckStatus.PASS: "good", CheckStatus.UNKNOWN: "warn", CheckStatus.FAIL: "bad"}
 
 
@@ -55,6 +56,8 @@ class TaskLauncher:
         self._harness = RunHarness(session, home)
         self._shell = shell
         self.checklist: Checklist | None = None
+        self.task_view: View | None = None
+        self.verdicts: tuple[str, ...] = ()
         self._planned: tuple[TaskPlan, ClusterTest] | None = None
         self._work: asyncio.Task[None] | None = None
         self._add_result: Callable[[Checklist], Checklist] | None = None  # Set once there is a result. It may block.
@@ -127,6 +130,7 @@ class TaskLauncher:
         self._is_fast_forwarding = False
         mode = Mode.SIMULATED if is_simulator_only(plan.options) else session.mode
         checklist = create_checklist(plan.task, session.project, mode, session.clock.speed)
+        checklist = replace(checklist, earlier_figures=plan.earlier_figures)
         simulator_options = plan.options if is_simulator_only(plan.options) else ()
         self._show(replace(checklist, is_background=plan.is_background, simulator_options=simulator_options))
         session.report_action(f"{plan.task} started")
@@ -155,12 +159,14 @@ class TaskLauncher:
         arguments = plan.list_arguments(selection)
         if plan.task is Task.CLUSTER_TEST:
             arguments.append("--yes")
-        await run_in_background(arguments, self._harness.home, self._show_background, finished)
+        link = DashboardLink(finished, plan.earlier_figures, WATCHED_S if plan.is_background else 0.0)
+        await run_in_background(arguments, self._harness.home, self._show_background, link)
 
-    def _show_background(self, update: Checklist) -> None:
+    def _show_background(self, update: Checklist, view: View | None) -> None:
         assert self.checklist is not None
         update = replace(update, id=self.checklist.id, is_background=True)
         if update.is_running:
+            self.task_view = view
             self._show(replace(update, is_stopping=self.checklist.is_stopping))
         else:
             self._background_result = update
@@ -173,7 +179,7 @@ class TaskLauncher:
 
     def _take_cluster_test(self, plan: TaskPlan, selection: Collection[str]) -> ClusterTest:
         """Return the test that the user has confirmed. Raises RefusedError if that plan was used or replaced."""
-        if self._planned is None or self._planned[0] is not plan:
+        if self._planned is None or self._planned[0].choices is not plan.choices:
             raise RefusedError("the plan is out of date; open the launcher again")
         _, test = self._planned
         self._planned = None
@@ -260,9 +266,12 @@ class TaskLauncher:
         except OSError as save_error:
             self._note(f"failed to save the test result: {save_error}", "bad")
         finally:
+            self.task_view = None
             self._show(checklist)  # This ends the test, and enables the dashboard's keys again.
         assert checklist.summary is not None
-        self._note(f"{checklist.task} {checklist.summary.verdict}", _TONE_BY_STATUS[checklist.summary.status])
+        place = "its own cluster" if checklist.is_background else checklist.project
+        self.verdicts += (f"{checklist.heading} on {place} ({checklist.mode.lower()}): {checklist.summary.verdict}",)
+        self._note(self.verdicts[-1], _TONE_BY_STATUS[checklist.summary.status])
 
     def _show(self, checklist: Checklist) -> None:
         self.checklist = checklist

@@ -22,6 +22,7 @@ from .cluster.results import DEFAULT_RTO_S, ScenarioVerdict
 from .cluster.scenarios import SCENARIOS, get_selectable_name
 
 DEFAULT_DEMO = "store-kill"
+QUICK_SCENARIOS = ("store-kill", "tidb-pause")  # One passes, and the other fails until the proxy is fixed.
 SAMPLE_APP = "sim:sql-no-timeout"
 _TUNING_CHOICES = (
     TaskChoice("domain-n-1", "the outage after a store crash"),
@@ -44,16 +45,25 @@ def plan_cluster_test(test: ClusterTest) -> TaskPlan:
             )
         choices[name] = choice
     options = (*test.report.shell.cluster, *test.report.shell.test)
-    lacks_tidb = is_simulator_only(options) and not test.report.through_sql
     cautions = [("Warning", caution) for caution in list_cautions(test.report, test.plan)]
-    return TaskPlan(
+    plan = TaskPlan(
         task=Task.CLUSTER_TEST,
         facts=(*list_facts(test.report), *cautions),
         choices=tuple(choices.values()),
         options=options,
-        with_tidb=_plan_tidb_test() if lacks_tidb else None,
         problem=suggest_config_remedy(test.problem),
     )
+    if not is_simulator_only(options):
+        return plan
+    quick = plan if test.report.through_sql else _plan_tidb_test()
+    quick = replace(
+        quick,
+        facts=(*quick.facts, ("Runs", "in virtual time; `:cluster test` uses the dashboard's cluster")),
+        choices=tuple(replace(choice, estimate_s=0.0) for choice in quick.choices),
+        preselected=QUICK_SCENARIOS,
+        is_background=True,
+    )
+    return replace(plan, quick_test=quick)
 
 
 def _plan_tidb_test() -> TaskPlan:
@@ -65,7 +75,6 @@ def _plan_tidb_test() -> TaskPlan:
         ),
         choices=tuple(TaskChoice(each.name, f"{each.kind} on {describe_role(each)}") for each in SCENARIOS),
         options=("--sim", "--tidb", "2"),
-        is_background=True,
     )
 
 

@@ -20,7 +20,7 @@ from console.log import LOG_FILE
 from console.model.checklist import Checklist
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.session_api import SessionApi
-from console.model.tasks import Task
+from console.model.tasks import TEST_RUNNING, Task
 from console.model.view import DrillEntry, TimelineEvent, View
 from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen, ScreenApp
@@ -248,6 +248,9 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         Args:
             initial_row: The ticket or run to select initially.
         """
+        if self.view.is_hidden_by_task and name != "reports":
+            self.show_notice(TEST_RUNNING, "warn")
+            return
         if name in CORE_SCREENS:
             screen_class = resolve_name(f"console.ui.screens.{CORE_SCREENS[name]}")
         else:
@@ -281,6 +284,8 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
         if not self.connected:
             self.show_notice("not connected yet", "warn")
+        elif self.view.is_hidden_by_task:
+            self.show_notice(TEST_RUNNING, "warn")
         elif component == CHECKED_COMPONENT and self.view.cluster.consistency is not None:
             self.show_screen("consistency")
         elif not isinstance(self.current, DetailsScreen):
@@ -302,13 +307,15 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         dashboard = await self.show_dashboard()
         dashboard.zoom_stores()
 
-    def show_tasks(self, task: Task, only: Sequence[str] = (), *, is_confirmed: bool = False) -> None:
+    def show_tasks(
+        self, task: Task, only: Sequence[str] = (), *, is_confirmed: bool = False, is_quick: bool = False
+    ) -> None:
         from console.ui.screens.tasks import TasksScreen
 
         if isinstance(self.current, TasksScreen):
-            self.current.select_task(task)
+            self.current.select_task(task, is_quick=is_quick)
         else:
-            self.push_screen(TasksScreen(task, only, is_confirmed=is_confirmed))
+            self.push_screen(TasksScreen(task, only, is_confirmed=is_confirmed, is_quick=is_quick))
 
     def show_results(self, checklist: Checklist, scenario: str = "") -> None:
         from console.ui.screens.results import ResultsScreen

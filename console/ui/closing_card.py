@@ -188,7 +188,8 @@ class ClosingCard:
             if not any(_is_partly_checked(check, record) for check in checks):
                 unchecked_numbers.append(number)
         if checks and unchecked_numbers:
-            facts.append(("data", f"{self._name_faults(unchecked_numbers)}: not checked"))
+            label, _ = facts[-1]  # This continues the last row.
+            facts.append((label, f"{self._name_faults(unchecked_numbers)}: not checked"))
         return facts
 
     def _list_verify_facts(self) -> list[tuple[str, str]]:

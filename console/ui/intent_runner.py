@@ -109,6 +109,7 @@ class IntentRunner:
         from console.ui.overlays.revert import RevertOverlay
 
         overlay = RevertOverlay()
+        overlay.has_stopped_task = self._app.view.background_task is not None
         work = asyncio.create_task(_revert_all(session.live), name="revert all")
         try:
             await self._wait_until_painted()  # Acknowledge the key first. The dialog may take a frame.
@@ -124,7 +125,10 @@ class IntentRunner:
         overlay.show_results(results)
         check = await session.live.check_lab() if session.live is not None else LabCheck()
         overlay.show_check(check)
-        self._app.show_notice(*_describe_kill_switch(results, check))
+        if overlay.has_stopped_task and not results and not check.list_messages():
+            self._app.clear_notice()
+        else:
+            self._app.show_notice(*_describe_kill_switch(results, check))
 
     async def _wait_until_painted(self) -> None:
         """Wait until the latest notice has been drawn, for at most `PAINT_DEADLINE_S`.

@@ -20,8 +20,8 @@ def list_idle_keys(view: View) -> set[tuple[Where, str]]:
     is_open = diagnosis is not None and not diagnosis.is_over
     has_test = diagnosis is not None and diagnosis.ambiguity is not None and bool(diagnosis.ambiguity.probe)
     is_unplanned = run is not None and view.find_cause(run.incident) is None
-    can_act = view.playback is None and not view.read_only and not view.is_testing
-    can_start = can_act and not view.disarmed
+    can_act = view.playback is None and not view.read_only and (not view.is_testing or bool(view.background_task))
+    can_start = can_act and not view.is_testing and not view.disarmed
     is_useful = {
         (Where.SCREEN, "diagnose"): bool(view.incidents) and (view.has_model or view.diagnosis is None),
         (Where.SCREEN, "check"): can_start or view.cluster.consistency is not None,

@@ -34,7 +34,7 @@ class Where(StrEnum):
     INCIDENTS = "Incidents"
     EXPERIMENTS = "Experiments"
     RUN = "Experiment run"
-    REPORTS = "Reports"
+    REPORTS = "Results"
     SERVICES = "Services"
     SEARCH = "Search"
     AUDIT = "Audit log"
@@ -155,7 +155,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("app-test", "", "app test", "plan an app test", Where.SCREEN, verb="app", usage="test"),
     Key("demo", "", "demo", "choose a guided demo", Where.SCREEN, verb="demo"),
     Key("tune", "", "tune", "plan a comparison of election settings", Where.SCREEN, verb="tune"),
-    Key("reports", "R", "reports", "past tests and experiment reports", Where.SCREEN,
+    Key("reports", "R", "results", "results of past tasks and experiments", Where.SCREEN,
         footer_rank=71, verb="reports", opens_screen=True),
     Key("audit", "L", "audit log", "view and verify the audit log", Where.SCREEN, verb="audit", opens_screen=True),
     Key("kpis", "K", "KPIs", "KPIs and targets: uptime, detection, recovery and more", Where.SCREEN,
@@ -244,13 +244,14 @@ KEY_TABLE: tuple[Key, ...] = (
         footer_rank=100),
 
     Key("start-task", "enter", "start", "confirm the plan and start", Where.TASKS, footer_rank=99),
-    Key("add-tidb", "plus", "add TiDB", "test a simulated TiDB cluster instead", Where.TASKS, footer_rank=99),
+    Key("add-tidb", "plus", "full TiDB test", "select every scenario, on a simulated TiDB cluster", Where.TASKS,
+        footer_rank=99),
     Key("select", "space", "select", "select or deselect the scenario", Where.TASKS, footer_rank=98),
     Key("select-all", "a", "all", "select all scenarios, or none", Where.TASKS, footer_rank=96),
     Key("next-task(1)", "tab,right,l", "task", "next task", Where.TASKS, footer_rank=97),
     Key("next-task(-1)", "shift+tab,left,h", "previous task", "previous task", Where.TASKS),
 
-    Key("choose", "enter", "details", "chart and checks of the selected scenario", Where.RESULTS, footer_rank=97),
+    Key("choose", "enter", "details", "all checks and details of the selected scenario", Where.RESULTS, footer_rank=97),
     Key("copy", "c", "copy command", "copy the commands to the clipboard and a file", Where.RESULTS, footer_rank=96),
     Key("page(-1)", "left,h,shift+tab", "previous", "previous scenario, or the summary", Where.RESULTS, footer_rank=86),
     Key("page(1)", "right,l,tab", "next", "next scenario, or the summary", Where.RESULTS, footer_rank=89),
@@ -297,7 +298,7 @@ KEY_TABLE: tuple[Key, ...] = (
 
     Key("confirm", "enter", "confirm rollback", "confirm the rollback in the audit log after the run", Where.RUN),
 
-    Key("choose", "enter", "read", "open a test, or scroll a report; esc returns", Where.REPORTS, footer_rank=96),
+    Key("choose", "enter", "read", "open or scroll the result; esc returns", Where.REPORTS, footer_rank=96),
     Key("mark", "m", "mark", "mark two runs to compare them", Where.REPORTS, footer_rank=95),
 
     Key("reload", "r", "recheck", "recheck all services", Where.SERVICES, footer_rank=95),

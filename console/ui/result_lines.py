@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
-from itertools import chain, zip_longest
+from itertools import chain
 
-from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
+from console.model.checklist import Checklist, ChecklistRow, Facts, ScenarioChart
 from console.model.checks import CheckResult, CheckStatus
 from console.model.impact_periods import Source
 from console.model.result_summary import Advice, ResultSummary
 from console.model.view import Mode
 from console.util.formatting import join_words
+from console.util.structs import replace
 
 from .result_table import GLYPH_BY_STATUS, STYLE_BY_STATUS, draw_rows
-from .styled_text import EMPTY_LINE, Line, join_ends, line, measure_width, pad, wrap_after
+from .styled_text import EMPTY_LINE, Line, fit_words, join_ends, line, measure_width, pad, wrap_after
 from .widgets.chart import AXIS_WIDTH, draw_chart
 from .widgets.large_digits import draw_large_digits
 from .widgets.time_axis import fit_time_axis
@@ -30,8 +32,6 @@ from .wrapped_table import (
 MIN_CHART_ROWS = 7  # With its title.
 MAX_CHART_ROWS = 22
 MIN_CHART_COLUMNS = 20
-CHECKS_WIDTH = 30
-MIN_SPLIT_COLUMNS = 100  # From this width on, a row's checks are beside its chart.
 HIGHLIGHT_WIDTH = 24
 _CHART_TITLE_BY_SOURCE = {
     Source.PROBES: "Available regions (read probes)",
@@ -62,11 +62,11 @@ def draw_banner(result: Checklist, columns: int) -> list[Line]:
     """Draw the verdict. The data check and the mode follow on the right."""
     summary = result.summary
     if summary is None:
-        lines = [line((" RUNNING ", "chip-act"), "  ", (result.describe_progress(None), "strong"))]
-    else:
-        lines = _draw_verdict(summary, columns)
+        head = line((" RUNNING ", "chip-act"), "  ", (result.describe_progress(None), "strong"), "  ")
+        return [line(*head, *fit_words(result.latest_step, columns - measure_width(head), "dim"))]
+    lines = _draw_verdict(summary, columns)
     mode = ("  SIMULATED", "info") if result.mode == Mode.SIMULATED else ""
-    tags = line("" if summary is None else summary.data_label, mode)
+    tags = line(summary.data_label, mode)
     if measure_width(lines[-1]) + measure_width(tags) + 2 > columns and tags:
         lines.append(EMPTY_LINE)
     return [*lines[:-1], join_ends(lines[-1], tags, columns) if tags else lines[-1]]
@@ -92,22 +92,25 @@ def draw_conclusion(result: Checklist, columns: int) -> list[Line]:
     """Draw what follows the table: the checks, the facts that qualify the verdict, and the advice."""
     summary = result.summary
     if summary is None:
-        return draw_facts([("Step", result.latest_step)], columns, "dim")
+        return []
     facts = [("Clients", summary.client_impact), ("Data", "" if summary.data_label else summary.data), *result.facts]
     return stack(_draw_checks(result.checks, columns), _draw_explanation(facts, summary, columns))
 
 
 def draw_notes(result: Checklist, columns: int) -> list[Line]:
-    data = result.summary.data if result.summary is not None and result.summary.data_label else ""
+    summary = result.summary
+    data = ""
+    if summary is not None and summary.data_label:  # The banner already shows the label.
+        data = re.sub(rf"^{re.escape(summary.data_label)} \((.*)\)$", r"\1", summary.data)
     return draw_facts([("Data", data), *result.notes], columns, "dim")
 
 
-def _draw_checks(checks: Sequence[CheckResult], columns: int, *, is_brief: bool = False) -> list[Line]:
+def _draw_checks(checks: Sequence[CheckResult], columns: int) -> list[Line]:
     rows = []
     for check in sorted(checks, key=lambda check: check.status is CheckStatus.PASS):
         style = STYLE_BY_STATUS[check.status]
         name = line((f"{GLYPH_BY_STATUS[check.status]} ", style), (check.name, "t" if style == "ok" else style))
-        rows.append([name] if is_brief else [name, line((check.explanation, "dim"))])
+        rows.append([name, line((check.explanation, "dim"))])
     return draw_table(rows, columns, wrapped=(0, 1)) if rows else []
 
 
@@ -139,33 +142,29 @@ def _draw_advice(advice: Advice, columns: int) -> dict[str, list[Line]]:
     }
 
 
-def draw_row_page(row: ChecklistRow, columns: int, height: int) -> list[Line]:
-    """Draw everything that is known about one row."""
+def draw_row_page(row: ChecklistRow, columns: int, height: int, setup: Facts = ()) -> list[Line]:
+    """Draw everything that is known about one row, including the checks that passed."""
     summary = row.summary
-    details = [
-        *((title.capitalize(), text) for title, text in row.columns),
-        *(("Details", each) for each in row.details),
-    ]
+    measured = ", ".join(f"{title}: {text}" for title, text in row.columns)
+    explanations = {check.explanation for check in row.checks}
+    details = [("Details", each) for each in (measured, *row.details) if each not in explanations]
     if summary is None:
         return draw_facts([("Status", row.state), ("Outage", row.figure), *details], columns)
     facts = [("Clients", summary.client_impact), ("Data", summary.data)]
     lines = fold_lines(stack(_draw_verdict(summary, columns), _draw_explanation(facts, summary, columns)), columns)
-    notes = fold_lines(draw_facts(details, columns, "dim"), columns)
-    chart = draw_chart_and_checks(row, columns, max(MIN_CHART_ROWS, height - len(lines) - len(notes) - 2))
-    is_split = columns >= MIN_SPLIT_COLUMNS
-    checks = [check for check in row.checks if not is_split or check.status is not CheckStatus.PASS]
-    return stack(lines, chart, notes, _draw_checks(checks, columns))
+    reason = summary.reason.rstrip(".").lower()
+    checks = [replace(each, explanation="") if reason in each.explanation.lower() else each for each in row.checks]
+    rest = stack(_draw_checks(checks, columns), fold_lines(draw_facts([*details, *setup], columns, "dim"), columns))
+    chart = draw_throughput(row.chart, columns, max(MIN_CHART_ROWS, height - len(lines) - len(rest) - 2))
+    return stack(lines, chart, rest)
 
 
-def draw_chart_and_checks(row: ChecklistRow, columns: int, height: int) -> list[Line]:
-    """Draw a row's chart in `height` rows, beside its checks if there is room."""
-    if columns < MIN_SPLIT_COLUMNS or not row.checks or height < MIN_CHART_ROWS:
-        return draw_throughput(row.chart, columns, height)
-    checks = [line(("Checks", "head")), *_draw_checks(row.checks, CHECKS_WIDTH, is_brief=True)]
-    if len(checks) > height:
-        checks[height - 1 :] = [line((f"  and {len(checks) - height + 1} more", "dim"))]
-    chart = draw_throughput(row.chart, columns - CHECKS_WIDTH, height)
-    return [(*pad(left, CHECKS_WIDTH), *right) for left, right in zip_longest(checks, chart, fillvalue=EMPTY_LINE)]
+def draw_open_checks(row: ChecklistRow, columns: int) -> list[Line]:
+    """Name the checks that failed or are unknown."""
+    names = [
+        f"{GLYPH_BY_STATUS[each.status]} {each.name}" for each in row.checks if each.status is not CheckStatus.PASS
+    ]
+    return draw_prose(", ".join(names), columns, STYLE_BY_STATUS[row.status])
 
 
 def draw_throughput(chart: ScenarioChart | None, columns: int, height: int) -> list[Line]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from console.model.checklist import LIMIT_POSITION, Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
@@ -10,6 +10,7 @@ from console.model.impact_periods import ImpactType
 
 from .styled_text import EMPTY_LINE, Line, get_plain_text, line, measure_width, merge_spans
 from .widgets.chart import BLOCK_GLYPHS, average_by_column
+from .widgets.chart_periods import find_columns
 from .widgets.time_axis import fit_time_axis
 from .wrapped_table import COLUMN_GAP, draw_table
 
@@ -31,10 +32,11 @@ def draw_rows(result: Checklist, columns: int) -> list[list[Line]]:
     if not rows:
         return []
     names = [_draw_title(f"  {result.row_title}"), *map(_draw_name, rows)]
-    figure_width = max(len(result.figure_title), *(len(row.figure) for row in rows))
+    figure_width = max(len(result.figure_title), *(len(result.format_change(row)) for row in rows))
     figures = [_draw_title(result.figure_title.rjust(figure_width))]
     figures += [
-        line((row.figure.rjust(figure_width), choose_row_style(row) if row.status else "strong")) for row in rows
+        line((result.format_change(row).rjust(figure_width), choose_row_style(row) if row.status else "strong"))
+        for row in rows
     ]
     clients = [_draw_title("clients"), *map(_draw_clients, rows)]
 
@@ -107,16 +109,18 @@ def _draw_small_chart(chart: ScenarioChart | None, width: int) -> Line:
         column = axis.find_column((stall.began + stall.ended) / 2)
         if 0 <= column < len(values):  # The mean of a wide column would hide a short stall.
             values[column] = min((ops for t, _, ops in chart.rates if stall.began < t <= stall.ended), default=None)
-    return draw_sparkline(values, chart.baseline_ops or max(ops for _, _, ops in chart.rates))
+    hung = {column for period in chart.periods if period.has_hung for column in find_columns(period, axis)}
+    return draw_sparkline(values, chart.baseline_ops or max(ops for _, _, ops in chart.rates), hung)
 
 
-def draw_sparkline(values: Sequence[float | None], baseline: float) -> Line:
+def draw_sparkline(values: Sequence[float | None], baseline: float, hung: Collection[int] = ()) -> Line:
     """Draw one block for each value, relative to the baseline. A dot marks a missing value."""
     cells = []
-    for value in values:
+    for column, value in enumerate(values):
         if value is None or baseline <= 0:
             cells.append(("·", "faint"))
         else:
             share = min(1.0, max(0.0, value / baseline))
-            cells.append((BLOCK_GLYPHS[max(1, round(BASELINE_LEVEL * share))], "warn" if share < LOW_SHARE else "area"))
+            style = "warn" if share < LOW_SHARE or column in hung else "area"
+            cells.append((BLOCK_GLYPHS[max(1, round(BASELINE_LEVEL * share))], style))
     return merge_spans(cells)

@@ -46,8 +46,8 @@ def draw_for_terminal(result: Checklist, columns: int) -> list[Line]:
     details = []
     for row in result.ranked_rows:
         texts = list(row.details)
-        if row.summary is not None and row.status in (CheckStatus.FAIL, CheckStatus.UNKNOWN):
-            texts.insert(0, row.summary.reason)
+        if result.find_reason(row) and row.status in (CheckStatus.FAIL, CheckStatus.UNKNOWN):
+            texts.insert(0, result.find_reason(row))
         if texts:
             details.append(line((row.name, choose_row_style(row))))
             details += draw_labeled("", draw_prose("\n".join(texts), columns - DETAIL_INDENT), DETAIL_INDENT)

@@ -79,7 +79,8 @@ class Shutdown:
     def list_last_messages(self) -> list[str]:
         """Return the lines to print once Textual has released the terminal."""
         out = [f"{r.outcome.value} {r.kind} on {r.component}: {r.detail}" for r in self.results]
-        return [clean_line(text, 300) for text in (*out, self.last_message, self.error) if text]
+        verdicts = () if self.session is None else self.session.view().test_verdicts
+        return [clean_line(text, 300) for text in (*verdicts, *out, self.last_message, self.error) if text]
 
     def print_result(self, *, is_ascii: bool) -> None:
         """Print the session summary, if there is anything to report."""

@@ -174,7 +174,8 @@ def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     assert "PASS: median" in page
     assert "raft-store-max-leader-lease" in page
 
-    assert run(re.search(r"chaos-console (experiment compare [^<]+)", page)[1].split()) == ExitCode.OK
+    run_ids = [result[side]["runs"][0]["id"] for side in ("baseline", "candidate")]
+    assert run(["experiment", "compare", *run_ids]) == ExitCode.OK
     comparison = capsys.readouterr().out
     assert "The candidate is better in longest outage" in comparison
     assert "worse" not in comparison

@@ -128,7 +128,6 @@ async def _take_result(name: str, command: str) -> None:
     app, session = await _create_app()
     async with app.run_test(size=WIDE_SIZE) as pilot:
         live = await session()
-        await _wait_until(pilot, lambda: len(live.view().cluster.workload.intervals) >= 5)
         await app.push_screen(ResultsScreen(replace(result, notes=notes)))
         await _pause(pilot, 1.0)
         _save(name, app.export_screenshot(title="Chaos Console"))

@@ -10,6 +10,7 @@ from textual.events import Key
 from console.application.verify_command import VerifyAttempt, VerifyCommand
 from console.cli.option_groups import ClusterArgs
 from console.cli.task_launcher import install_launcher
+from console.impact.words import label_period
 from console.model.builtin_load import LoadRequest
 from console.model.checks import CheckStatus
 from console.model.fault import InjectionRequest
@@ -19,7 +20,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import ApplicationSettings
 from console.storage.checklists import list_checklist_files, read_checklist
-from console.trials.background import run_in_background
+from console.trials.background import DashboardLink, run_in_background
 from console.trials.runner import TrialError
 from console.trials.session_workload import SessionWorkload
 from console.util.virtual_time import run_in_virtual_time, stop_virtual_time
@@ -73,6 +74,7 @@ def test_result_matches_the_dashboard_and_is_stored(run_in_session):
         assert checklist.verdict == "PASS"
         assert len(session.actor.injections) == 1
         assert row.clients == f"stalled {row.chart.periods[0].seconds:.0f}s"  # The table and its chart agree.
+        assert row.clients == f"stalled {row.figure}"
         assert await session.lookups.reports.list_tests() == (checklist,)
 
     run_in_session(script)
@@ -236,6 +238,7 @@ def test_stop_reverts_without_disarming(run_in_session):
         session.live.launcher.stop("stopped")
         checklist = await wait_for_result(session)
         assert checklist.list_failures() == ("store-kill", "store-pause")
+        assert checklist.summary.reason == "1 scenario inconclusive, 1 not run"
         assert not (await session.live.launcher.plan(Task.CLUSTER_TEST)).problem
 
     run_in_session(script)
@@ -250,6 +253,7 @@ def wait_for_child(monkeypatch):
             await run_in_background(*arguments)
 
     monkeypatch.setattr("console.trials.launcher.run_in_background", run)
+    monkeypatch.setattr("console.trials.launcher.WATCHED_S", 0)
 
 
 @pytest.mark.usefixtures("wait_for_child")
@@ -265,7 +269,13 @@ def test_fast_forward_keeps_finished_rows_and_the_fix_passes(run_in_session, tmp
         assert failed.rows[1].clients.endswith(" of 8 hung")
 
         await session.live.launcher.rerun(failed.plan_simulated_rerun())
-        assert [(row.name, row.verdict) for row in (await wait_for_result(session)).rows] == [("tidb-pause", "PASS")]
+        passed = await wait_for_result(session)
+        (row,) = passed.rows
+        assert (row.name, row.verdict) == ("tidb-pause", "PASS")
+        assert passed.format_change(row) == f"{failed.rows[1].figure} → {row.figure}"
+        for each in (failed.rows[1], row):
+            assert f"hung {each.figure}" in map(label_period, each.chart.periods)
+        assert [text.split(": ")[1] for text in session.view().test_verdicts] == ["FAIL", "PASS"]
 
     run_in_session(script, tidb=2, zones=3)
     assert sorted(read_checklist(path).verdict for path in list_checklist_files(tmp_path)) == ["FAIL", "PASS"]
@@ -273,15 +283,24 @@ def test_fast_forward_keeps_finished_rows_and_the_fix_passes(run_in_session, tmp
 
 async def test_stopped_background_task_reports_what_it_has(tmp_path):
     updates = asyncio.Queue()
-    task = asyncio.create_task(run_in_background(["cluster", "test", "--sim", "--yes"], tmp_path, updates.put_nowait))
+    views = []
+
+    def show(checklist, view):
+        updates.put_nowait(checklist)
+        views.append(view)
+
+    task = asyncio.create_task(
+        run_in_background(["cluster", "test", "--sim", "--yes"], tmp_path, show, DashboardLink())
+    )
     while not any(row.phase for row in (await updates.get()).rows):
         pass
     task.cancel()
     await asyncio.wait({task})
     *_, result = (updates.get_nowait() for _ in range(updates.qsize()))
     assert (result.verdict, result.rollback) == ("INCONCLUSIVE", "COMPLETE")
+    assert any(view and len(view.cluster.stores) == 3 for view in views)
 
 
 async def test_background_task_without_a_result_raises_its_error(tmp_path):
     with pytest.raises(TrialError, match=r"^--rto must be"):
-        await run_in_background(["cluster", "test", "--sim", "--rto", "900s"], tmp_path, pytest.fail)
+        await run_in_background(["cluster", "test", "--sim", "--rto", "900s"], tmp_path, pytest.fail, DashboardLink())

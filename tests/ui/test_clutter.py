@@ -28,7 +28,7 @@ async def test_footer_offers_only_useful_keys() -> None:
     view = fakes.build_diagnosed()
     async with open_app(view=view) as ui:
         await ui.press("E")
-        assert "R reports" in ui.read_text("Footer")
+        assert "R results" in ui.read_text("Footer")
         for hint in ("diagnose", "run test", "pause"):
             assert hint not in ui.read_text("Footer")
 
@@ -37,7 +37,7 @@ async def test_footer_offers_only_useful_keys() -> None:
         assert "enter run test" in ui.read_text("Footer")
 
         await ui.press("t")
-        assert "R reports" not in ui.read_text("Footer")
+        assert "R results" not in ui.read_text("Footer")
 
 
 @pytest.mark.thorough

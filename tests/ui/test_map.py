@@ -320,9 +320,13 @@ def test_old_store_load_shows_its_age(age_s: int, text: str) -> None:
     assert describe_store_load(cluster, ["tikv0"]) == text
 
 
+def remove_workload(view: View) -> View:
+    return replace(view, cluster=replace(view.cluster, workload=Cluster().workload))
+
+
 def read_server_labels(room: int, second_state: str = "running", view: View | None = None) -> str:
     """Return the map's labels for tidb0 (7 QPS) and tidb1 (8 QPS), fitted into `room` columns."""
-    view = view or fakes.build_view()
+    view = view or remove_workload(fakes.build_view())
     instances = dict(view.cluster.instances)
     sql_servers = {}
     for name, state, rate in (("tidb0", "running", 7.0), ("tidb1", second_state, 8.0)):
@@ -332,11 +336,9 @@ def read_server_labels(room: int, second_state: str = "running", view: View | No
     return "".join(get_plain_text(text) for _, text in MapReader(view, "").read_content(max_nodes=3).fit_servers(room))
 
 
-def test_data_check_traffic_is_not_shown_beside_stalled_clients() -> None:
-    stalled = fakes.build_diagnosed()
-    checked = replace(stalled.cluster, consistency=fakes.build_checking().cluster.consistency)
-    assert "7 QPS" in read_server_labels(room=27, view=stalled)
-    assert read_server_labels(room=27, view=replace(stalled, cluster=checked)) == "● tidb0 up ● tidb1 up"
+def test_qps_is_not_shown_beside_a_workload_rate_or_a_data_check() -> None:
+    for view in (fakes.build_view(), fakes.build_diagnosed(), remove_workload(fakes.build_checking())):
+        assert read_server_labels(room=27, view=view) == "● tidb0 up ● tidb1 up"
 
 
 def test_tidb_servers_that_do_not_fit_share_a_label_unless_one_is_unhealthy() -> None:

@@ -22,11 +22,13 @@ import re
 import pytest
 
 from console.model.cluster import ClientErrorBurst, Cluster
+from console.model.component import Role
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault_record import FaultRecord
 from console.model.view import TimelineEvent, View
 from console.model.vocabulary import ClientErrorKind
 from console.ui.panes.diagnosis import build_other_incidents
+from console.ui.panes.server_usage import draw_usage
 from console.ui.panes.shown_diagnosis import find_contradiction, find_deciding_test, find_shown_run
 from console.ui.panes.strip import filter_events
 from console.ui.panes.timer import compare_with_pd, format_detection_time, list_timings
@@ -545,3 +547,11 @@ async def test_errors_are_shown_with_their_time_window() -> None:
 async def test_first_screen_says_why_the_simulator_is_used(size: tuple[int, int]) -> None:
     view = replace(fakes.build_view(), why_simulated="no Docker engine found")
     assert "Simulated: no Docker" in await read_pane(view, "#diagnosis", size)
+
+
+@pytest.mark.parametrize(("height", "last_row"), [(6, "PD s2 CPU 2%"), (5, "PD max of 3 CPU 2%")])
+def test_every_server_fits_with_its_role(height: int, last_row: str) -> None:
+    servers = {(role, f"s{n}"): {"CPU": n} for role in (Role.STORE, Role.PD) for n in range(3)}
+    lines = draw_usage(servers, 54, height)
+    assert len(lines) <= height
+    assert get_plain_text(lines[-1]).split() == last_row.split()

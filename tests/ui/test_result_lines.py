@@ -6,14 +6,17 @@ from pathlib import Path
 import pytest
 
 from console.cli.main import cli
+from console.model.application import Period
 from console.model.checklist import ScenarioChart
+from console.model.checks import CheckResult, CheckStatus
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.result_summary import INLINE_COMMAND
+from console.model.result_summary import INLINE_COMMAND, Advice
 from console.storage.checklists import read_checklist
+from console.trials.checklist import add_hang
 from console.trials.shell_options import ShellOptions
-from console.ui.result_lines import draw_result, draw_row_page
+from console.ui.result_lines import draw_open_checks, draw_result, draw_row_page, draw_throughput
 from console.ui.result_table import draw_rows
-from console.ui.result_text import write_result
+from console.ui.result_text import draw_for_terminal, write_result
 from console.ui.styled_text import get_plain_text, measure_width
 from console.util.safe_output import CleanStream
 from console.util.structs import replace
@@ -68,3 +71,25 @@ def test_small_chart_keeps_a_short_stall():
     chart = ScenarioChart(source=Source.TIDB, baseline_ops=100, rates=rates, periods=(stall,), marks=())
     _, (row,) = draw_rows(replace(FAILED, rows=(replace(FAILED_ROW, chart=chart),)), 76)
     assert get_plain_text(row).count("▁") == 1
+
+
+def join_lines(lines):
+    return "\n".join(map(get_plain_text, lines))
+
+
+def test_hang_is_drawn_at_full_throughput():
+    chart = replace(FAILED_ROW.chart, rates=tuple((t, 1, 30) for t in range(1, 70)), periods=())
+    assert "░" not in join_lines(draw_throughput(chart, 76, 10))
+    assert "░ hung >31s ░" in join_lines(draw_throughput(add_hang(chart, Period(10, 41), is_lower_bound=True), 76, 10))
+
+
+def test_passed_checks_appear_only_in_the_details():
+    row = replace(FAILED_ROW, checks=tuple(CheckResult(f"is-{status.value}", status) for status in CheckStatus))
+    assert sorted(join_lines(draw_open_checks(row, 76)).split(", ")) == ["? is-unknown", "✖ is-fail"]
+    assert "✓ is-pass" in join_lines(draw_row_page(row, 76, 30))
+
+
+@pytest.mark.parametrize("why", [FAILED_ROW.summary.reason, "The proxy has no health check."])
+def test_terminal_gives_a_reason_once(why):
+    result = replace(FAILED, summary=replace(FAILED.summary, advice=(Advice(why=why),)))
+    assert join_lines(draw_for_terminal(result, 120)).count(FAILED_ROW.summary.reason) == 1

@@ -5,6 +5,7 @@ In the `RUNNING` checklist, store-kill has passed with a 12s outage, and tidb-pa
 In `FAILED`, tidb-pause has failed with a 40s stall. The F key reruns failed scenarios.
 """
 
+import asyncio
 import re
 
 import pytest
@@ -179,3 +180,46 @@ async def test_runs_of_a_task_are_listed_only_by_a_filter():
         assert " 1 result " in ui.screen_text
         await ui.run_command("filter -")
         assert f"of {len(session.past) + 1} results" in ui.screen_text
+
+
+async def test_background_task_hides_the_dashboard_until_it_has_a_fault():
+    task = {
+        "checklist": replace(RUNNING, is_background=True),
+        "task_view": replace(fakes.build_view(), project="tested"),
+        "project": "mine",
+    }
+    async with open_app(view=build_view(**task)) as ui:
+        await ui.press("escape", "t")
+        assert "tested" in ui.read_text("Header")
+        assert "Topology" in ui.screen_text
+        assert "mine" not in ui.screen_text
+
+        await ui.show(replace(fakes.build_injected(), **task))
+        assert "Dashboard cluster: FAULT ACTIVE" in ui.screen_text
+        await ui.press("escape")
+        assert "mine" in ui.read_text("Header")
+        assert "x revert" in ui.screen_text
+        assert "tidb-pause" not in ui.screen_text
+
+        await ui.press("n")
+        await ui.show(build_view(replace(FAILED, is_background=True)))
+        assert "HEALTHY" not in ui.screen_text
+        assert "ctrl+r" in ui.read_text("Header")
+
+
+@pytest.mark.parametrize("is_simulated", [True, False])
+async def test_enter_before_the_plan_starts_only_a_simulated_test(is_simulated, monkeypatch):
+    plan = PLANS[Task.CLUSTER_TEST]
+    quick = replace(plan, options=("--sim",), preselected=("tidb-pause",))
+    is_planned = asyncio.Event()
+
+    async def plan_slowly(_launcher, _task):
+        await is_planned.wait()
+        return replace(plan, quick_test=quick if is_simulated else None)
+
+    async with open_app() as ui:
+        monkeypatch.setattr(type(ui.session.live.launcher), "plan", plan_slowly)
+        await ui.pilot.press("n", "enter")
+        is_planned.set()
+        await ui.press("j")
+        assert ui.session.list_calls("start test") == ([(Task.CLUSTER_TEST, ["tidb-pause"])] if is_simulated else [])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 
 from console.experiments.runs.session_application import list_application_options
-from console.model.application import MAX_QUOTED_ERROR_LENGTH, SIMULATED_SCHEME, DataStatus, SimulatedKind
+from console.model.application import MAX_QUOTED_ERROR_LENGTH, SIMULATED_SCHEME, DataStatus, Period, SimulatedKind
 from console.model.checklist import Checklist, ChecklistRow, ScenarioChart, format_figure
 from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
@@ -14,7 +14,7 @@ from console.model.result_summary import REVERT_STEP, Advice, ResultSummary, mer
 from console.model.view import ChartMark
 from console.settings import ApplicationSettings
 from console.tikv.server_ends import list_seen_crashes
-from console.trials.checklist import count_verdicts, finish_checklist
+from console.trials.checklist import add_hang, count_verdicts, finish_checklist
 from console.trials.shell_options import ShellOptions
 from console.util.formatting import elide_middle, format_sentence, join_words
 from console.util.structs import replace
@@ -55,7 +55,7 @@ def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -
         runs=(trial.run,) if trial.run else (),
         rerun_as=trial.fault,
     )
-    if trial.reverted_s is not None and not trial.is_cut_short:
+    if trial.reverted_s is not None and not trial.is_cut_short and not _is_lag_a_hang(trial):
         times = {"cluster back": trial.cluster_back_s, "app back": trial.application_back_s}
         row = replace(row, columns=tuple((title, _format_recovery(seconds)) for title, seconds in times.items()))
     if trial.data.status is not DataStatus.NOT_CHECKED:
@@ -73,7 +73,23 @@ def _mark_recovery(chart: ScenarioChart, trial: FaultTrial) -> ScenarioChart:
     marks = [(t, mark) for t, mark in chart.marks if mark != ChartMark.RECOVERED]
     if trial.application_back_s:
         marks.append((chart.injected_at + trial.application_back_s, ChartMark.RECOVERED))
+    if trial.hung_s > trial.longest_stall_s:
+        ended = chart.injected_at + trial.hung_until_s
+        seconds, is_lower_bound = _measure_hang(trial)
+        chart = add_hang(chart, Period(ended - seconds, ended), is_lower_bound=is_lower_bound)
     return replace(chart, marks=tuple(sorted(marks)))
+
+
+def _is_lag_a_hang(trial: FaultTrial) -> bool:
+    is_late = trial.verdict in (Survival.LATE, Survival.AFTER_REVERT)
+    return is_late and trial.hung_s > trial.longest_stall_s and trial.hung_until_s == trial.application_back_s
+
+
+def _measure_hang(trial: FaultTrial) -> tuple[float, bool]:
+    """Return how long a request hung, and whether that is a lower bound. If it decided the verdict, this is the lag."""
+    if trial.lag_s is not None and _is_lag_a_hang(trial):
+        return trial.lag_s, trial.verdict is Survival.AFTER_REVERT
+    return trial.hung_s, False
 
 
 def _format_recovery(seconds: float | None) -> str:
@@ -88,7 +104,7 @@ def _describe_impact(trial: FaultTrial) -> str:
     if trial.verdict is Survival.NEVER:
         return "stayed down"
     if trial.hung_s > trial.longest_stall_s:
-        return f"a request hung {trial.hung_s:.0f}s"
+        return "a request hung" if _is_lag_a_hang(trial) else f"a request hung {trial.hung_s:.0f}s"
     if not trial.stalls:
         return "some errors" if trial.error else "no stall"
     is_open = trial.is_cut_short or trial.application_back_s is None
@@ -129,10 +145,13 @@ def add_result(checklist: Checklist, result: ApplicationResult, shell: ShellOpti
     )
     skip_reasons = dict.fromkeys(trial.reason for trial in result.trials if trial.verdict is Survival.NOT_PLAYED)
     crashes = list_seen_crashes(result.view.cluster, result.view.incidents)
+    facts = [("Crash", crash.summary) for crash in crashes]
+    if checklist.earlier_figures and application.is_simulated and application == _fix_sample_app(application):
+        facts.append(("Fix", "This run used the sample app that times out its requests, and then reconnects."))
     return replace(
         finish_checklist(checklist, summary, [trial.rollback for trial in result.trials]),
         limit_s=application.within,
-        facts=tuple(("Crash", crash.summary) for crash in crashes),
+        facts=tuple(facts),
         notes=(
             ("App lag", "how long the app stayed down, or a request hung, after the cluster recovered"),
             *(("Skipped", reason) for reason in skip_reasons),

@@ -136,6 +136,7 @@ def evaluate_trial(
         probe_uses_cluster=_infer_probe_uses_cluster(raw_app, observed, cluster_down),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
         hung_s=round(downtime.hang.seconds, 1),
+        hung_until_s=round(downtime.hang.ended - start, 1),
         has_missed_app=has_missed_app,
     )
 
@@ -290,16 +291,12 @@ def _judge_hang(
     fault: ApplicationFault, hang: Period, lag_s: float, injected: Period, within_s: float
 ) -> tuple[Survival, str]:
     """Return the verdict and reason for a request that hung for too long, even if later requests succeeded."""
-    duration = format_duration(hang.seconds)
+    lag = format_duration(round(lag_s, 1))  # As the result row rounds it.
     if fault.fails_over and hang.ended >= injected.ended - MAX_APP_SILENCE_S:
-        return (
-            Survival.AFTER_REVERT,
-            f"a request hung until the revert, for {duration}, although the cluster had failed over",
-        )
-    lag = format_duration(lag_s)
+        return Survival.AFTER_REVERT, f"a request hung until the revert, {lag} after the cluster had failed over"
     return (
         Survival.LATE,
-        f"a request hung for {duration}, until {lag} after the cluster recovered (limit: {within_s:g}s)",
+        f"a request hung for {lag} after the cluster recovered (limit: {within_s:g}s)",
     )
 
 

@@ -70,6 +70,7 @@ class FaultTrial(Struct, frozen=True):
     is_cut_short: bool = False  # The trial ended before the recovery was observed, so its times are incomplete.
     crashes: tuple[str, ...] = ()  # Server crashes, one line each.
     checks: tuple[CheckResult, ...] = ()
+    hung_until_s: float = 0.0  # When the request of `hung_s` ended.
 
     @property
     def longest_stall_s(self) -> float:

@@ -185,7 +185,8 @@ class ApplicationTest(Series[ApplicationFault]):
         self._update_rows([step.name])
         if result.refused == RefusalCode.UNAVAILABLE and not self._is_chosen:
             self._results[step.name] = replace(result, refused="")
-        self.progress.report("verdict", f"{result.verdict.label}: {result.reason}")
+        reason = "" if result.verdict.is_failure else f": {result.reason}"  # The result explains a failure.
+        self.progress.report("verdict", result.verdict.label + reason)
 
     async def finish(self) -> None:
         if not self.has_aborted:

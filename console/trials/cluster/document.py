@@ -10,6 +10,7 @@ from console.model.component import format_names
 from console.model.result_summary import Advice, ResultSummary, merge_advice
 from console.model.view import Mode
 from console.trials.checklist import count_verdicts, finish_checklist
+from console.trials.series import INTERRUPTED
 from console.util.formatting import join_words
 from console.util.structs import replace
 
@@ -27,7 +28,7 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
     is_simulated = report.mode == Mode.SIMULATED
     has_fix = is_simulated and any(each.config == HTTP_CHECK_CONFIG and each.commands for each in summary.advice)
     rerun = add_http_check(report.shell) if has_fix else report.shell
-    facts = [("Stopped", report.stop_reason)] if report.stop_reason else []
+    facts = [("Stopped", _describe_stop(report))] if report.stop_reason else []
     facts += [("Warning", warning) for warning in report.warnings]
     return replace(
         finish_checklist(checklist, summary, [run.rollback for run in report.runs]),
@@ -40,6 +41,17 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
         simulator_options=(*rerun.cluster, *rerun.test) if is_simulated else (),
         has_simulated_fix=has_fix,
     )
+
+
+def _describe_stop(report: ClusterReport) -> str:
+    """Name the scenario instead of the reason, if its own explanation gives that reason."""
+    event, _, cause = report.stop_reason.partition(": ")
+    for scenario in report.scenarios:
+        if cause and cause in scenario.explanation and scenario.name in event:
+            return event
+        if event != INTERRUPTED and report.stop_reason in scenario.explanation:
+            return f"at {scenario.name}"
+    return report.stop_reason
 
 
 def _explain_harmless_disk_hang(rows: Sequence[ChecklistRow]) -> Facts:

@@ -7,11 +7,13 @@ from typing import NamedTuple
 
 from console.impact.recovery import Bounds
 from console.impact.thresholds import MIN_HUNG_S
+from console.model.application import Period
 from console.model.checklist import ChecklistRow, Facts, ScenarioChart, format_figure
-from console.model.checks import CRASH_CHECK, CheckStatus, merge_results
+from console.model.checks import CRASH_CHECK, CheckResult, CheckStatus, merge_results
 from console.model.error_codes import describe_error_codes
 from console.model.fault import Outcome
 from console.model.result_summary import Advice, ResultSummary
+from console.trials.checklist import add_hang
 from console.util.formatting import pluralize
 from console.util.structs import replace
 
@@ -21,6 +23,7 @@ from .scenarios import get_selectable_name
 from .summary import list_details
 
 NO_VALUE = "-"
+SAME_OUTAGE_S = 1.5  # With one-second samples, a recovery time this close to the stall is the same measurement.
 _FAILURE_BY_CHECK = {
     "data-intact": "writes lost",
     "revert-completed": "not reverted",
@@ -60,22 +63,34 @@ def build_row(result: ScenarioResult, report: ClusterReport) -> ChecklistRow:
         target=result.target,
         summary=summary,
         details=tuple(list_details(result, with_impact=False)),
-        checks=result.checks,
-        chart=_label_hang(result),
+        checks=tuple(_omit_repeated_hang(check, result) for check in result.checks),
+        chart=_draw_hang(result, report.rto_s),
         is_unreached=result.is_unreached,
         rerun_as=get_selectable_name(result.name),
     )
 
 
-def _label_hang(result: ScenarioResult) -> ScenarioChart | None:
-    """Return the chart. If connections hung until the revert, the slowdown that lasted until then is that hang."""
+def _omit_repeated_hang(check: CheckResult, result: ScenarioResult) -> CheckResult:
+    """A hang with the same fix as the verdict is the same outage, so it needs no second figure."""
+    is_repeated = check.name == HANG_CHECK and check.status is CheckStatus.FAIL and check.next_step == result.next_step
+    return replace(check, explanation="") if is_repeated else check
+
+
+def _draw_hang(result: ScenarioResult, rto_s: float) -> ScenarioChart | None:
+    """Return the chart. If hung requests decided the recovery time, it shows them with that figure."""
     chart = result.chart
-    if chart is None or result.measurement is None or result.measurement.hung_connections is None:
+    measurement = result.measurement
+    if chart is None or measurement is None:
         return chart
-    last_second = chart.injected_at + chart.fault_s - 1
-    return replace(
-        chart, periods=tuple(replace(each, has_hung=each.began < last_second < each.ended) for each in chart.periods)
-    )
+    _, seconds, is_lower_bound = _measure_recovery(measurement, rto_s)
+    has_waited = _has_long_wait(measurement) and seconds == measurement.longest_wait_s and len(result.servers) == 1
+    if seconds is None or not (measurement.hung_connections or has_waited):
+        return chart
+    return add_hang(chart, Period(chart.injected_at, chart.injected_at + seconds), is_lower_bound=is_lower_bound)
+
+
+def _has_long_wait(measurement: ScenarioMeasurement) -> bool:
+    return (measurement.longest_wait_s or 0.0) >= measurement.outage_s + MIN_HUNG_S
 
 
 def _find_deciding_figure(result: ScenarioResult, rto_s: float) -> _Figure:
@@ -114,7 +129,13 @@ def _measure_recovery(measurement: ScenarioMeasurement, rto_s: float) -> _Figure
         )
     # A longer TSO outage either fails its own check, or has affected only the console.
     blocked_s = measurement.blocked_s if measurement.blocked_s <= rto_s else 0.0
-    return _Figure(clients, max(measurement.recovery_s, measurement.failover.at_least_s, blocked_s))
+    seconds = max(measurement.recovery_s, measurement.failover.at_least_s, blocked_s)
+    impact_s = measurement.longest_wait_s if _has_long_wait(measurement) else measurement.outage_s
+    if impact_s and max(seconds, impact_s) <= rto_s and abs(seconds - impact_s) <= SAME_OUTAGE_S:
+        return _Figure(clients, impact_s)
+    if impact_s and seconds > impact_s + SAME_OUTAGE_S:  # The stall began late, or other impact followed it.
+        clients += f" of {format_figure(seconds, rto_s)}"
+    return _Figure(clients, seconds)
 
 
 def _list_effects(measurement: ScenarioMeasurement) -> list[str]:
@@ -124,8 +145,8 @@ def _list_effects(measurement: ScenarioMeasurement) -> list[str]:
     if measurement.hung_connections is not None:
         hung, total = measurement.hung_connections
         effects.append(f"{hung} of {total} hung")
-    elif wait_s >= measurement.outage_s + MIN_HUNG_S:
-        effects.append(f"waited {wait_s:.0f}s")
+    elif _has_long_wait(measurement):
+        effects.append(f"hung {wait_s:.0f}s")
     if measurement.is_failing_at_end:
         effects.append("still failing")
     if measurement.outage_s:

@@ -105,9 +105,10 @@ class _ScenarioSeries(Series[Scenario]):
         is_repeatable &= evidence.is_complete or is_transient_refusal
         return result.explanation if lacks_evidence and is_repeatable else ""
 
-    def end_step(self, _step: Scenario) -> None:
+    def end_step(self, step: Scenario) -> None:
         result = self._report.runs[-1]
-        self.progress.report(result.verdict.value, result.explanation)
+        is_in_result = result.verdict in (ScenarioVerdict.FAIL, ScenarioVerdict.INCONCLUSIVE)
+        self.progress.report(result.verdict.value, step.name if is_in_result else result.explanation)
 
     async def finish(self) -> None:
         session = self._harness.session

@@ -54,7 +54,11 @@ def list_details(result: ScenarioResult, *, with_impact: bool = True) -> list[st
     failures = [check for check in result.checks if check.status is CheckStatus.FAIL]
     # Failures with the same fix are symptoms of one problem.
     details = [failure.explanation for failure in failures if failure.next_step != result.next_step]
-    details += [f"An attempt was repeated: {reason}" for reason in result.repeated_for]
+    for reason in dict.fromkeys(result.repeated_for):
+        is_same = reason == result.explanation
+        details.append(
+            "An attempt was repeated, with the same result." if is_same else f"An attempt was repeated: {reason}"
+        )
     details += result.forced_restarts
     if result.command is not None:
         details += _describe_command(result.command)

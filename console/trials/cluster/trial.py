@@ -231,7 +231,7 @@ class ScenarioTrial(Trial):
             self._measure_fault()
         if self.has_fault_ended():
             raise InconclusiveError("the fault was reverted before the scenario finished")
-        self.progress.report("reverting", self._watch.describe_state())
+        self.progress.report("reverting", f"{evidence.scenario.kind} on {evidence.target}")
 
     def _measure_fault(self) -> None:
         """Measure the fault until now. In a rolling restart, this adds the time since the previous call."""

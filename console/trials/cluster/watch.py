@@ -9,7 +9,7 @@ from console.impact.measurement import ClientImpact, list_fault_times, measure_i
 from console.impact.recovery import list_client_samples, list_unmeasured
 from console.impact.sources import convert_tso_probe
 from console.impact.thresholds import FAILOVER_S, MAX_RECURRENCE_GAP_S
-from console.impact.words import label_period, round_rate
+from console.impact.words import label_period
 from console.model.application import Period
 from console.model.component import SERVER_ROLES
 from console.model.fault_record import list_injected_spans
@@ -116,12 +116,3 @@ class ClusterWatch:
             return False
         outages = (ImpactType.STALLED, ImpactType.BLOCKED)
         return not any(period.is_ongoing and period.type in outages for period in impact.probes.periods)
-
-    def describe_state(self) -> str:
-        """Describe the current throughput and any ongoing impact, for a progress line."""
-        impact = self.measure_impact()
-        if impact.traffic is None or not impact.is_traffic_live:
-            return "no traffic"
-        rate = f"{round_rate(impact.traffic.latest.ops, impact.traffic.baseline_ops):,.0f} ops/s"
-        ongoing = [label_period(period) for period in impact.periods if period.is_ongoing]
-        return ", ".join([rate, *ongoing])

@@ -16,7 +16,7 @@ from console.util.formatting import pluralize
 from console.util.structs import replace
 
 from .report import TuningReport, describe_consistency, format_snippet
-from .verdict import TuningSide, TuningVerdict
+from .verdict import OUTAGE_METRICS, TuningSide, TuningVerdict, format_outage
 
 _NEXT_STEP_BY_VERDICT = {
     TuningVerdict.NO_DIFFERENCE: "Keep the current settings, or test another candidate with --set.",
@@ -29,7 +29,7 @@ _SUFFIX_BY_CHANGE = {True: " (better)", False: " (worse)", None: ""}
 
 def build_row(name: str, run: StoredRun) -> ChecklistRow:
     """Return the progress row of one run. It has no verdict of its own, because only the comparison is judged."""
-    figure = "-" if run.outage_s is None else f"{run.outage_s:.1f}s"
+    figure = "-" if run.outage_s is None else format_outage(run.outage_s)
     return ChecklistRow(
         name=name, figure=figure, figure_s=run.outage_s, verdict="done", chart=build_run_chart(run.facts)
     )
@@ -56,15 +56,20 @@ def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
     if report.cost_rows and not costs:
         facts.append(("Cost", "none found"))
     facts += [("Crash", crash) for cost in report.candidate.costs for crash in cost.crashes]
-    notes = [("Medians", _describe_change(row)) for row in (*report.rows, *report.cost_rows) if row not in costs]
+    others = [row for row in (*report.rows, *report.cost_rows) if row not in costs and row.name != report.metric.name]
+    durations = {metric.name for metric in (*OUTAGE_METRICS, RECOVERY_METRIC)}
+    changes = [row for row in others if row.name not in durations and row.first != row.second]
+    notes = [("Medians", _describe_change(row)) for row in changes]
+    details = [("Medians", _describe_change(row)) for row in others if row not in changes]
     if any(row.name == RECOVERY_METRIC.name for row in report.rows):
-        notes.append(("Recovery", "from the revert until the cluster is steady again; it is not a client outage"))
+        details.append(("Recovery", "from the revert until the cluster is steady again; it is not a client outage"))
     return replace(
         finish_checklist(checklist, summary, [report.rollback]),
         title=f"Tune {checklist.project}",
         rows=tuple(_build_side(side, report.metric) for side in (report.baseline, report.candidate) if side.runs),
         figure_title=report.metric.name.removeprefix("longest "),
         facts=tuple(facts),
+        setup=tuple(details),
         notes=(("Tested", "" if is_improved else " ".join(report.candidate.settings)), *notes),
     )
 
@@ -77,12 +82,18 @@ def _build_side(side: TuningSide, metric: Metric) -> ChecklistRow:
     caption = f"{side.median_run.outage or 'No client outage'} in the median run."
     if metric is WRITE_STALL_METRIC:
         caption += " The write stall is measured separately, by the data check."
+    spread = f"{format_outage(min(values), metric)}–{format_outage(max(values), metric)}"
     median_s = statistics.median(values)
     return replace(
         row,
-        figure=f"{median_s:.1f}s",
+        figure=format_outage(median_s, metric),
         figure_s=median_s,
-        columns=(("range", f"{min(values):.1f}–{max(values):.1f}s in {pluralize(len(values), 'run')}"),),
+        columns=(
+            (
+                "range",
+                f"{spread} in {pluralize(len(values), 'run')}",
+            ),
+        ),
         clients=_describe_clients(side),
         summary=ResultSummary(status=None, verdict=f"MEDIAN RUN: {caption}"),
         chart=build_run_chart(side.median_run.facts),
@@ -101,13 +112,13 @@ def _describe_clients(side: TuningSide) -> str:
 
 def _build_advice(report: TuningReport) -> Advice:
     run_ids = [side.runs[0].id for side in (report.baseline, report.candidate) if side.runs]
-    command = f"chaos-console experiment {'compare' if report.rows else 'report'} {' '.join(run_ids)}"
+    command = f"chaos-console experiment report {' '.join(run_ids)}"
     config = format_snippet(report.candidate.settings, with_warnings=False) if report.snippet else ""
     return Advice(
         config=config,
         rollout=tuple(report.rollout),
         risk="".join(report.rollout_warnings[:1]),
-        commands=(command,) if run_ids else (),
+        commands=(command,) if run_ids and not report.rows else (),
     )
 
 

@@ -27,6 +27,8 @@ from console.reports.run_comparison import (
 )
 from console.reports.significance import calculate_p_value, is_beyond_noise
 from console.storage.runs import StoredRun
+from console.util.formatting import format_duration
+from console.util.structs import replace
 
 from .result import TuningCost
 
@@ -106,9 +108,11 @@ def evaluate_candidate(baseline: TuningSide, candidate: TuningSide, stop_reason:
 
     merged = merge_results(results)
     if merged.status is CheckStatus.PASS:
-        # One-second samples can understate a short outage, so report the smallest gain.
+        # One-second samples can understate a short outage, so the speedup is the smallest gain.
         gains = [_describe_gain(metric, baseline, candidate) for metric in improved]
-        return min(gains, key=lambda gain: gain.speedup or math.inf)
+        smallest = min(gains, key=lambda gain: gain.speedup or math.inf)
+        # The reason quotes the outage that the progress and the chart show, unless that was too short to measure.
+        return replace(gains[0], speedup=smallest.speedup) if gains[0].speedup else smallest
     if merged.status is CheckStatus.UNKNOWN:
         return Evaluation(TuningVerdict.INCONCLUSIVE, merged.explanation, is_unclear=merged.name == REGRESSION_CHECK)
     if merged.name == GAIN_CHECK:
@@ -215,11 +219,17 @@ def _may_be_worse(metric: Metric, baseline: TuningSide, candidate: TuningSide) -
     return is_beyond_noise(before, [*others, others[-1]], resolution, SUSPICION_LEVEL)
 
 
+def format_outage(seconds: float, metric: Metric = OUTAGE_METRIC) -> str:
+    """Format a duration. The client outage has whole seconds, like its samples and its chart label."""
+    return format_duration(seconds) if seconds and metric is OUTAGE_METRIC else f"{seconds:.1f}s"
+
+
 def _describe_gain(metric: Metric, baseline: TuningSide, candidate: TuningSide) -> Evaluation:
     before = statistics.median(metric.list_values(baseline.runs))
     after = statistics.median(metric.list_values(candidate.runs))
-    reason = f"{_MEDIAN_NAMES.get(metric.name, metric.name)} fell from {before:.1f}s to {after:.1f}s"
+    name = _MEDIAN_NAMES.get(metric.name, metric.name)
+    reason = f"{name} fell from {format_outage(before, metric)} to {format_outage(after, metric)}"
     if not after:
         return Evaluation(TuningVerdict.IMPROVED, reason, metric=metric)
     speedup = round(before / after, 1)
-    return Evaluation(TuningVerdict.IMPROVED, f"{reason}, {speedup:g}x shorter", speedup, metric=metric)
+    return Evaluation(TuningVerdict.IMPROVED, reason, speedup, metric=metric)

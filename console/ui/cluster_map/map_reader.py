@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from console.impact.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
 from console.model.application import ApplicationPhase
@@ -138,11 +138,21 @@ class MapReader:
         """Return the server's status if it is unhealthy, otherwise its QPS if it is a TiDB server."""
         if (component_status := self._status.unhealthy_components.get(name)) is not None:
             return _name_status(component_status)
-        load = "" if self._status.is_unknown else describe_sql_load(self._cluster, [name])
-        check = self._cluster.consistency
-        if load and self._status.client_state is not None and check is not None and check.is_running:
-            return ("up", "dim")  # The check's own statements would make stalled clients look served.
-        return (load, "dim")
+        is_measured = not self._status.is_unknown and describe_sql_load(self._cluster, [name])
+        return (self._describe_sql_load([name]) or ("up" if is_measured else ""), "dim")
+
+    def _describe_sql_load(self, names: Sequence[str]) -> str:
+        """Return the QPS, unless a client reports its own rate. One operation can be many statements."""
+        impact = self._status.client_impact
+        has_client_rate = impact.traffic is not None and not impact.traffic.source.is_server_side
+        if self._status.is_unknown or self._is_checking or (has_client_rate and impact.is_traffic_live):
+            return ""
+        return describe_sql_load(self._cluster, names)
+
+    @property
+    def _is_checking(self) -> bool:
+        """Whether the servers' rates include the consistency check, which would make stalled clients look served."""
+        return self._cluster.consistency is not None and self._cluster.consistency.is_running
 
     def _summarize_sql_servers(self) -> tuple[Line, ...]:
         """Return the variants of a label for all TiDB servers, longest first."""
@@ -150,8 +160,7 @@ class MapReader:
         if len(names) <= 1:
             return ()
         # The scraped rate lags by seconds, and would contradict the client impact beside it.
-        is_reliable = not self._status.is_unknown and self._status.client_state is None
-        load = describe_sql_load(self._cluster, names) if is_reliable else ""
+        load = self._describe_sql_load(names) if self._status.client_state is None else ""
         suffix = (f" · {load}" if load else "", "dim")
         count = f"{len(names)} TiDB"
         return line(f"{count} servers", suffix), line(count, suffix), line(count)
@@ -162,6 +171,7 @@ class MapReader:
             stores=(name,),
             cells=(),
             status=self._describe_server(name),
+            short_title=shorten_address(name, self._cluster.sql_servers),
             detail=("", "dim"),
             component_status=self._status.unhealthy_components.get(name),
             is_injected=name in self._injected,
@@ -170,7 +180,7 @@ class MapReader:
         )
 
     def _describe_load(self, stores: Sequence[str]) -> str:
-        if not self._shows_load or self._status.is_unknown:
+        if not self._shows_load or self._is_checking or self._status.is_unknown:
             return ""
         serving = [name for name in stores if name not in self._status.lost]
         return describe_store_load(self._cluster, serving) if serving else ""
@@ -245,6 +255,7 @@ class MapReader:
             is_selected=name in self._selected,
             is_outlined=name in self._domain_servers,
             load=self._describe_load([name]),
+            short_title=shorten_address(name, self._cluster.stores),
         )
 
     def _name_zone(self, store: str) -> str:
@@ -445,6 +456,18 @@ def _group_stores(cluster: Cluster, stores: Sequence[str], zones: Mapping[str, s
             title = cluster.instances[name].host or name
         groups.setdefault(title, []).append(name)
     return {title: groups[title] for title in sorted(groups, key=natural_sort_key)}
+
+
+def shorten_address(name: str, names: Collection[str]) -> str:
+    """Return the host or the port, if that alone identifies a server among `names`.
+
+    >>> shorten_address("a:1", ["a:1", "b:1"]), shorten_address("a:1", ["a:1", "a:2"]), shorten_address("a", ["a"])
+    ('a', ':1', '')
+    """
+    host, _, port = name.rpartition(":")
+    if sum(each.startswith(f"{host}:") for each in names) == 1:
+        return clean_text(host)
+    return clean_text(f":{port}") if sum(each.endswith(f":{port}") for each in names) == 1 else ""
 
 
 def _describe_service(view: View, status: ClusterStatus) -> Span:

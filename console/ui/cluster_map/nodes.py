@@ -50,6 +50,7 @@ class Node(Struct, frozen=True):
     is_outlined: bool = False  # The whole box is within the selected zone or host.
     listed_stores: tuple[ListedStore, ...] = ()  # Groups only. Large groups list unhealthy stores first.
     load: str = ""  # Request rate and latency, shown in wide boxes.
+    short_title: str = ""  # The part of an address that tells the stores apart.
 
     @property
     def is_group(self) -> bool:
@@ -72,7 +73,7 @@ class Node(Struct, frozen=True):
             room -= 1
         if self.is_selected:
             room -= 1
-        name = self.title
+        name = self.short_title if self.short_title and len(self.title) > room else self.title
         if PATH_SEPARATOR in name and len(name) > room:  # The start of a path tells the zones apart.
             name = name.removeprefix("zone ")
         if len(name) > room:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from console.model.fault import Outcome, Revert
 from console.model.lab_check import NOTHING_OWN, LabCheck
+from console.model.tasks import TASK_STOPPING
 from console.model.view import RevertProgress
 from console.ui.formatting import format_seconds
 from console.ui.messages import ArmRequested, Notice
@@ -70,6 +71,7 @@ class RevertOverlay(Overlay):
         super().__init__()
         self.results: tuple[Revert, ...] | None = None  # None until the revert finishes.
         self.check: LabCheck | None = LabCheck()  # None while the lab is being checked.
+        self.has_stopped_task = False  # A background task reverts its own fault, so `results` omits it.
 
     @property
     def progress(self) -> RevertProgress:
@@ -126,6 +128,8 @@ class RevertOverlay(Overlay):
         progress = self.progress
         check_rows = self._build_check_rows(columns)
         if progress.finished and not progress.results:
+            if self.has_stopped_task:
+                return [*check_rows, Row(line((TASK_STOPPING, "t"))), *self.build_ending(columns)]
             if check_rows:
                 return [*check_rows, Row(line((NOTHING_OWN, "t"))), *self.build_ending(columns)]
             return [

@@ -54,10 +54,8 @@ class ChecklistPane(Pane):
 
     def build_footer(self) -> Line:
         checklist = self.view.checklist
-        if checklist is None or checklist.is_stopping:
+        if checklist is None or checklist.is_running:
             return EMPTY_LINE
-        if checklist.is_running:
-            return line(("on its own cluster", "dim")) if checklist.is_background else EMPTY_LINE
         arm = line(("A", "key"), (" re-arm · ", "dim")) if self.view.disarmed else EMPTY_LINE
         return line(*arm, ("esc", "key"), (" close", "dim"))
 

@@ -16,20 +16,18 @@ from console.util.quantity import parse_size
 from .topology_table import MAX_NAME_WIDTH
 
 Usage = Mapping[str, float]  # The values that were measured, by column key.
-_COLUMNS = (
-    Column("CPU", "CPU", width=5, right=True),
-    Column("disk", "DISK USED", width=9, right=True),
-    Column("latency", "MEAN LATENCY", width=12, right=True),
-)
+_COLUMNS = (Column("CPU", "", width=9), Column("disk", "", width=9), Column("latency", "", width=14))
+_PRODUCT_BY_ROLE = {Role.STORE: "TiKV", Role.TIDB: "TiDB", Role.PD: "PD"}
+Servers = Mapping[tuple[Role, str], Usage]  # By role and name.
 
 
-def measure_servers(cluster: Cluster, smooth: SteadyFigures) -> dict[str, Usage]:
+def measure_servers(cluster: Cluster, smooth: SteadyFigures) -> Servers:
     """Return the usage of each server that has a recent measurement, stores first."""
     servers = {}
-    for role in (Role.STORE, Role.TIDB, Role.PD):
+    for role in _PRODUCT_BY_ROLE:
         for name in list_components(cluster, role, voters=False):
             if usage := _measure_server(cluster, name, smooth):
-                servers[clean_text(name)] = usage
+                servers[role, clean_text(name)] = usage
     return servers
 
 
@@ -57,24 +55,31 @@ def _measure_server(cluster: Cluster, name: str, smooth: SteadyFigures) -> Usage
     return usage
 
 
-def draw_usage(servers: Mapping[str, Usage], columns: int) -> list[Line]:
-    name_column = fit_column(Column("name", "SERVER", width=6), list(servers), MAX_NAME_WIDTH)
-    measured = [column for column in _COLUMNS if any(column.key in usage for usage in servers.values())]
-    grid = fit_grid((name_column, *measured), columns)
-    lines = [grid.build_header()]
-    for name, usage in servers.items():
-        cells = {key: line(_format_value(key, value)) for key, value in usage.items()}
-        lines.append(grid.build_row({"name": line(name), **cells}))
+def draw_usage(servers: Servers, columns: int, height: int) -> list[Line]:
+    """Draw one line for each server. While they do not fit, a role shares one line, starting with PD."""
+    rows = list(servers.items())
+    for role in reversed(_PRODUCT_BY_ROLE):
+        group = [(key, usage) for key, usage in rows if key[0] is role]
+        if len(rows) > height and len(group) > 1:
+            first = rows.index(group[0])
+            rows[first : first + len(group)] = [((role, f"max of {len(group)}"), _find_highest(dict(group)))]
+    name_column = fit_column(Column("name", "", width=6), [name for (_, name), _ in rows], MAX_NAME_WIDTH)
+    measured = [column for column in _COLUMNS if column.key in _find_highest(servers)]
+    grid = fit_grid((Column("role", "", width=4), name_column, *measured), columns)
+    lines = []
+    for (role, name), usage in rows:
+        cells = {key: line((f"{key} ", "dim"), _format_value(key, value)) for key, value in usage.items()}
+        lines.append(grid.build_row({"role": line((_PRODUCT_BY_ROLE[role], "dim")), "name": line(name), **cells}))
     return lines
 
 
-def summarize_usage(servers: Mapping[str, Usage]) -> list[Line]:
-    """Return the highest value of each column."""
-    parts = []
-    for column in _COLUMNS:
-        if values := [usage[column.key] for usage in servers.values() if column.key in usage]:
-            parts.append(line((f"max {column.key} ", "dim"), _format_value(column.key, max(values))))
-    return parts
+def summarize_usage(servers: Servers) -> list[Line]:
+    return [line((f"max {key} ", "dim"), _format_value(key, value)) for key, value in _find_highest(servers).items()]
+
+
+def _find_highest(servers: Servers) -> Usage:
+    values = {each.key: [usage[each.key] for usage in servers.values() if each.key in usage] for each in _COLUMNS}
+    return {key: max(values[key]) for key in values if values[key]}
 
 
 def _format_value(key: str, value: float) -> str:

@@ -98,6 +98,7 @@ class Throughput(Pane):
 
     number = 2
     title = "Throughput"
+    has_latency_chart = True
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
@@ -138,7 +139,7 @@ class Throughput(Pane):
 
         check = view.cluster.consistency
         rows = self.body_height if check is None else self.body_height - 1
-        latency_rows = rows // 3 if rows >= MIN_TWO_CHART_ROWS else 0
+        latency_rows = rows // 3 if self.has_latency_chart and rows >= MIN_TWO_CHART_ROWS else 0
         history_s = view.now - min(series.samples[0].t for series in (history, current) if series.samples)
         window_s = max(MIN_WINDOW_S, history_s) if latency_rows else MIN_WINDOW_S  # Full screen shows all history.
         axis = scroll_time_axis(current.samples, view.marks, view.now, columns - AXIS_WIDTH, window_s)

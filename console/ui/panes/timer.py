@@ -32,7 +32,7 @@ from console.ui.widgets.listing import Row
 from console.util.formatting import format_duration
 
 from .base import Pane
-from .server_usage import Usage, draw_usage, measure_servers, summarize_usage
+from .server_usage import Servers, draw_usage, measure_servers, summarize_usage
 from .shown_diagnosis import find_shown_run
 
 FIGURE_WIDTH = 20  # Fits `123.4 s` in large digits.
@@ -240,14 +240,14 @@ class DetectionTimer(Pane):
         self.short_title = "Detection" if is_timing else ""
         super().rebuild()
 
-    def _measure_servers(self) -> dict[str, Usage]:
+    def _measure_servers(self) -> Servers:
         return {} if build_cluster_status(self.view).is_unknown else measure_servers(self.view.cluster, self._smooth)
 
     def build_rows(self, columns: int) -> list[Row]:
         records = list_shown_records(self.view)
         if not records:
             servers = self._measure_servers()
-            lines = draw_usage(servers, columns) if servers else [line((IDLE_TEXT, "dim"))]
+            lines = draw_usage(servers, columns, self.body_height) if servers else [line((IDLE_TEXT, "dim"))]
         elif len(records) > 1:
             lines = []
             for record in records:

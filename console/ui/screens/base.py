@@ -58,7 +58,7 @@ def _label_rerun(key: Key, checklist: Checklist | None) -> Key:
 
 
 def _list_modes(view: View) -> tuple[bool, ...]:
-    return view.read_only, view.playback is None, view.chapter is None
+    return view.read_only, view.playback is None, view.chapter is None, view.is_hidden_by_task
 
 
 class ScreenApp(BaseApp, inherit_bindings=False):
@@ -96,7 +96,9 @@ class ScreenApp(BaseApp, inherit_bindings=False):
         """Draw the latest view if it has changed."""
 
     @abstractmethod
-    def show_tasks(self, task: Task, only: Sequence[str] = (), *, is_confirmed: bool = False) -> None:
+    def show_tasks(
+        self, task: Task, only: Sequence[str] = (), *, is_confirmed: bool = False, is_quick: bool = False
+    ) -> None:
         """Open the task launcher. The arguments are those of `TasksScreen`."""
 
     @abstractmethod
@@ -184,6 +186,13 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         """The test that this screen shows."""
         return None
 
+    def find_subject(self) -> View | str | None:
+        """Return the view or the title for the header, unless this screen is about the session's own cluster."""
+        task = self.view.background_task
+        if task is None or self.view.needs_attention:
+            return None
+        return self.view.task_view or task.heading
+
     def get_filter(self) -> str:
         return self.main_list.filter_text if self.main_list is not None else ""
 
@@ -209,8 +218,8 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     # Composition
 
     def compose(self) -> ComposeResult:
-        yield Header().data_bind(ConsoleScreen.view, ConsoleScreen.quiet)
-        yield Bars(has_status=self.HAS_STATUS).data_bind(ConsoleScreen.view)
+        yield Header(self.find_subject).data_bind(ConsoleScreen.view, ConsoleScreen.quiet)
+        yield Bars(self.find_subject, has_status=self.HAS_STATUS).data_bind(ConsoleScreen.view)
         yield from self.compose_body()
         yield Footer()
         yield NoticeBar()

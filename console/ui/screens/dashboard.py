@@ -108,13 +108,14 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         """Show the checklist when a test starts, and its summary when it ends. A later fault needs the Faults pane."""
         if new.checklist is None:
             return
+        is_background = new.checklist.is_background
         if new.checklist.id != self._latest_test:
             self._latest_test = new.checklist.id
-            self._set_checklist_shown(is_shown=True)
-        elif self._has_checklist and new.active and not new.is_testing:
+            self._set_checklist_shown(is_shown=not is_background)
+        elif self._has_checklist and (is_background or (new.active and not new.is_testing)):
             self._set_checklist_shown(is_shown=False)
-        has_nothing_to_watch = new.checklist.is_background or not new.is_testing
-        if has_nothing_to_watch and self._shown_result != new.checklist.id and self.overlay is None and self.is_current:
+        is_unseen = (is_background or not new.is_testing) and self._shown_result != new.checklist.id
+        if (is_unseen or new.is_hidden_by_task) and self.overlay is None and self.is_current:
             self._shown_result = new.checklist.id
             self.console.show_results(new.checklist)
 
@@ -184,6 +185,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
     def target(self) -> str:
         """The component selected in the Topology pane."""
         return self.topology.cursor
+
+    def find_subject(self) -> None:
+        return None
 
     def list_places(self) -> tuple[Where, ...]:
         pane_scope = None if self.folded else _SCOPE_BY_PANE_INDEX.get(self.open_pane)
@@ -295,7 +299,10 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.console.show_notice("no targets yet: wait for stores and PD members to appear", "warn")
 
     def action_tasks(self) -> None:
-        self.console.show_tasks(Task.CLUSTER_TEST)
+        if self.view.background_task is None:
+            self.console.show_tasks(Task.CLUSTER_TEST, is_quick=True)
+        else:
+            self.console.show_results(self.view.background_task)
 
     def action_undo(self) -> None:
         """Revert the only active fault.

@@ -25,7 +25,7 @@ _ACTIONS_BY_TASK = {
     "Navigate": ("down", "unfold", "choose", "next-pane", "other-list", "zoom", "table", "filter", "back"),
     "Faults": ("inject", "undo", "kill", "load", "check", "tasks", "experiments"),
     "Diagnose": ("diagnose", "evidence", "decide", "copy", "hold", "regions", "incidents", "timeline"),
-    "Reports": ("card", "reports"),
+    "Results": ("card", "reports"),
     "General": ("command", "quit-soft"),
 }
 _ACTION_ORDER = list(chain.from_iterable(_ACTIONS_BY_TASK.values()))

@@ -14,6 +14,7 @@ from console.model.experiment import find_check_status
 from console.model.fault import Outcome
 from console.model.listed_rows import Comparison, ReportEntry
 from console.model.session_api import UnavailableError
+from console.model.view import View
 from console.ui.formatting import format_count
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
@@ -117,7 +118,7 @@ class ReportList(Listing):
     """Lists the runs, newest first."""
 
     BINDINGS = build_bindings(Where.REPORTS)
-    title = "Reports"
+    title = "Results"
 
     class MarkRequested(Notice):
         """Posted when the operator marks a run with `m`."""
@@ -128,7 +129,7 @@ class ReportList(Listing):
         self.entries: tuple[ReportEntry, ...] = ()
         self.tests: dict[str, Checklist] = {}  # The entries that are tests, by ID.
         self.marked: tuple[str, ...] = ()
-        self.problem = ""
+        self.problem = "Loading…"
 
     def build_status(self) -> Line:
         count_text = f"{self.shown_count} of " if self.filter_text else ""
@@ -185,7 +186,7 @@ class ReportText(Listing):
     def build_heading(self) -> Line:
         if (comparison := self.comparison) is not None:  # Name the runs in column order, not marking order.
             return line(("Comparison", "title"), (f" {comparison.first.id} and {comparison.second.id}", "dim"))
-        return line(("Report", "title"), (f" {self.subject}" if self.subject else "", "dim"))
+        return line(("Result", "title"), (f" {self.subject}" if self.subject else "", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if self.comparison is not None:
@@ -207,6 +208,9 @@ class ReportsScreen(LoadedScreen):
         yield ReportList()
         yield ReportText()
 
+    def find_subject(self) -> View | str:
+        return "Results"
+
     def set_filter(self, wanted: str) -> None:
         super().set_filter(wanted)
         self.start_loading()
@@ -216,7 +220,7 @@ class ReportsScreen(LoadedScreen):
         listing = self.query_one(ReportList)
         report_text = self.query_one(ReportText)
         if session is None:
-            listing.problem = "Not connected yet. Reports load once connected."
+            listing.problem = "Not connected yet. Results load once connected."
             listing.rebuild()
             return
         reports = session.lookups.reports

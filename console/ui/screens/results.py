@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 from textual.app import ComposeResult
+from textual.containers import Horizontal
 
 from console.model.checklist import Checklist
-from console.model.view import View
-from console.ui.keys import Where, build_bindings
+from console.model.tasks import TEST_RUNNING
+from console.model.view import ChartMark, View
+from console.ui.keys import Key, Where, build_bindings
+from console.ui.layout import COMPACT_SCREEN, has_size
+from console.ui.panes.base import Pane
+from console.ui.panes.check_line import describe_check
+from console.ui.panes.throughput import ThroughputChart
+from console.ui.panes.topology import Topology
 from console.ui.result_lines import (
     draw_banner,
-    draw_chart_and_checks,
     draw_conclusion,
     draw_notes,
+    draw_open_checks,
     draw_row_page,
+    draw_throughput,
     stack,
 )
 from console.ui.result_table import choose_row_style, draw_rows
@@ -20,8 +28,9 @@ from console.ui.screen_copies import copy_text
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
-from console.ui.wrapped_table import draw_facts, fold_lines
+from console.ui.wrapped_table import fold_lines
 from console.util.formatting import format_utc_minute
+from console.util.structs import replace
 
 from .base import ConsoleScreen
 
@@ -29,6 +38,25 @@ SUMMARY_PAGE = ""
 MIN_TABLE_ROWS = 4
 MIN_LARGE_HEIGHT = 30  # From this height on, the table leaves room for the selected row's chart.
 SELECTION_ROWS = 13
+
+
+class TestedTopology(Topology, can_focus=False):
+    """The map of a background task's cluster."""
+
+    def build_status(self) -> Line:
+        return EMPTY_LINE  # The dashboard's keys do not apply here.
+
+
+class TestedChart(ThroughputChart, can_focus=False):
+    has_latency_chart = False
+
+    def validate_view(self, view: View) -> View:
+        """Leave the recovery to the verdict, because throughput can return while a request still hangs."""
+        return replace(view, marks=tuple((t, mark) for t, mark in view.marks if mark != ChartMark.RECOVERED))
+
+    def build_footer(self) -> Line:
+        check = self.view.cluster.consistency
+        return super().build_footer() if check is None else describe_check(check, self.body_width - 2)[0]
 
 
 class ResultPages(Listing):
@@ -89,17 +117,22 @@ class ResultPages(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         result = self.checklist
         if (row := result.find_row(self.page)) is not None:
-            return [Row(each) for each in draw_row_page(row, columns, self.body_height)]
+            if row.summary is not None and not result.is_running:  # The summary page has the advice.
+                row = replace(row, summary=replace(row.summary, advice=()))
+            return [Row(each) for each in draw_row_page(row, columns, self.body_height, result.setup)]
         if self.cursor not in self.names:
             self.cursor = next(iter(self.names), "")
 
-        banner = [*draw_banner(result, columns), EMPTY_LINE]
+        banner = draw_banner(result, columns)
+        if result.is_running:
+            return [*map(Row, banner), *self._build_table(columns, self.body_height - len(banner))]
         conclusion = [EMPTY_LINE, *fold_lines(draw_conclusion(result, columns), columns)]
-        room = self.body_height - len(banner) - len(conclusion)
-        table = self._build_table(columns, room - (SELECTION_ROWS if self.body_height >= MIN_LARGE_HEIGHT else 0))
-        notes = fold_lines(draw_notes(result, columns) + draw_facts(result.setup, columns, "dim"), columns)
-        rest = stack(conclusion, self._draw_selection(columns, room - len(table) - 1), notes)
-        return [*map(Row, banner), *table, *map(Row, rest)]
+        notes = fold_lines(draw_notes(result, columns), columns)
+        room = self.body_height - len(banner) - len(conclusion) - 1
+        selection_rows = SELECTION_ROWS if self.body_height >= MIN_LARGE_HEIGHT else 0
+        table = self._build_table(columns, room - len(notes) - 1 - selection_rows)
+        rest = stack(conclusion, self._draw_selection(columns, room - len(table) - len(notes) - 2), notes)
+        return [*map(Row, banner), Row(), *table, *map(Row, rest)]
 
     def _build_table(self, columns: int, height: int) -> list[Row]:
         """Return the header and as many rows as fit, up to the selected one."""
@@ -107,7 +140,7 @@ class ResultPages(Listing):
         rows = []
         for name, lines in zip(self.names, groups, strict=False):
             rows += [Row(lines[0], name), *map(Row, lines[1:])]
-        count = max(MIN_TABLE_ROWS, height - len(header) - 1)
+        count = max(1 if self.checklist.is_running else MIN_TABLE_ROWS, height - len(header) - 1)
         if len(rows) > count + 1:
             selected = next((index for index, row in enumerate(rows) if row.key == self.cursor), 0)
             first = max(0, selected + 1 - count)
@@ -121,9 +154,10 @@ class ResultPages(Listing):
         if row is None or row.summary is None:
             return []
         name = line((f"{row.name}  ", choose_row_style(row) if row.status else "strong"))
-        title = wrap_after(name, row.summary.reason, columns - measure_width(name))
-        chart = draw_chart_and_checks(row, columns, height - len(title))
-        return title + chart if chart or row.chart is None else []
+        reason = self.checklist.find_reason(row)
+        title = wrap_after(name, reason, columns - measure_width(name)) if reason else [name]
+        title += draw_open_checks(row, columns)
+        return title + draw_throughput(row.chart, columns, height - len(title)) if len(title) <= height else []
 
 
 class ResultsScreen(ConsoleScreen):
@@ -139,10 +173,34 @@ class ResultsScreen(ConsoleScreen):
     def __init__(self, checklist: Checklist, scenario: str = SUMMARY_PAGE) -> None:
         super().__init__()
         self._pages = ResultPages(checklist, scenario if checklist.find_row(scenario) else SUMMARY_PAGE)
+        self._tested = Horizontal(TestedTopology(), TestedChart(), id="tested")
         self._first_page = self._pages.page
 
     def compose_body(self) -> ComposeResult:
+        yield self._tested
         yield self._pages
+
+    def find_subject(self) -> View | str | None:
+        latest = self.view.checklist
+        if latest is None or latest.id != self.checklist.id:
+            return self.checklist.heading
+        return (self.view.task_view or latest.heading) if latest.is_background else None
+
+    def _show_tested_cluster(self) -> None:
+        subject = self.find_subject()
+        has_room = has_size(self.app.size, COMPACT_SCREEN) and not self._pages.page
+        self._tested.display = isinstance(subject, View) and has_room
+        if isinstance(subject, View):
+            for pane in self.query(Pane):
+                pane.view = replace(subject, is_presented=True, read_only=True)  # No selection or key hints.
+
+    @property
+    def _can_close(self) -> bool:
+        return not (self.checklist.is_running and self.view.is_hidden_by_task)
+
+    def footer_keys(self) -> list[tuple[Key, bool]]:
+        can_go_back = self._can_close or bool(self._pages.page)
+        return [(key, enabled) for key, enabled in super().footer_keys() if can_go_back or key.id != "back"]
 
     @property
     def checklist(self) -> Checklist:
@@ -150,8 +208,9 @@ class ResultsScreen(ConsoleScreen):
 
     def watch_view(self, old: View, new: View) -> None:
         latest = new.checklist
-        if latest is not None and latest.id == self.checklist.id and latest is not self.checklist:
+        if latest is not None and latest.id == self.checklist.id and latest != self.checklist:
             self._pages.show_update(latest)
+        self._show_tested_cluster()
         super().watch_view(old, new)
 
     def _list_commands(self) -> list[str]:
@@ -167,13 +226,16 @@ class ResultsScreen(ConsoleScreen):
 
     def _show_page(self, page: str) -> None:
         self._pages.show_page(page)
+        self._show_tested_cluster()
         self.refresh_chrome()
 
     def go_back(self) -> None:
         if self._pages.page and not self._first_page:
             self._show_page(SUMMARY_PAGE)
-        else:
+        elif self._can_close:
             self.close()
+        else:
+            self.console.show_notice(TEST_RUNNING)
 
     def action_page(self, step: int) -> None:
         pages = [SUMMARY_PAGE, *self._pages.names]

@@ -16,6 +16,7 @@ from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
 from console.ui.wrapped_table import draw_facts, fold_lines
 from console.util.formatting import elide_middle
+from console.util.structs import replace
 
 from .base import ConsoleScreen
 
@@ -60,8 +61,9 @@ class ScenarioList(Listing):
         if self.plan is None:
             return []
         name_width = max((len(choice.name) for choice in self.plan.choices), default=0) + 2
+        preselected = self.plan.preselected
         rows = []
-        for choice in sorted(self.plan.choices, key=lambda choice: not choice.is_available):
+        for choice in sorted(self.plan.choices, key=lambda each: (not each.is_available, each.name not in preselected)):
             checkbox = self._draw_checkbox(choice) if self.plan.task.runs_several else EMPTY_LINE
             head = line(*checkbox, (choice.name.ljust(name_width), "strong" if choice.is_available else "dim"))
             room = max(1, columns - measure_width(head))
@@ -98,9 +100,6 @@ class PlanText(Listing, can_focus=False):
         facts = [(label, elide_middle(text, MAX_FACT_LINES * columns)) for label, text in plan.facts]
         lines = draw_facts([("Blocked", plan.problem)], columns, "warn", LABEL_WIDTH) if plan.problem else []
         lines += draw_facts(facts, columns, "t", LABEL_WIDTH)
-        if plan.with_tidb is not None:
-            note = "this simulator has none; press + to test a TiDB cluster"
-            lines += draw_facts([("TiDB", note)], columns, "accent", LABEL_WIDTH)
         if plan.needs_own_session:
             lines += draw_facts([("Start", "enter reopens the console with the demo")], columns, "t", LABEL_WIDTH)
         if selection := self._scenarios.selection:
@@ -115,6 +114,7 @@ class TasksScreen(ConsoleScreen):
     Args:
         only: The scenarios to check initially. By default, all of them.
         is_confirmed: Start them as soon as they are planned, unless the plan is blocked.
+        is_quick: On the simulator, offer the quick test.
     """
 
     CSS_PATH = find_style_sheets("tasks")
@@ -123,10 +123,14 @@ class TasksScreen(ConsoleScreen):
     HAS_STATUS = True
     PLACES = (Where.TASKS, Where.OVER, Where.SCREEN, Where.LIST)
 
-    def __init__(self, task: Task, only: Collection[str] = (), *, is_confirmed: bool = False) -> None:
+    def __init__(
+        self, task: Task, only: Collection[str] = (), *, is_confirmed: bool = False, is_quick: bool = False
+    ) -> None:
         super().__init__()
         self._only = only
         self._is_confirmed = is_confirmed
+        self._is_quick = is_quick
+        self._has_early_enter = False
         self._scenarios = ScenarioList()
         self._plan_text = PlanText(task, self._scenarios)
 
@@ -138,7 +142,9 @@ class TasksScreen(ConsoleScreen):
         self.focus_behind_overlay(self._scenarios)
         self._request_plan()
 
-    def select_task(self, task: Task) -> None:
+    def select_task(self, task: Task, *, is_quick: bool) -> None:
+        self._is_quick = is_quick
+        self._has_early_enter = False
         self._plan_text.current = task
         self._only = ()
         self._is_confirmed = False
@@ -164,17 +170,23 @@ class TasksScreen(ConsoleScreen):
             plan = TaskPlan(task=task, problem=self.console.disabled_key_message)
         else:
             plan = await live.launcher.plan(task)
-        self._show_plan(plan)
+        if self._is_confirmed and self.console.view.checklist is not None:
+            plan = replace(plan, earlier_figures=self.console.view.checklist.list_figures())
+        self._show_plan(plan.quick_test if self._is_quick and plan.quick_test else plan)
 
     def _show_plan(self, plan: TaskPlan) -> None:
         self._scenarios.plan = plan
-        self._scenarios.checked = set(self._only or plan.available_names)
+        self._scenarios.checked = set(self._only or plan.preselected or plan.available_names)
         self._scenarios.rebuild()
         self._scenarios.select_row(next((name for name in plan.available_names if name in self._scenarios.checked), ""))
         self._redraw()
+        if self._has_early_enter and is_simulator_only(plan.options):
+            self._is_confirmed = True
+        elif self._has_early_enter and not plan.problem:  # Nobody can confirm real faults without seeing the plan.
+            self.console.show_notice("review the plan, then press enter to start")
         if self._is_confirmed and not plan.problem and self.is_current and self.overlay is None:
             self.action_start_task()
-        self._is_confirmed = False
+        self._is_confirmed = self._has_early_enter = False
 
     def _redraw(self) -> None:
         self._scenarios.rebuild()
@@ -187,20 +199,21 @@ class TasksScreen(ConsoleScreen):
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         plan = self._scenarios.plan
         if action == "start_task":
-            return self.overlay is None and plan is not None and not plan.problem
+            return self.overlay is None and (plan is None or not plan.problem)
         if action == "add_tidb":
-            return self.overlay is None and plan is not None and plan.with_tidb is not None
+            return self.overlay is None and plan is not None and bool(plan.quick_test or plan.preselected)
         if action in ("select", "select_all"):
             return self.overlay is None and plan is not None and plan.task.runs_several and bool(plan.choices)
         return super().check_action(action, parameters)
 
     def action_next_task(self, step: int) -> None:
         tasks = list(Task)
-        self.select_task(tasks[(tasks.index(self._plan_text.current) + step) % len(tasks)])
+        self.select_task(tasks[(tasks.index(self._plan_text.current) + step) % len(tasks)], is_quick=self._is_quick)
 
     def action_add_tidb(self) -> None:
-        if (plan := self._scenarios.plan) is not None and plan.with_tidb is not None:
-            self._show_plan(plan.with_tidb)
+        plan = self._scenarios.plan
+        if plan is not None:
+            self._show_plan(replace(plan.quick_test or plan, preselected=()))
 
     def action_select(self) -> None:
         self._scenarios.checked ^= {self._scenarios.cursor}
@@ -217,6 +230,7 @@ class TasksScreen(ConsoleScreen):
         selection = self._scenarios.selection
         live = self.console.live
         if plan is None or live is None:
+            self._has_early_enter = True
             return
         if not selection:
             self.console.show_notice("select an available scenario first", "warn")

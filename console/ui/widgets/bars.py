@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from textual.reactive import reactive
 
+from console.impact.cluster_status import build_cluster_status
 from console.model.consistency import CheckPhase, CheckState, Verdict, format_counts
 from console.model.view import Chapter, ChartMark, Playback, View
 from console.ui.formatting import format_clock_tenths
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Key
 from console.ui.layout import WIDE_SCREEN
+from console.ui.status_words import choose_console_word
 from console.ui.styled_text import (
     EMPTY_LINE,
     Line,
@@ -264,13 +266,24 @@ def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Li
     return lines
 
 
+def build_hidden_cluster_bars(view: View, columns: int) -> list[Line]:
+    """Return the alerts about the session's cluster, for a screen whose header does not show it."""
+    lines = build_disarmed_bar(view.disarmed, columns) if view.disarmed else []
+    if view.needs_attention:
+        state = choose_console_word(view)[0] if view.active else build_cluster_status(view).state.summary
+        text = f"Dashboard cluster: {state} · esc goes back to {view.project}"
+        lines.append(pad(line((" ", "alarm"), *fit_words(text, columns - 1, "alarm")), columns, "alarm"))
+    return lines
+
+
 class Bars(Board):
     """Displays all status bars. Its height fits the content, and it is hidden when empty."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
-    def __init__(self, *, has_status: bool = False) -> None:
+    def __init__(self, find_subject: Callable[[], object] = lambda: None, *, has_status: bool = False) -> None:
         super().__init__()
+        self._find_subject = find_subject
         self._has_status = has_status
 
     def on_mount(self) -> None:
@@ -283,7 +296,10 @@ class Bars(Board):
     def rebuild(self) -> None:
         if not self.is_mounted:
             return
-        rows = build_bars(self.view, self.app.size.width, has_status=self._has_status)
+        is_hidden = self._find_subject() is not None
+        rows = build_bars(self.view, self.app.size.width, has_status=self._has_status or is_hidden)
+        if is_hidden:
+            rows += build_hidden_cluster_bars(self.view, self.app.size.width)
         if len(rows) != self._rows_wanted:
             self._rows_wanted = len(rows)
             self.styles.height = len(rows)

@@ -300,16 +300,17 @@ def _draw_shaded_curve(
     levels = _find_levels(values, scale.ops_per_level, scale.top_level)
     baseline_levels = {column: _find_baseline_level(measurement, period, scale) for column, period in drops.items()}
     for column, baseline_level in baseline_levels.items():
-        if (level := levels[column]) is not None:
+        if (level := levels[column]) is not None and not drops[column].has_hung:
             levels[column] = min(level, baseline_level - 1)  # Rounding must not hide a small drop.
     plot = _draw_curve(levels, scale.top_level)
     for column, period in drops.items():
         for row in plot.get_rows_down_from(baseline_levels[column]):  # Shade downward until the curve is reached.
             is_only_row = baseline_levels[column] == 1
             can_shade_floor = row[column] == FLOOR_CELL and (is_only_row or not values[column])
-            if row[column] != BLANK_CELL and not can_shade_floor:
+            if row[column] == BLANK_CELL or can_shade_floor:
+                row[column] = AREA_STYLES[period.type].fill
+            elif not period.has_hung:  # A request can hang at full throughput, so its shade continues below.
                 break
-            row[column] = AREA_STYLES[period.type].fill
     return plot
 
 

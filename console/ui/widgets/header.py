@@ -132,6 +132,13 @@ def build_header_fields(
     return fields
 
 
+def _build_title_fields(title: str) -> list[Field]:
+    return [
+        (Variant(_TITLE_PRIORITY, line(("Chaos Console", "title"))),),
+        (Variant(_PROJECT_PRIORITY, line((clean_text(title), "accent"))),),
+    ]
+
+
 def _build_chips(*words: tuple[str, int], style: str) -> Field:
     return tuple(Variant(priority, line((f" {text} ", style))) for text, priority in words)
 
@@ -316,8 +323,9 @@ class Header(Board):
     class KillPressed(Message):
         """Posted when the operator clicks the kill switch."""
 
-    def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
-        super().__init__(id=id)
+    def __init__(self, find_subject: Callable[[], View | str | None] = lambda: None) -> None:
+        super().__init__()
+        self._find_subject = find_subject
         self.connected = False
         self.failed = False
         self.read_only = False
@@ -348,10 +356,17 @@ class Header(Board):
     def rebuild(self) -> None:
         if not self.is_mounted or not self.size.width:
             return
-        fields = build_header_fields(
-            self.view, self.connected, failed=self.failed, quiet=self.quiet, read_only=self.read_only, clock=self._clock
-        )
-        kill_style = "kill" if has_active_faults(self.view) else "kill-idle"
+        subject = self._find_subject()
+        if isinstance(subject, str):
+            fields = _build_title_fields(subject)
+        elif subject is not None:
+            fields = build_header_fields(subject, connected=True, failed=False, quiet=0, read_only=False)
+        else:
+            fields = build_header_fields(
+                self.view, self.connected, self.failed, self.quiet, self.read_only, self._clock
+            )
+        has_faults = has_active_faults(self.view) or has_active_faults(self.view.task_view or self.view)
+        kill_style = "kill" if has_faults else "kill-idle"
         self.paint([compose_header(fields, kill_style, self.size.width)])
 
     def on_click(self, event: events.Click) -> None:

@@ -110,10 +110,10 @@ async def test_unreverted_injection_is_not_described_as_ending(
 
 
 async def test_a_key_that_works_elsewhere_is_explained() -> None:
-    """`m` marks a run for comparison, and is bound only on the Reports screen."""
+    """`m` marks a run for comparison, and is bound only on the Results screen."""
     answer = await ask_advisor(replace(DIAGNOSED_VIEW, injections=()), "I press m and nothing happens")
     assert "`m` works only here" in answer.text
-    assert "Reports" in answer.text
+    assert "Results" in answer.text
 
 
 @pytest.mark.parametrize("question", ["what is wrong?", "what do I do now?"])

@@ -126,7 +126,8 @@ async def test_only_a_much_longer_recovery_outweighs_a_shorter_outage(
 async def test_a_shorter_tso_stall_is_an_improvement_although_rawkv_had_no_outage(build_side: SideBuilder) -> None:
     baseline = await build_side("baseline", [0.0] * 3, tso_stall_s=12.0)
     report = build_report(baseline, await build_side("candidate", [0.0] * 3, tso_stall_s=5.0))
-    assert report.reason == "transactions blocked fell from 12.0s to 5.0s, 2.4x shorter"
+    assert report.reason == "transactions blocked fell from 12.0s to 5.0s"
+    assert report.speedup == 2.4
 
 
 def test_the_snippet_names_each_file_and_keeps_the_last_value_of_a_key() -> None:
