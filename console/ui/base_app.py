@@ -88,6 +88,8 @@ class BaseApp(TerminalApp, inherit_bindings=False):
 
     def is_key_enabled(self, key: Key) -> bool:
         """Return whether a key is enabled. Fault keys are disabled in read-only mode and during a test."""
+        if key.id == "tasks" and self.view.background_task is not None:  # It returns to that task.
+            return True
         return not (key.changes_cluster and (self.read_only or self.view.is_testing))
 
     def show_notice(self, text: str, tone: str = "info", *, keep: bool = False) -> None:

@@ -549,9 +549,13 @@ async def test_first_screen_says_why_the_simulator_is_used(size: tuple[int, int]
     assert "Simulated: no Docker" in await read_pane(view, "#diagnosis", size)
 
 
-@pytest.mark.parametrize(("height", "last_row"), [(6, "PD s2 CPU 2%"), (5, "PD max of 3 CPU 2%")])
+@pytest.mark.parametrize(("height", "last_row"), [(6, "PD 127.0.0.1:20162 CPU 2%"), (5, "PD max of 3 CPU 2%")])
 def test_every_server_fits_with_its_role(height: int, last_row: str) -> None:
-    servers = {(role, f"s{n}"): {"CPU": n} for role in (Role.STORE, Role.PD) for n in range(3)}
-    lines = draw_usage(servers, 54, height)
+    servers = {
+        (role, f"127.0.0.1:2016{n}"): {"CPU": n, "disk": 5, "latency": 1}
+        for role in (Role.STORE, Role.PD)
+        for n in range(3)
+    }
+    lines = draw_usage(servers, 60, height)
     assert len(lines) <= height
-    assert get_plain_text(lines[-1]).split() == last_row.split()
+    assert get_plain_text(lines[-1]).split() == f"{last_row} disk 5% latency 1.0ms".split()

@@ -48,7 +48,7 @@ async def test_two_marked_runs_are_compared_in_the_order_they_were_marked() -> N
         assert ui.session.list_calls("compare")[-1] == (first, third)
 
         await ui.press("m")  # removes the mark
-        assert "Report" in ui.read_text("#reading")
+        assert "Result" in ui.read_text("#reading")
 
         await ui.press("escape")  # removes the other mark
         assert ui.app.screen.query("#reports")

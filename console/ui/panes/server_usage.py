@@ -16,7 +16,7 @@ from console.util.quantity import parse_size
 from .topology_table import MAX_NAME_WIDTH
 
 Usage = Mapping[str, float]  # The values that were measured, by column key.
-_COLUMNS = (Column("CPU", "", width=9), Column("disk", "", width=9), Column("latency", "", width=14))
+_COLUMNS = (Column("CPU", "", width=8), Column("disk", "", width=9), Column("latency", "", width=14, keep=0))
 _PRODUCT_BY_ROLE = {Role.STORE: "TiKV", Role.TIDB: "TiDB", Role.PD: "PD"}
 Servers = Mapping[tuple[Role, str], Usage]  # By role and name.
 
@@ -64,7 +64,8 @@ def draw_usage(servers: Servers, columns: int, height: int) -> list[Line]:
             first = rows.index(group[0])
             rows[first : first + len(group)] = [((role, f"max of {len(group)}"), _find_highest(dict(group)))]
     name_column = fit_column(Column("name", "", width=6), [name for (_, name), _ in rows], MAX_NAME_WIDTH)
-    measured = [column for column in _COLUMNS if column.key in _find_highest(servers)]
+    widest = {key: f"{key} {_format_value(key, value)}" for key, value in _find_highest(servers).items()}
+    measured = [fit_column(each, [widest[each.key]], columns) for each in _COLUMNS if each.key in widest]
     grid = fit_grid((Column("role", "", width=4), name_column, *measured), columns)
     lines = []
     for (role, name), usage in rows:

@@ -95,6 +95,14 @@ class ResultPages(Listing):
             self.cursor = names[max(0, min(len(names) - 1, names.index(self.cursor) + rows))]
             self.rebuild()
 
+    def action_top(self) -> None:
+        self.first_row = 0
+        self.move_cursor(-len(self.names))
+        self.rebuild()
+
+    def action_bottom(self) -> None:
+        self.move_cursor(len(self.names) + len(self._all_rows))  # The table may hide some of its rows.
+
     def redraw_for_cursor(self) -> None:
         self.rebuild()
 
