@@ -10,6 +10,7 @@
 x-labels: &labels
   chaos-console.allow: "true"
   chaos-console.environment: "lab"
+  chaos-console.data: "${LAB_DATA:-raw}"  # "raw" lets the built-in workload replace go-ycsb.
 
 x-pd: &pd
   image: "${PD_IMAGE:-pingcap/pd:v8.5.5}"

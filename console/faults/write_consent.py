@@ -20,7 +20,7 @@ from msgspec import Struct
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.observe.instance_facts import DATA_LABEL, InstanceFacts
 from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.command_line import read_ycsb_properties
 
@@ -134,7 +134,8 @@ async def _require_writable(
     if await _has_registered_tidb(lab):
         raise _NoConsentError(_HAS_TIDB)
     may_share_lab = writer is not Writer.CANARY and await lab.find_scratch() is not None
-    _require_raw_clients(instances, writer, is_declared=is_raw or may_share_lab)
+    is_raw_lab = all(each.labels.get(DATA_LABEL) == "raw" for each in stores)
+    _require_raw_clients(instances, writer, is_declared=is_raw or is_raw_lab or may_share_lab)
 
 
 async def _require_sql_server(lab: Lab, servers: Sequence[InstanceFacts], writer: Writer) -> None:

@@ -15,6 +15,7 @@ from console.tikv.address import join_address
 
 ALLOW_LABEL = "chaos-console.allow"  # "true" allows fault injection
 MISSING_PERMISSION = f"the container has no label {ALLOW_LABEL}=true"  # refusal message
+DATA_LABEL = "chaos-console.data"  # "raw" on every store marks the bundled RawKV lab
 ENVIRONMENT_LABEL = "chaos-console.environment"  # "production" blocks fault injection
 HELPER_LABEL = "chaos-console.injection"  # the injection that a helper container belongs to
 ZONE_LABEL = "chaos-console.zone"  # on the containers of a scratch lab

@@ -90,6 +90,11 @@ async def test_lab_starts_without_a_workload_image_that_cannot_run(unstarted_lab
         assert started.code == 0, started.out + started.err
         assert "continuing without go-ycsb" in started.out + started.err
         assert "ycsb" not in unstarted_lab.list_remains()
+        planned = await shell.run(
+            "cluster", "test", "--dry-run", "--only", "store-kill", "--project", unstarted_lab.project
+        )
+        assert planned.code == 0, planned.err
+        assert "the built-in workload" in planned.out
     finally:
         await shell.run("down", "--volumes", "--project", unstarted_lab.project)
         unstarted_lab.run_docker_now("rmi", image)

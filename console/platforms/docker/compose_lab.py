@@ -72,6 +72,7 @@ class ComposeLab:
         self._emit = emit
         self._has_sql = SQL_PROFILE in profiles
         self._has_ycsb = not self._has_sql
+        self._store_image = ""
         self._project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
         self._cleanup_hint = f"`chaos-console down --volumes{self._project_option}` removes the lab"
         self._lab = DockerLab("up", ComposeProject(project, [engine]))
@@ -123,6 +124,7 @@ class ComposeLab:
         default_limit = preflight.read_store_limit()
         services = await read_services(self._project, self._profiles)
         store = services[STORE_SERVICE]
+        self._store_image = store.image
         budget = preflight.build_budget(await self._engine.read_info(), store.memory_bytes or default_limit)
         need_bytes = estimate_lab_memory(STORES, tidb=int(self._has_sql))
         try:
@@ -142,8 +144,6 @@ class ComposeLab:
         return {
             "TIKV_MEMORY_USAGE_LIMIT": format_megabytes(budget.compute_usage_limit({})),
             "CONSOLE_DATA": str(get_state_dir()),
-            # Compose needs an image even for a service without containers.
-            "YCSB_IMAGE": services[RAW_SERVICE].image if self._has_ycsb else store.image,
         }
 
     async def _create_containers(self, variables: Mapping[str, str]) -> None:
@@ -171,6 +171,7 @@ class ComposeLab:
             *arguments,
             variables=variables,
             has_sql=self._has_sql,
+            ycsb_image="" if self._has_ycsb else self._store_image,  # Compose pulls it even for no containers.
             stall_s=self._stall_s,
             docker_config=docker_config,
         ):

@@ -103,6 +103,7 @@ async def run_compose(
     *arguments: str,
     variables: Mapping[str, str] | None = None,
     has_sql: bool = False,
+    ycsb_image: str = "",
     stall_s: float = STALL_TIMEOUT_S,
     docker_config: Path | None = None,
 ) -> AsyncIterator[str]:
@@ -111,10 +112,13 @@ async def run_compose(
     Args:
         variables: Defaults for the file's variables. The environment overrides them.
         has_sql: Use the volumes of the TiDB lab.
+        ycsb_image: Overrides `YCSB_IMAGE`.
         stall_s: Fail after this long without output.
         docker_config: Replaces the user's Docker config directory.
     """
     environment = _build_environment(project, variables or {}) | {"LAB_DATA": "sql-" if has_sql else ""}
+    if ycsb_image:
+        environment["YCSB_IMAGE"] = ycsb_image
     if docker_config is not None:
         environment["DOCKER_CONFIG"] = str(docker_config)
     program = await find_compose_command()
