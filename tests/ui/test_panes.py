@@ -147,7 +147,6 @@ async def test_faults_show_the_time_left_and_earlier_results() -> None:
     text = await read_pane(fakes.build_detected(), "#faults")
     assert "◆ kill tikv1  active" in text
     assert "5min left" in text  # 288s, rounded
-    assert "(13 types)" in text  # 3 of the 16 sample fault types are unavailable.
     assert "kill tikv1  detected in 0.3s · clients" in await read_pane(fakes.build_ended(), "#faults")
 
 

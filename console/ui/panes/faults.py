@@ -206,9 +206,7 @@ class Faults(Pane):
         view = self.view
         if view.read_only or view.playback or view.is_testing or view.disarmed or not view.cluster.instances:
             return EMPTY_LINE
-        is_checked = bool(view.faults) and all(entry.availability.known for entry in view.faults)
-        usable = sum(entry.availability.ok for entry in view.faults)
-        return line(("f", "key"), (" inject", "dim"), (f" ({usable} types)" if is_checked else "", "dim"))
+        return line(("f", "key"), (" inject", "dim"))
 
     def build_footer(self) -> Line:
         return build_revert_hint(self.view)
