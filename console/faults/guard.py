@@ -354,7 +354,7 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
     stores = [target.service for target in targets if target.role is Role.STORE]
     if not stores:
         return None
-    doubt = quorums.doubt or _describe_reliance_on_unlisted(situation, stores)
+    doubt = quorums.doubt or _describe_reliance_on_unlisted(situation, [*removed, *stores])
     if doubt:
         return f"{doubt}: a region may lose quorum without {format_names(stores)}"
     return None

@@ -7,11 +7,27 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from console.faults.expected_clients import predict_client_impact
-from console.faults.guard import REFUSAL_CODES, GuardInput, describe_quorum_effect, find_refusal
+from console.faults.guard import (
+    REFUSAL_CODES,
+    GuardInput,
+    assume_confirmed,
+    describe_quorum_effect,
+    find_refusal,
+    is_over_limit,
+    is_refused_only_for_replicas,
+)
 from console.model.cluster import Cluster, Contact, Instance, Member, Probe, SourceHealth, Store
-from console.model.fault import Availability, Effect, Injection, InjectionState, Target
+from console.model.fault import (
+    Availability,
+    Effect,
+    Injection,
+    InjectionState,
+    Target,
+    TransientRefusal,
+    UnansweredPreflight,
+)
 from console.model.observation import Reach
-from console.model.placement import Placement, RegionPeers, RegionVoters, VoterRule
+from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.names import guess_role
 from console.util.structs import replace
@@ -153,13 +169,14 @@ def test_guard_rules_apply_in_a_fixed_order() -> None:
     assert find_refusal_code(replace(situation, read_only="", disarmed="")) == "NOT_ALLOWED"
 
 
-@pytest.mark.parametrize("seconds", [0, -1, 600.5, float("nan"), float("inf")])
+@pytest.mark.parametrize("seconds", [0, -1, 0.9, 600.5, float("nan"), float("inf")])
 def test_a_duration_outside_the_cap_is_refused(seconds: float) -> None:
     assert find_refusal_code(build_situation(duration_s=seconds)) == "BAD_DURATION"
 
 
-def test_600_seconds_is_allowed() -> None:
-    assert find_refusal(build_situation(duration_s=600)) is None
+@pytest.mark.parametrize("seconds", [1, 600])
+def test_shortest_and_longest_durations_are_allowed(seconds: float) -> None:
+    assert find_refusal(build_situation(duration_s=seconds)) is None
 
 
 def test_production_has_no_override() -> None:
@@ -469,3 +486,196 @@ def test_unreachable_cluster_is_refused_before_the_platform_times_out() -> None:
     situation = build_situation(allow_quorum_loss=True)
     cluster = replace(situation.cluster, contact=Contact(failing_since=98, is_lost=True))
     assert find_refusal_code(replace(situation, cluster=cluster)) == "STALE_MONITORING"
+
+
+@pytest.mark.parametrize(
+    ("source", "problem"),
+    [
+        (SourceHealth("docker", at=92), None),  # three periods of 2s, and 2s for a late response
+        (SourceHealth("docker", at=91.9), "docker: no data for 8s"),
+        (SourceHealth("probes", at=83, period_s=5), None),
+        (SourceHealth("probes", at=82.9, period_s=5), "probes: no data for 17s"),
+        (SourceHealth("probes", at=1), "probes: no data for 99s"),
+        (SourceHealth("probes", ok=False, at=100, error="refused"), "probes: refused"),
+        (SourceHealth("ycsb", ok=False), None),
+    ],
+)
+def test_only_the_platform_and_probes_must_be_current(source: SourceHealth, problem: str | None) -> None:
+    sources = (SourceHealth("metrics", ok=False), SourceHealth("docker", at=100), source)
+    refusal = find_refusal(build_situation(cluster=Cluster(sources={each.name: each for each in sources})))
+    if problem is None:
+        assert refusal is None
+    else:
+        assert f"({problem})" in refusal.reason
+
+
+@pytest.mark.parametrize("code", REFUSAL_CODES)
+@pytest.mark.parametrize("is_stale", [False, True])
+def test_refusal_that_rests_on_evidence_is_final(code: str, is_stale: bool) -> None:
+    refusal = find_refusal(replace(REFUSED_SITUATIONS[code], placement=Placement(is_stale=is_stale)))
+    assert isinstance(refusal, TransientRefusal) == (code == "STALE_MONITORING")
+
+
+@pytest.mark.parametrize(
+    ("facts", "is_transient"),
+    [
+        ({"availability": UnansweredPreflight(ok=False)}, True),
+        ({"placement": Placement(doubt="PD timed out", is_stale=True), "peers": UNREAD_REGIONS}, True),
+        ({"placement": Placement(doubt="unsupported rule")}, False),
+    ],
+)
+def test_refusal_for_a_missing_response_is_transient(facts: dict, is_transient: bool) -> None:
+    assert isinstance(find_refusal(build_situation(**facts)), TransientRefusal) == is_transient
+
+
+def test_waiting_for_replicas_helps_only_if_no_other_rule_fails() -> None:
+    assert is_refused_only_for_replicas(build_situation(peers=TWO_REPLICAS))
+    assert not is_refused_only_for_replicas(build_situation(peers=TWO_REPLICAS, disarmed="kill switch"))
+    assert not is_refused_only_for_replicas(build_situation())
+
+
+STORES = ("tikv0", "tikv1", "tikv2")
+PD_PAUSE = build_live_injection("pd2")
+ZONE_KILL = build_situation("kill", ("pd0", "tikv0"), domain="zone:b")
+ROLLING_RESTART = build_situation("rolling-restart", STORES)
+SEVERE_LOSS = replace(build_live_injection("tikv0"), kind="loss", params={"percent": 90})
+REVERTED_LOSS = replace(SEVERE_LOSS, state=InjectionState.WATCHED)
+SITUATION_BY_REASON_END = {
+    "available: ycsb": build_situation("client-paused", ()),
+    "available: none": build_situation(targets=(), instances=()),
+    "no parameter 'x' (available: grace, down_time)": build_situation("stop", params={"x": 1}),
+    "no parameter 'x' (available: none)": build_situation("pause", params={"x": 1}),
+    "grace is not a number": build_situation("stop", params={"grace": float("nan")}),
+    "tikv1 is already paused": change_container(build_situation(), "tikv1", paused=True, state="paused"),
+    "not connected to any network": change_container(
+        build_situation("loss"), "tikv1", networks={}, network_mode="none"
+    ),
+    "with 0123456789ab: loss would affect both": change_container(
+        build_situation("loss"), "tikv1", network_mode="container:0123456789abcdef"
+    ),
+    "tikv1 already has the fault pause (x1)": build_situation(live=(STORE_PAUSE,)),
+    "loss (x1) may take effect late": build_situation(targets=("tikv0",), live=(REVERTED_LOSS,)),
+    "another console paused it": build_situation(foreign_conflict="another console paused it"),
+    "zone b holds 2 of 3 PD members; PD would lose quorum": build_situation("kill", ("pd0", "pd1"), domain="zone:b"),
+    "3 voters of a region; the region could lose quorum": build_situation("kill", STORES, domain="zone:b"),
+    "at most 0 of 2 may be lost": replace(ROLLING_RESTART, peers=TWO_REPLICAS, domain="zone:b"),
+    "a server with a severe loss fault counts as lost": build_situation(live=(SEVERE_LOSS,), limit=2),
+    "at most 1 of 3 may be lost": build_situation("kill", STORES[1:], live=(REVERTED_LOSS,), limit=2),
+    "would lose all full replicas; at most 0 of 1 may be lost": build_situation(
+        peers=RegionPeers((RegionVoters(7, frozenset(STORES), witnesses=frozenset(("tikv0", "tikv2"))),))
+    ),
+}
+
+
+@pytest.mark.parametrize("reason_end", SITUATION_BY_REASON_END)
+def test_refusal_names_its_cause(reason_end: str) -> None:
+    assert find_refusal(SITUATION_BY_REASON_END[reason_end]).reason.endswith(reason_end)
+
+
+@pytest.mark.parametrize(("value", "code"), [(" True ", None), ("false", "NOT_ALLOWED"), ("yes", "NOT_ALLOWED")])
+def test_allow_label_must_be_true(value: str, code: str | None) -> None:
+    assert find_refusal_code(change_container(build_situation(), "tikv1", labels={ALLOW_LABEL: value})) == code
+
+
+@pytest.mark.parametrize(("size", "majority"), [(2, 2), (3, 2), (4, 3), (5, 3), (7, 4)])
+def test_majority_fault_requires_a_majority(size: int, majority: int) -> None:
+    stores = [build_container(f"tikv{number}") for number in range(size)]
+    base = build_situation(instances=(*stores, build_container("ycsb")), limit=size, allow_quorum_loss=True)
+    situation = replace(base, fault=replace(base.fault, majority=True, targets=(stores[0].role,)))
+
+    assert f"requires {majority} of {size}" in find_refusal(replace(situation, targets=stores[: majority - 1])).reason
+    assert find_refusal(replace(situation, targets=stores[:majority])) is None
+    assert find_refusal(replace(situation, targets=stores)) is None
+
+
+@pytest.mark.parametrize(
+    ("situation", "remedy"),
+    [
+        (ZONE_KILL, "confirm with --exceed-limit, or raise `safety.limit` to 2"),
+        (replace(ZONE_KILL, live=(PD_PAUSE,)), "revert a fault, or raise `safety.limit` to 3"),
+        (replace(ROLLING_RESTART, live=(PD_PAUSE,)), "revert a fault, or raise `safety.limit` to 2"),
+        (build_situation(live=(PD_PAUSE, SEVERE_LOSS), limit=2), "revert a fault, or raise `safety.limit` to 3"),
+        (build_situation("shuffle-leader", ("pd0", "pd1")), "raise `safety.limit` to 2"),
+    ],
+)
+def test_blast_radius_refusal_suggests_what_would_help(situation: GuardInput, remedy: str) -> None:
+    assert f": {remedy}" in find_refusal(situation).reason
+
+
+@pytest.mark.parametrize(
+    ("situation", "can_confirm"),
+    [
+        pytest.param(build_situation(), False, id="within the limit"),
+        pytest.param(ROLLING_RESTART, False, id="one at a time"),
+        pytest.param(build_situation(live=(REVERTED_LOSS,)), False, id="after a revert"),
+        pytest.param(ZONE_KILL, True, id="one zone"),
+        pytest.param(build_situation(live=(PD_PAUSE,)), True, id="second fault"),
+    ],
+)
+def test_confirmation_is_offered_only_above_the_limit(situation: GuardInput, can_confirm: bool) -> None:
+    confirmed = assume_confirmed(situation)
+    assert is_over_limit(confirmed) == can_confirm
+    assert (find_refusal(situation) is not None) == can_confirm
+    assert find_refusal(confirmed) is None
+
+
+def test_active_fault_follows_the_platform_definition() -> None:
+    """A mild latency fault removes no server, unless the platform says so or does not know the fault type."""
+    latency = KINDS["latency"].spec
+    situation = build_situation(live=(replace(SEVERE_LOSS, kind="latency", params={"delay": 50}),), limit=2)
+    severe = replace(latency, params=tuple(replace(param, severe_from=50) for param in latency.params))
+
+    assert find_refusal(situation) is None
+    assert "severe latency fault" in find_refusal(replace(situation, specs={"latency": severe})).reason
+    assert find_refusal_code(replace(situation, specs={"kill": situation.fault})) == "QUORUM"
+
+
+@pytest.mark.parametrize("facts", [{"limit": 4}, {"domain": "zone:b"}, {"limit": 4, "live": (PD_PAUSE, SEVERE_LOSS)}])
+def test_loss_of_both_quorums_names_pd(facts: dict) -> None:
+    targets = ("pd1", "tikv1") if "live" in facts else ("pd1", "pd2", "tikv0", "tikv1")
+    assert "PD would lose quorum" in find_refusal(build_situation("kill", targets, **facts)).reason
+
+
+@pytest.mark.parametrize(
+    ("targets", "live", "is_allowed"),
+    [
+        pytest.param(("tikv1",), (), True, id="one store"),
+        pytest.param(("tikv1",), (PD_PAUSE,), True, id="one store and PD"),
+        pytest.param(("tikv0", "tikv1"), (), False, id="two stores"),
+        pytest.param(("tikv1",), (SEVERE_LOSS,), False, id="second store"),
+    ],
+)
+def test_unmonitored_stores_never_make_a_fault_safe(targets: tuple, live: tuple, is_allowed: bool) -> None:
+    """Regions have five replicas, but the platform sees only three of the five stores."""
+    names = [store.service for store in FIVE_STORES]
+    placement = replace(Placement.from_count(5), stores=dict.fromkeys(names, PlacedStore()))
+    situation = build_situation("kill", targets, live=live, limit=2, placement=placement)
+    cluster = replace(
+        situation.cluster,
+        platform="processes",
+        instances={name: Instance(name, name, guess_role(name), "running") for name in SERVICE_NAMES},
+        stores={name: Store(name, build_pd_store(number, f"{name}:20160")) for number, name in enumerate(names)},
+    )
+
+    refusal = find_refusal(replace(situation, cluster=cluster))
+
+    assert (refusal is None) == is_allowed
+    assert is_allowed or "only 3 of the 5 stores" in refusal.reason
+
+
+@pytest.mark.parametrize(
+    ("situation", "preview"),
+    [
+        (replace(ROLLING_RESTART, targets=()), "quorum is unaffected"),
+        (build_situation("kill", ("ycsb",)), "quorum is unaffected"),
+        (build_situation("loss", params={"percent": 5}), "quorum is unaffected"),
+        (
+            build_situation("loss", params={"percent": 90}),
+            "2 of 3 stores remain; quorum holds even if the target stalls",
+        ),
+        (ROLLING_RESTART, "one at a time; quorum holds"),
+        (build_situation("kill", ("pd0",)), "2 of 3 PD members remain; quorum holds"),
+    ],
+)
+def test_preview_of_a_fault_that_keeps_quorum(situation: GuardInput, preview: str) -> None:
+    assert describe_quorum_effect(situation) == preview
