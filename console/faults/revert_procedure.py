@@ -128,11 +128,11 @@ async def revert_one(
     if not injection.undo:
         cause = injection.note or "the journal has no revert data for it"
         return recorder.build_result(Outcome.FAILED, f"{cause}; revert it manually")
-    if kind is None:
-        detail = f"unknown fault type {injection.kind!r}; revert it manually"
-        return await recorder.record(InjectionEvent.REVERT_FAILED, detail)
 
     try:
+        if kind is None:
+            detail = f"unknown fault type {injection.kind!r}; revert it manually"
+            return await recorder.record(InjectionEvent.REVERT_FAILED, detail)
         with prioritize_revert(), expect_cluster(read_undo(injection).get("cluster_id", "")):
             return await _undo_and_verify(recorder, kind, on_undone, pace)
     except ConcurrentUpdateError:

@@ -1,0 +1,379 @@
+"""Test the retries, deadlines and outcomes of a revert in virtual time, with a mock platform and journal.
+
+By default, the undo and its verification succeed immediately. `test_reverting.py` covers real fault types.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import nullcontext
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from console.faults import revert_procedure
+from console.faults.kind import Check, NotConfirmedError, RevertUnderWayError, TargetGoneError
+from console.faults.lab import read_loop_time
+from console.faults.log_limit import LOG_LIMIT
+from console.faults.pd.down_time import DOWN_TIME
+from console.faults.revert_procedure import (
+    close_removed,
+    find_early_end,
+    find_worst_outcome,
+    get_landing_seconds,
+    recheck_watched,
+    revert_many,
+)
+from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Revert, Target
+from console.model.platform import PlatformError
+from console.storage import StorageError
+from console.storage.journal import ConcurrentUpdateError
+from console.tikv.cluster_identity import ClusterReplacedError
+from console.util.structs import replace
+from console.util.virtual_time import run_in_virtual_time
+
+BOOT_CLOCK_S = 10.0
+START_S = 7.0  # A clock that starts at 0 would hide a confusion of times and durations.
+UNDO = {"service": "tikv0", "container": "c0", "host": "host-a"}
+ACTIVE = Injection(
+    "x1", "lab", "pause", (Target("tikv0", "c0", "tikv0", ""),), state=InjectionState.VERIFIED, boot="b", undo=UNDO
+)
+HEALTHY = Check(ok=True, message="running")
+STARTING = Check(ok=False, message="starting", final=False)
+EXITED = Check(ok=False, message="exited")
+DENIED = PlatformError("denied")
+BUSY = PlatformError("busy", retryable=True)
+MOVING = RevertUnderWayError("moving")
+REMOVED = TargetGoneError("removed")
+REPLACED = ClusterReplacedError("new ID")
+HANG = object()
+
+
+class Call:
+    """An async function that returns or raises each response in turn, and then repeats the last one."""
+
+    def __init__(self, *responses: object, delay_s: float = 0.0) -> None:
+        self.responses = responses
+        self.delay_s = delay_s
+        self.times: list[float] = []
+
+    async def __call__(self, *_args: object) -> object:
+        response = self.responses[min(len(self.times), len(self.responses) - 1)]
+        self.times.append(read_loop_time() - START_S)
+        await asyncio.sleep(3600 if response is HANG else self.delay_s)
+        if isinstance(response, Exception):
+            raise response
+        return response
+
+
+class Harness:
+    """The mocks around the procedure. A test replaces those that it is about."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._monkeypatch = monkeypatch
+        self.kind = SimpleNamespace(
+            revert=Call(None),
+            verify=Call([HEALTHY]),
+            spec=SimpleNamespace(destroys_data=False),
+            extra_revert_s=0,
+            ends_by_itself=False,
+            outlives_instance=False,
+        )
+        self.lab = SimpleNamespace(
+            project="lab",
+            controller="Docker",
+            hosts=["host-a"],
+            timeout_factor=1,
+            timeout_hint="",
+            at_host=lambda _: self.lab,
+            inspect_instance=Call("running"),
+        )
+        self.journal = SimpleNamespace(
+            untrusted="", end=AsyncMock(), find_revert_reason=Call(""), transition=self._transition, get=Call(None)
+        )
+        self.identity = SimpleNamespace(refute=Call(None))
+        self.release_markers = Call(None)
+        self.undone: list[Injection] = []
+        self.patch(
+            find_kind=lambda *_: self.kind,
+            build_identity=lambda _: self.identity,
+            release_markers=self.release_markers,
+            release_store=Call([]),
+            describe_eviction=Call(""),
+            read_boot_id=lambda: "b",
+            read_boot_clock=lambda: BOOT_CLOCK_S,
+        )
+
+    async def _transition(self, injection: Injection, event: InjectionEvent, _note: str) -> Injection:
+        return replace(injection, state=event.after)
+
+    def patch(self, **functions: object) -> None:
+        for name, function in functions.items():
+            self._monkeypatch.setattr(revert_procedure, name, function)
+
+    def revert(self, reason: str = "", **fields: object) -> Revert:
+        """Revert `ACTIVE`, with these fields replaced."""
+        results: list[Revert] = []
+
+        async def run() -> None:
+            await asyncio.sleep(START_S)
+            injections = [replace(ACTIVE, **fields)]
+            await revert_many(
+                self.lab, self.journal, injections, reason, progress=results.append, on_undone=self.undone.append
+            )
+
+        run_in_virtual_time(run())
+        return results[0]
+
+    @property
+    def stored_state(self) -> str:
+        return self.journal.end.call_args.args[1].after.name
+
+
+@pytest.fixture
+def harness(monkeypatch: pytest.MonkeyPatch) -> Harness:
+    return Harness(monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("responses", "outcome", "state", "seconds", "detail"),
+    [
+        ([None], "COMPLETE", "REVERTED", 2, "reverted and verified"),
+        ([DENIED, BUSY, DENIED, None], "COMPLETE", "REVERTED", 3.75, "reverted and verified"),
+        ([DENIED, DENIED, DENIED, None], "FAILED", "FAILED", 1.75, "denied"),
+        ([DENIED, HANG], "FAILED", "FAILED", 25, "denied"),
+        ([NotConfirmedError("pending")], "PARTIAL", "PARTIAL", 1.75, "not confirmed"),
+        ([BUSY], "FAILED", "REVERTING", 25, "busy; retrying until Docker responds; this fault does not expire"),
+        ([HANG], "FAILED", "REVERTING", 25, "timed out after 25s waiting for Docker;"),
+        ([TimeoutError(), None], "COMPLETE", "REVERTED", 2.25, "reverted and verified"),
+        ([MOVING], "PARTIAL", "REVERTING", 65, "under way: moving"),
+        ([MOVING, HANG], "PARTIAL", "REVERTING", 65, "under way: moving"),
+        ([REMOVED], "COMPLETE", "GONE", 0, "removed"),
+        ([REPLACED], "COMPLETE", "GONE", 0, "replaced"),
+    ],
+)
+def test_undo_is_retried_according_to_its_error(harness, responses, outcome, state, seconds, detail) -> None:
+    harness.kind.revert = Call(*responses)
+    result = harness.revert()
+    assert (result.outcome, harness.stored_state, result.seconds) == (outcome, state, seconds)
+    assert detail in result.detail
+    assert bool(harness.undone) == (state == "REVERTED")
+    assert bool(harness.release_markers.times) == (outcome == "COMPLETE")
+
+
+def test_retries_back_off_until_the_deadline_of_the_fault_type(harness) -> None:
+    harness.kind.revert = Call(BUSY)
+    harness.kind.extra_revert_s = 5
+    assert harness.revert().seconds == 30
+    assert harness.kind.revert.times[:6] == [0, 0.25, 0.75, 1.75, 3.75, 5.75]
+    assert harness.kind.revert.times[-1] == 29.75
+
+
+@pytest.mark.parametrize(
+    ("step", "detail"),
+    [("revert", "after 75s waiting for Docker (host-a); raise it"), ("verify", "timed out after 120s; raise it")],
+)
+def test_slow_platform_gets_longer_timeouts(harness, step, detail) -> None:
+    vars(harness.lab).update(timeout_factor=3, timeout_hint="; raise it", hosts=["host-a", "host-b"])
+    setattr(harness.kind, step, Call(HANG))
+    assert detail in harness.revert().detail
+
+
+@pytest.mark.parametrize(
+    ("polls", "outcome", "seconds", "verified"),
+    [
+        pytest.param([[HEALTHY]] * 7 + [[STARTING], [HEALTHY]], "COMPLETE", 4, ("running",), id="restarts once"),
+        pytest.param([BUSY, [HEALTHY]], "COMPLETE", 2.25, ("running",), id="one failed poll"),
+        pytest.param([TimeoutError(), [HEALTHY]], "COMPLETE", 2.25, ("running",), id="one timeout"),
+        pytest.param([[HEALTHY, STARTING]], "PARTIAL", 40, ("running",), id="never ready"),
+        pytest.param([[HEALTHY, EXITED]], "PARTIAL", 0, ("running",), id="final failure"),
+        pytest.param([BUSY], "PARTIAL", 40, (), id="unreadable"),
+        pytest.param([HANG], "PARTIAL", 40, (), id="no response"),
+    ],
+)
+def test_verification_ends_as_soon_as_its_result_is_known(harness, polls, outcome, seconds, verified) -> None:
+    harness.kind.verify = Call(*polls)
+    result = harness.revert()
+    assert (result.outcome, result.seconds, result.verified) == (outcome, seconds, verified)
+
+
+def test_slow_polls_verify_a_revert(harness) -> None:
+    harness.kind.verify = Call([HEALTHY], [HEALTHY], [EXITED], delay_s=20)
+    assert harness.revert().outcome == "COMPLETE"
+
+
+@pytest.mark.parametrize("step", ["verify_down_time", "verify_log_limit", "release_store"])
+def test_cluster_setting_that_is_not_restored_makes_the_revert_partial(harness, step) -> None:
+    harness.patch(**{step: Call([Check(ok=False, message="still set")])}, describe_eviction=Call("evicted"))
+    result = harness.revert()
+    assert (result.outcome, result.detail, result.remains) == ("PARTIAL", "still set; evicted", "evicted")
+
+
+def test_only_the_first_revert_reports_evictions_and_snapshots(harness) -> None:
+    harness.patch(release_store=Call([Check(ok=True, message="released")]), describe_snapshots=Call("3 snapshots"))
+    first = harness.revert()
+    repeat = harness.revert(state=InjectionState.WATCHED)
+    assert (first.detail, first.verified) == ("reverted and verified; 3 snapshots", ("running", "released"))
+    assert (repeat.detail, repeat.verified) == ("reverted and verified", ("running",))
+
+
+@pytest.mark.parametrize(("check", "state"), [(HEALTHY, "REVERTED"), (EXITED, "GONE")])
+def test_cluster_replaced_during_verification_explains_a_failed_check(harness, check, state) -> None:
+    harness.identity.refute = Call(None, REPLACED)
+    harness.kind.verify = Call([check])
+    harness.revert()
+    assert harness.stored_state == state
+
+
+@pytest.mark.parametrize(("destroys_data", "locks"), [(False, [{"is_shared": True}]), (True, [])])
+def test_reverts_share_the_lab_lock_unless_they_rebuild_the_lab(harness, destroys_data, locks) -> None:
+    lock = Mock(return_value=nullcontext())
+    harness.patch(lock_lab=lock)
+    harness.kind.spec.destroys_data = destroys_data
+    harness.revert()
+    assert [call.kwargs for call in lock.call_args_list] == locks
+
+
+@pytest.mark.parametrize(
+    ("state", "stored", "requested", "reason"),
+    [
+        (InjectionState.VERIFIED, "expired", "exit", "exit"),
+        (InjectionState.FAILED, "expired", "exit", "exit"),
+        (InjectionState.FAILED, "expired", "", "expired"),
+        (InjectionState.REVERTING, "expired", "exit", "expired"),
+        (InjectionState.REVERTING, "", "exit", "exit"),
+        (InjectionState.WATCHED, "", "exit", ""),
+    ],
+)
+def test_continued_revert_keeps_its_reason(harness, state, stored, requested, reason) -> None:
+    harness.journal.find_revert_reason = Call(stored)
+    assert harness.revert(requested, state=state).reason == reason
+    assert harness.journal.end.call_args.args[2].endswith(f"; reason: {reason}") == bool(reason)
+
+
+@pytest.mark.parametrize("response", [None, StorageError("disk full")])
+def test_fault_that_never_started_is_not_undone(harness, response) -> None:
+    harness.journal.transition = Call(response)
+    assert harness.revert(state=InjectionState.INTENT).outcome == "COMPLETE"
+    assert harness.kind.revert.times == []
+    assert harness.release_markers.times
+
+
+@pytest.mark.parametrize(
+    ("reloaded", "state"),
+    [(replace(ACTIVE, lands_boot=BOOT_CLOCK_S + 5), "WATCHED"), (None, "REVERTED")],
+)
+def test_fault_that_starts_during_its_withdrawal_is_undone(harness, reloaded, state) -> None:
+    harness.journal.transition = Call(ConcurrentUpdateError("applying"), StorageError("disk full"))
+    harness.journal.get = Call(reloaded)
+    harness.revert(state=InjectionState.INTENT)
+    assert (harness.kind.revert.times, harness.stored_state) == ([0], state)
+
+
+@pytest.mark.parametrize(
+    ("write", "error", "detail"),
+    [
+        ("transition", StorageError("disk full"), "reverted and verified"),
+        ("end", StorageError("disk full"), "reverted and verified (the journal could not be written: disk full)"),
+        ("transition", ConcurrentUpdateError("closed"), "another process reverted it"),
+        ("end", ConcurrentUpdateError("closed"), "another process reverted it"),
+    ],
+)
+def test_failed_journal_write_does_not_fail_the_revert(harness, write, error, detail) -> None:
+    setattr(harness.journal, write, AsyncMock(side_effect=error))
+    result = harness.revert()
+    assert (result.outcome, result.detail, len(harness.undone)) == ("COMPLETE", detail, 1)
+
+
+def test_revert_without_a_usable_plan_fails(harness) -> None:
+    assert harness.revert(undo={}).detail == "the journal has no revert data for it; revert it manually"
+    assert harness.revert(undo={}, note="corrupt row").detail == "corrupt row; revert it manually"
+    harness.journal.untrusted = "wrong owner"
+    assert harness.revert().outcome == "FAILED"
+    assert harness.kind.revert.times == []
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(None, "FAILED"), (ConcurrentUpdateError("closed"), "COMPLETE")])
+def test_unknown_fault_type_fails_unless_another_process_reverted_it(harness, error, outcome) -> None:
+    harness.kind = None
+    harness.journal.end.side_effect = error
+    assert harness.revert().outcome == outcome
+
+
+@pytest.mark.parametrize(("boot", "lands_boot", "seconds"), [("b", 35, 25), ("b", 5, 0), ("a", 35, 0), ("c", 35, 0)])
+@pytest.mark.usefixtures("harness")
+def test_pending_call_ends_at_its_deadline_or_a_reboot(boot, lands_boot, seconds) -> None:
+    assert get_landing_seconds(replace(ACTIVE, boot=boot, lands_boot=lands_boot)) == seconds
+
+
+@pytest.mark.parametrize(
+    ("response", "instance", "state", "is_monitored"),
+    [
+        (None, "running", "WATCHED", True),
+        (DENIED, "running", "REVERTING", True),
+        (BUSY, "running", "REVERTING", False),
+        (REMOVED, None, "GONE", False),
+    ],
+)
+def test_pending_call_keeps_the_injection_live(harness, response, instance, state, is_monitored) -> None:
+    harness.kind.revert = Call(response)
+    harness.lab.inspect_instance = Call(instance)
+    result = harness.revert(lands_boot=BOOT_CLOCK_S + 1)
+    assert harness.stored_state == state
+    assert ("monitoring for another 1s" in result.detail) == is_monitored
+
+
+@pytest.mark.parametrize("pending_s", [0, 0.5])
+@pytest.mark.parametrize(("poll", "is_inactive"), [([HEALTHY], True), ([HEALTHY, EXITED], False), (REMOVED, True)])
+def test_watched_fault_is_undone_again_only_after_its_deadline(harness, pending_s, poll, is_inactive) -> None:
+    harness.kind.verify = Call(poll)
+    watched = replace(ACTIVE, state=InjectionState.WATCHED, lands_boot=BOOT_CLOCK_S + pending_s)
+    assert run_in_virtual_time(recheck_watched(harness.lab, harness.journal, watched)) == is_inactive
+    assert bool(harness.kind.revert.times) == (pending_s == 0)
+
+    harness.journal.untrusted = "wrong owner"
+    assert not run_in_virtual_time(recheck_watched(harness.lab, harness.journal, watched))
+
+
+@pytest.mark.parametrize(
+    ("state", "response", "delay_s", "reason"),
+    [
+        (InjectionState.VERIFIED, "resumed", 2.9, "resumed"),
+        (InjectionState.VERIFIED, "resumed", 3.1, ""),
+        (InjectionState.VERIFIED, REMOVED, 0, "removed"),
+        (InjectionState.VERIFIED, BUSY, 0, ""),
+        (InjectionState.APPLYING, "resumed", 0, ""),
+        (InjectionState.WATCHED, "resumed", 0, ""),
+    ],
+)
+def test_early_end_requires_evidence_about_an_active_fault(harness, state, response, delay_s, reason) -> None:
+    harness.kind.find_end = Call(response, delay_s=delay_s)
+    assert run_in_virtual_time(find_early_end(harness.lab, replace(ACTIVE, state=state))) == reason
+
+
+@pytest.mark.parametrize(
+    ("undo", "instance", "count"), [(UNDO, None, 1), (UNDO, "running", 0), (UNDO, BUSY, 0), ({}, None, 0)]
+)
+def test_fault_is_closed_only_if_its_instance_is_known_to_be_removed(harness, undo, instance, count) -> None:
+    harness.lab.inspect_instance = Call(instance)
+    assert len(run_in_virtual_time(close_removed(harness.lab, harness.journal, [replace(ACTIVE, undo=undo)]))) == count
+
+
+@pytest.mark.parametrize(
+    ("outlives_instance", "settings"), [(True, {}), (False, {DOWN_TIME: 1}), (False, {LOG_LIMIT: 1})]
+)
+def test_fault_stored_in_the_cluster_ends_only_with_its_data(harness, outlives_instance, settings) -> None:
+    harness.lab.inspect_instance = Call(None)
+    harness.kind.outlives_instance = outlives_instance
+    injection = replace(ACTIVE, undo=UNDO | settings)
+    assert not run_in_virtual_time(revert_procedure.is_instance_removed(harness.lab, injection))
+    assert not run_in_virtual_time(close_removed(harness.lab, harness.journal, [injection]))
+    assert run_in_virtual_time(close_removed(harness.lab, harness.journal, [injection], with_data=True))
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "worst"), [("", "COMPLETE"), ("COMPLETE PARTIAL", "PARTIAL"), ("PARTIAL FAILED", "FAILED")]
+)
+def test_worst_outcome_wins(outcomes, worst) -> None:
+    assert find_worst_outcome([Revert("x1", "pause", "tikv0", Outcome(each), "") for each in outcomes.split()]) == worst
