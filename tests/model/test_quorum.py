@@ -14,15 +14,22 @@ from itertools import combinations
 import pytest
 
 from console.cluster.fold import fold_all
-from console.model.cluster import Cluster, Instance, Probe, Store
+from console.model.cluster import Cluster, Contact, Instance, Probe, Store
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
 from console.model.health.health_problems import list_notes
-from console.model.health.quorum import Quorums, build_planned_quorums, build_quorums
+from console.model.health.quorum import (
+    Quorums,
+    build_planned_quorums,
+    build_quorums,
+    count_tolerated_losses,
+    keeps_pd_quorum,
+)
 from console.model.observation import Observation, Reach
 from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
 from console.tikv.pd_responses import reduce_members
 from console.util.structs import replace
+from tests.faults.containers import build_container
 from tests.support.builders import build_pd_store
 
 # Added to etcd but never started, so it has no name or client URL. It still counts toward the quorum size.
@@ -125,10 +132,11 @@ def test_learner_is_noted() -> None:
     assert list_notes(cluster) == ["pd3 is an etcd learner and does not vote"]
 
 
-def test_older_recording_counts_its_nameless_member() -> None:
+@pytest.mark.parametrize(("listed", "count"), [(3, 4), (3, 5), (2, 3), (2, 2)])
+def test_older_recording_counts_its_nameless_member(listed: int, count: int) -> None:
     """Older recordings include an unstarted member in the count, but not in the list."""
-    cluster = replace(observe_members(THREE_MEMBERS), member_count=4)
-    assert build_quorums(cluster, Placement()).find_losses(["pd1"])[0].voter_count == 4
+    cluster = replace(observe_members(THREE_MEMBERS[:listed]), member_count=count)
+    assert build_quorums(cluster, Placement()).find_losses(["pd1"])[0].voter_count == count
 
 
 def build_stores(**paths: str) -> dict[str, PlacedStore]:
@@ -253,6 +261,126 @@ def test_stale_state_from_a_new_pd_leader_does_not_override_observed_health() ->
     peers = RegionPeers((build_region(7, "a1 a2 b1"),), is_complete=True)
     assert explain_losses(build_quorums(cluster, Placement(stores=ONE_DOWN), peers), "a1") == []
     assert explain_losses(build_quorums(Cluster(), Placement(stores=ONE_DOWN), peers), "a1") != []
+
+
+def test_group_tolerates_the_loss_of_a_minority() -> None:
+    assert [count_tolerated_losses(voters) for voters in range(1, 8)] == [0, 0, 1, 1, 2, 2, 3]
+
+
+@pytest.mark.parametrize(("lost", "is_kept"), [("", True), ("pd0", True), ("pd0 pd1", False)])
+def test_pd_quorum_is_lost_only_with_a_known_majority(lost: str, is_kept: bool) -> None:
+    assert keeps_pd_quorum(observe_members(THREE_MEMBERS), set(lost.split())) == is_kept
+    assert keeps_pd_quorum(Cluster(), set(lost.split()))
+
+
+@pytest.mark.parametrize(
+    ("voters", "votes"),
+    [
+        pytest.param(["a1 c1 c2", "a1 a2 c1"], "2 of 3 voters of region 1", id="after a safe region"),
+        pytest.param(["", "c1", "c1", "a1 c1"], "1 of 2 voters of region 3", id="after empty and duplicate regions"),
+        pytest.param(["a1 c1", "a1 a2 c1"], "2 of 3 voters of region 1", id="larger share last"),
+        pytest.param(["a1 a2 c1", "a1 c1"], "2 of 3 voters of region 0", id="larger share first"),
+        pytest.param(["a1 a2 b1 c1", "a1"], "1 of 1 voters of region 1", id="share before count"),
+        pytest.param(["a1 c1", "a2 c2"], "1 of 2 voters of region 0", id="tie"),
+    ],
+)
+def test_worst_observed_region_is_reported_before_any_worst_case(voters: list[str], votes: str) -> None:
+    peers = RegionPeers(tuple(build_region(number, names) for number, names in enumerate(voters)))
+    quorums = build_quorums(Cluster(), Placement(stores=SIX_STORES), peers)
+    assert explain_losses(quorums, "a1 a2 b1") == [f"it holds {votes}"]
+
+
+@pytest.mark.parametrize(("full", "witnesses"), [("a1 a2", "b1 b2 c1"), ("a1 a2 b1", "b2 c1 c2 d1")])
+def test_one_full_replica_is_enough(full: str, witnesses: str) -> None:
+    peers = RegionPeers((build_region(7, f"{full} {witnesses}", witnesses=witnesses),), is_complete=True)
+    quorums = build_quorums(Cluster(), Placement(), peers)
+    assert quorums.find_losses(full.split()[1:]) == []
+    assert quorums.find_losses(full.split())[0].is_data_only
+
+
+def test_loss_names_only_the_voters_of_its_group() -> None:
+    stores = {**ONE_DOWN, "c1": PlacedStore(is_up=False, is_leaving=True), "c2": PlacedStore(is_up=False)}
+    peers = RegionPeers((build_region(7, "a1 a2 b1 b2 c1", lagging="a1 b1 b2"),), is_complete=True)
+    quorums = build_quorums(Cluster(), Placement(stores=stores), peers)
+
+    [loss] = quorums.find_losses(["a1", "c2"])
+
+    assert loss.holders == ("a1",)
+    assert loss.describe_unavailable() == [
+        "a2 is already down",
+        "c1 is leaving the cluster",
+        "b1, b2 are not up to date",
+    ]
+    assert quorums.list_available(Role.STORE) == ["a1", "b1", "b2"]
+    assert quorums.count_remaining(Role.STORE, ["a1", "a2", "tidb0"]) == 2
+
+
+@pytest.mark.parametrize(
+    ("voters", "lost", "reason"),
+    [
+        ("tikv0 tikv1 x", "tikv2 tikv3", None),  # Only one of them can be x.
+        ("tikv0 tikv1 x", "tikv2 x", None),
+        ("tikv0 tikv1 x", "tikv0 tikv2", "it holds 2 of 3 voters of region 7"),
+        ("tikv0 x y", "tikv0", None),
+        ("tikv0 x y", "tikv1 tikv2", None),  # PD lists tikv1, so it is neither x nor y.
+        ("tikv0 store-9", "tikv2", None),  # no quorum, but tikv2 cannot be one of its voters
+    ],
+)
+def test_unidentified_server_counts_as_one_unmatched_voter(voters: str, lost: str, reason: str | None) -> None:
+    servers = [build_container(f"tikv{number}") for number in range(5)]
+    placement = Placement(stores=build_stores(tikv0="", tikv1="", x="", y=""))
+    quorums = build_quorums(Cluster(), placement, RegionPeers((build_region(7, voters),), is_complete=True), servers)
+    assert explain_losses(quorums, lost) == ([reason] if reason else [])
+    assert quorums.count_remaining(Role.STORE, [server.service for server in servers]) == 0
+
+
+@pytest.mark.parametrize("sources", ["servers", "instances", "probes", "servers instances", "servers instances probes"])
+def test_extra_server_has_no_vote_once_every_voter_is_located(sources: str) -> None:
+    facts = {"instances": {"tikv0": Instance("tikv0", "tikv0", Role.STORE, "running")}, "probes": {"tikv0": {}}}
+    cluster = Cluster(**{key: value for key, value in facts.items() if key in sources})
+    names = ["tikv0", "tikv9"] if "servers" in sources else ["tikv9"]
+    quorums = build_quorums(cluster, Placement(stores=build_stores(tikv0="")), servers=[*map(build_container, names)])
+    assert quorums.find_losses(["tikv9"]) == []
+    assert quorums.count_remaining(Role.STORE, ["tikv9"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("pd_fields", "is_running", "reasons"),
+    [
+        ({}, True, []),
+        ({}, False, ["already down"]),
+        ({"state": "Offline", "beat_at": 0}, True, ["leaving the cluster"]),
+        ({"state": "Tombstone"}, False, []),
+        ({"engine": "tiflash"}, False, []),
+    ],
+)
+def test_only_a_voting_store_counts_as_unavailable(pd_fields: dict, is_running: bool, reasons: list[str]) -> None:
+    cluster = Cluster(stores={"tikv3": Store("tikv3", build_pd_store(3, "tikv3:20160", **pd_fields))})
+    servers = [*map(build_container, ("tikv0", "tikv1", "tikv2")), build_container("tikv3", running=is_running)]
+    losses = build_quorums(cluster, Placement(), servers=servers).find_losses(["tikv0"])
+    assert [loss.unavailable["tikv3"] for loss in losses] == reasons
+
+
+@pytest.mark.parametrize(("is_running", "reason"), [(True, "unreachable from this host"), (False, "already down")])
+def test_unreachable_voter_is_down_only_if_the_platform_says_so(is_running: bool, reason: str) -> None:
+    cluster = replace(observe_members(THREE_MEMBERS), contact=Contact(failing_since=0, is_lost=True))
+    quorums = build_quorums(cluster, Placement(), servers=[build_container("pd0", running=is_running)])
+    assert quorums.find_losses(["pd1"])[0].unavailable["pd0"] == reason
+
+
+@pytest.mark.parametrize(("is_empty", "reasons"), [(False, []), (True, [TWO_OF_THREE])])
+def test_only_eligible_stores_decide_whether_voters_are_spread(is_empty: bool, reasons: list[str]) -> None:
+    excluded = {f"x{number}": PlacedStore(is_up=False) for number in range(50)}
+    stores = {**excluded, **SIX_STORES, "c1": replace(SIX_STORES["c1"], is_empty=is_empty)}
+    placement = Placement(((replace(BY_ZONE, excluded=frozenset(excluded)),),), stores)
+    assert explain_losses(build_quorums(Cluster(), placement), "a1 a2") == reasons
+
+
+@pytest.mark.parametrize(("is_leaving", "reasons"), [(False, []), (True, [TWO_OF_THREE])])
+def test_planned_placement_includes_a_down_store_unless_it_is_leaving(is_leaving: bool, reasons: list[str]) -> None:
+    stores = build_stores(a1="a", a2="a", b1="b", c1="c")
+    stores["c1"] = replace(stores["c1"], is_up=False, is_leaving=is_leaving)
+    assert explain_losses(build_planned_quorums(Placement(((BY_ZONE,),), stores)), "a1 a2") == reasons
 
 
 def list_best_placements(rule: VoterRule, stores: Mapping[str, PlacedStore]) -> Iterator[set[str]]:
