@@ -87,8 +87,8 @@ class QuorumLoss(Struct, frozen=True):
     held_count: int  # votes held by the queried servers
     holders: tuple[str, ...]  # the queried servers that vote, or may vote, in the group
     unavailable: Mapping[str, str]  # the group's other unavailable voters, with the reason
-    is_worst_case: bool = False  # the rules allow this placement; it was not observed
-    is_data_only: bool = False  # the counts exclude witnesses, which cannot serve without a full replica
+    is_worst_case: bool  # the rules allow this placement; it was not observed
+    is_data_only: bool  # the counts exclude witnesses, which cannot serve without a full replica
     owner: RegionOwner = RegionOwner()
 
     def describe(self, what: str) -> str:
