@@ -85,7 +85,10 @@ def test_usual_peak_is_the_lower_of_the_oldest_and_newest_periods(peaks, usual) 
         (rules.has_new_errors, {"n": 100, "type_n__Insert": 0.9}, {"n": 100}, 1, False),
         (rules.has_replaced_successes, {"n": 100}, {"n": 110}, 20, False),
         (rules.has_replaced_successes, {"n": 100}, {"n": 110}, 21, True),
-        (rules.has_replaced_successes, {"n": 100}, {"n": 90}, 21, True),
+        (rules.has_replaced_successes, {"n": 100}, {"n": 80}, 20, True),
+        (rules.has_replaced_successes, {"n": 100}, {"n": 79}, 20, False),
+        (rules.has_replaced_successes, {"n": 100}, {"n": 260}, 200, False),
+        (rules.has_replaced_successes, {"n": 100}, {"n": 259}, 200, True),
         (rules.has_replaced_successes, {"n": 100, "error__1146": 5}, {"n": 100}, 14, False),
         (rules.has_replaced_successes, {"n": 100, "error__1146": 5}, {"n": 100}, 15, True),
         (rules.has_replaced_successes, {"type_n__Insert": 5}, {"type_n__Insert": 5}, 10, True),
@@ -159,6 +162,14 @@ def test_symptom_is_reported_once_per_second_after_a_full_window(second, symptom
     assert detect([second] * 5).report.mock_calls == [call(symptom, None, onset, value=value) for onset in onsets]
 
 
+@pytest.mark.parametrize(("now", "opens"), [(103.25, False), (103.5, True)])
+def test_window_may_be_half_a_second_short(now, opens) -> None:
+    samples = tuple(SqlSample(t, "tidb0", 1.0, {}, in_flight=4, connections=4) for t in (101, 102, 103))
+    ledger = Mock()
+    SqlTrafficDetector().update_findings(Cluster(t=now, sql=SqlEvidence(samples)), ledger)
+    assert ledger.report.called == opens
+
+
 def test_symptom_clears_after_the_hold_time_as_of_its_last_evidence() -> None:
     outage = [build_rates(hung=4)] * 4
     assert detect(outage + [HEALTHY] * 4).clear.mock_calls == []
@@ -177,6 +188,13 @@ def test_stall_opens_without_the_hold_time(statements, lock_waits, opens) -> Non
 def test_slowdown_needs_recent_traffic(statements, opens) -> None:
     seconds = [HEALTHY] * 10 + [build_rates(n=statements)] * 20 + [build_rates(n=20, s=20)] * 12
     assert detect(seconds).report.called == opens
+
+
+def test_partial_recovery_does_not_restart_the_hold_time() -> None:
+    healthy = [build_rates(n=100, s=0.1)] * 20
+    mild = [build_rates(n=90, hung=4)] * 10
+    assert not detect(healthy + mild).report.called
+    assert detect(healthy + [build_rates(n=50, hung=4)] * 4 + mild).report.called
 
 
 def test_burst_of_failed_logins_is_ignored() -> None:

@@ -164,7 +164,15 @@ def test_waits_add_up_to_the_extra_time(evidence, metrics, remainder) -> None:
         ("writes to store 2", 2),
         ("PD timestamps", 0.5),
     ]
+    assert [wait.name for wait in listed if wait.is_read] == ["reads from tikv0"]
 
 
 def test_parallel_requests_leave_no_negative_remainder() -> None:
     assert [wait.seconds for wait in database_time.list_waits(build_rates(s=1, pd_s=1.5), SqlEvidence(), {})] == [1.5]
+
+
+@pytest.mark.parametrize(("usual", "waits"), [(1, [19.5, 9.5]), (2, [20, 9]), (4, [23, 6]), (12, [29])])
+def test_reads_above_the_foreground_time_do_not_fall_with_traffic(usual, waits) -> None:
+    evidence = SqlEvidence(baseline=build_rates(n=100, s=2, read_s__1=usual))
+    listed = database_time.list_waits(build_rates(n=50, s=30, read_s__1=10), evidence, {})
+    assert [wait.seconds for wait in listed] == waits

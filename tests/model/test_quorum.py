@@ -20,6 +20,7 @@ from console.model.health.cluster_level import Level, evaluate_level, find_lost_
 from console.model.health.health_problems import list_notes
 from console.model.health.quorum import (
     Quorums,
+    RegionOwner,
     build_planned_quorums,
     build_quorums,
     count_tolerated_losses,
@@ -435,3 +436,15 @@ def test_worst_case_never_misses_a_placement_that_pd_could_choose(labels: tuple[
         outcomes[is_predicted] += 1
 
     assert min(outcomes[True], outcomes[False]) > 200  # both outcomes are well covered
+
+
+@pytest.mark.parametrize(
+    ("owner", "text"),
+    [
+        (RegionOwner(), "region 7"),
+        (RegionOwner(("pd/east",), 9, "shop.orders"), "region 7 (table shop.orders, rule pd/east)"),
+        (RegionOwner(("pd/east", "pd/west"), 9), "region 7 (table ID 9, rule group pd)"),
+    ],
+)
+def test_region_is_described_by_what_is_known(owner: RegionOwner, text: str) -> None:
+    assert owner.describe("region 7") == text

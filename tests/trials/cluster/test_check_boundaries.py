@@ -177,3 +177,18 @@ def test_lost_write_is_reported_before_an_unverified_revert() -> None:
 
 def test_interruption_is_reported_before_the_unchecked_data_that_it_causes() -> None:
     assert judge_with(is_interrupted=True, verdict=DataVerdict.NOT_CHECKED).explanation == "The run was interrupted."
+
+
+@pytest.mark.parametrize(
+    ("facts", "is_untestable"),
+    [
+        ({}, True),
+        ({"is_voteless": False}, False),
+        ({"is_interrupted": True}, False),
+        ({"verdict": DataVerdict.VIOLATED}, False),
+    ],
+)
+def test_target_without_voters_explains_only_unchecked_data(facts: dict, is_untestable: bool) -> None:
+    result = judge_with(**{"is_voteless": True, "verdict": DataVerdict.NOT_CHECKED, **facts})
+    assert result.is_untestable == is_untestable
+    assert ("holds voters" in result.next_step) == is_untestable
