@@ -89,6 +89,8 @@ class Shutdown:
 
         if self.session is not None and (card := ClosingCard(self.session.view())).has_content:
             write_result(card.build_result(), sys.stderr, is_ascii=is_ascii)
+            if self.session.view().test_verdicts:  # They follow, and concern other runs.
+                sys.stderr.write("\n")
 
     def force_exit(self) -> None:
         """Schedule a hard exit in case a thread is stuck on the terminal. The session must already be closed."""

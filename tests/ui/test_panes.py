@@ -171,7 +171,7 @@ async def test_pd_metrics_are_shown_separately_from_pd_status(size: tuple[int, i
     record = replace(view.latest_record, lanes=(("docker", began), ("pd", began + 11)))
     text = await read_pane(replace(view, fault_records=(record,)), "#timer", size)
 
-    assert any("PD metrics" in row and "11.0s" in row for row in text.splitlines())
+    assert any("via PD API" in row and "11.0s" in row for row in text.splitlines())
     assert "PD status still Up" in text
 
 
@@ -545,7 +545,7 @@ async def test_errors_are_shown_with_their_time_window() -> None:
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_first_screen_says_why_the_simulator_is_used(size: tuple[int, int]) -> None:
     view = replace(fakes.build_view(), why_simulated="no Docker engine found")
-    assert "Simulated: no Docker" in await read_pane(view, "#diagnosis", size)
+    assert "Simulator in use: no Docker" in await read_pane(view, "#diagnosis", size)
 
 
 @pytest.mark.parametrize(("height", "last_row"), [(6, "PD 127.0.0.1:20162 CPU 2%"), (5, "PD max of 3 CPU 2%")])

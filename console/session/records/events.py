@@ -187,7 +187,7 @@ def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
     if symptoms_ended is not None:
         yield TimelineEvent(symptoms_ended, "console", f"no symptoms on {subject}; fault still active")
     if record.reverted is not None:
-        yield TimelineEvent(record.reverted, "operator", f"reverted {record.title}", "act")
+        yield TimelineEvent(record.reverted, "operator", f"reverted {record.title}; verifying", "act")
     if record.verified is not None:
         text, tone = describe_result(record)
         if record.title not in text:  # Several faults can end together.

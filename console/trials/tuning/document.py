@@ -60,7 +60,9 @@ def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
     durations = {metric.name for metric in (*OUTAGE_METRICS, RECOVERY_METRIC)}
     changes = [row for row in others if row.name not in durations and row.first != row.second]
     notes = [("Medians", _describe_change(row)) for row in changes]
-    details = [("Medians", _describe_change(row)) for row in others if row not in changes]
+    details = [("Compared", _describe_change(row)) for row in others if row not in changes]
+    if any(row.name == WRITE_STALL_METRIC.name for row in others):
+        details.append(("Write stall", "of the data check, a separate client with its own keys and retries"))
     if any(row.name == RECOVERY_METRIC.name for row in report.rows):
         details.append(("Recovery", "from the revert until the cluster is steady again; it is not a client outage"))
     return replace(

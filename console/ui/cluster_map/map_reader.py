@@ -142,17 +142,16 @@ class MapReader:
         return (self._describe_sql_load([name]) or ("up" if is_measured else ""), "dim")
 
     def _describe_sql_load(self, names: Sequence[str]) -> str:
-        """Return the QPS, unless a client reports its own rate. One operation can be many statements."""
-        impact = self._status.client_impact
-        has_client_rate = impact.traffic is not None and not impact.traffic.source.is_server_side
-        if self._status.is_unknown or self._is_checking or (has_client_rate and impact.is_traffic_live):
-            return ""
-        return describe_sql_load(self._cluster, names)
+        return describe_sql_load(self._cluster, names) if self._shows_server_rates else ""
 
     @property
-    def _is_checking(self) -> bool:
-        """Whether the servers' rates include the consistency check, which would make stalled clients look served."""
-        return self._cluster.consistency is not None and self._cluster.consistency.is_running
+    def _shows_server_rates(self) -> bool:
+        """They would contradict a client's rate, because they lag, count other units, and include the data check."""
+        impact = self._status.client_impact
+        has_client_rate = impact.traffic is not None and not impact.traffic.source.is_server_side
+        if self._status.is_unknown or (has_client_rate and impact.is_traffic_live):
+            return False
+        return self._cluster.consistency is None or not self._cluster.consistency.is_running
 
     def _summarize_sql_servers(self) -> tuple[Line, ...]:
         """Return the variants of a label for all TiDB servers, longest first."""
@@ -180,7 +179,7 @@ class MapReader:
         )
 
     def _describe_load(self, stores: Sequence[str]) -> str:
-        if not self._shows_load or self._is_checking or self._status.is_unknown:
+        if not self._shows_load or not self._shows_server_rates:
             return ""
         serving = [name for name in stores if name not in self._status.lost]
         return describe_store_load(self._cluster, serving) if serving else ""

@@ -254,7 +254,7 @@ class DiagnosisView(Pane):
         elif build_cluster_status(self.view).state.impact is Impact.NONE:
             text = "No incidents. A diagnosis appears here when one is detected."
             if self.view.why_simulated and not self.view.is_presented:  # The reason can contain private paths.
-                text = f"No incidents.\nSimulated: {self.view.why_simulated}"
+                text = f"No incidents.\nSimulator in use: {self.view.why_simulated}"
         elif build_cluster_status(self.view).is_unknown:
             reasons = list_reasons(self.view.cluster, self.view.incidents)
             reason = reasons[0] if reasons else "state unknown"

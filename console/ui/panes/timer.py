@@ -46,7 +46,7 @@ SAME_TIME_S = 0.05  # Times closer than this are treated as equal.
 _BAR_SCALES_S = (5, 10, 30, 60, 120, 300, 600)
 DIAGNOSED = "diagnosed"
 PD_NOTICED = "PD noticed"  # PD itself reported a problem.
-PD_METRICS = "PD metrics"  # The console found a symptom in PD's metrics before PD reported a problem.
+PD_METRICS = "via PD API"  # The console found a symptom in PD's metrics before PD reported a problem.
 UNKNOWN_FIGURE = "--"
 _CAPTION_BY_IMPACT_TYPE = {  # The first type that has an impact period is shown.
     ImpactType.STALLED: "{subject} stalled",
