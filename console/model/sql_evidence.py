@@ -184,7 +184,7 @@ class OpenTransaction(Struct, frozen=True):
 
 
 class StatementHistory(Struct, frozen=True):
-    """One digest in the current window of TiDB's statement summary, which lasts 30 minutes by default."""
+    """One digest in TiDB's statement summary: in the current window, or in all if that has just opened."""
 
     window_s: Count  # how long the window has been open
     seen_s: Count  # how long ago it first ran in the window

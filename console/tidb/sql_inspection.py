@@ -30,6 +30,7 @@ QUERY_TIMEOUT_S = 3.0
 MAX_ROWS = 10  # Background jobs must not crowd out the app's statements.
 MAX_TEXT_LENGTH = 160
 RATE_INTERVAL_S = 1.0
+MIN_SUMMARY_WINDOW_S = 120  # TiDB starts a new window every 30 minutes, which may show only the incident.
 _SELECT = f"SELECT /*+ MAX_EXECUTION_TIME({int(1000 * QUERY_TIMEOUT_S)}) */ /* chaos-console */"
 # Some system tables ignore the time limit and a closed connection, so an earlier query of any console may still run.
 _EARLIER_QUERIES = f"""{_SELECT} COUNT(*) FROM information_schema.cluster_processlist
@@ -50,6 +51,7 @@ SUM(executions), SUM(latency) / 1e9 FROM (SELECT digest, MIN(LEFT(digest_text, {
 MIN(summary_begin_time) AS opened, MIN(first_seen) AS first_run, MAX(last_seen) AS last_run,
 SUM(exec_count) AS executions, SUM(sum_latency) AS latency FROM information_schema.cluster_statements_summary
 WHERE digest IN ({", ".join(["%s"] * MAX_ROWS)}) GROUP BY digest, plan_digest) AS plans GROUP BY 1 LIMIT {MAX_ROWS}"""
+_LONG_HISTORY = _HISTORY.replace("cluster_statements_summary", "cluster_statements_summary_history")
 _DDL_JOBS = f"""{_SELECT} job_type, CONCAT_WS('.', NULLIF(db_name, ''), NULLIF(table_name, '')), state,
 TIMESTAMPDIFF(SECOND, create_time, NOW()) FROM information_schema.ddl_jobs LIMIT {MAX_ROWS}"""
 _DIGEST = re.compile(r"[0-9a-f]{64}")
@@ -83,10 +85,14 @@ async def _list_statements(session: SqlSession) -> tuple[RunningStatements, ...]
     running = await _query(session, _STATEMENTS)
     digests = [digest for digest, *_ in running if _DIGEST.fullmatch(str(digest))]
     clock = asyncio.get_running_loop().time
-    before = await _read_histories(session, digests)
+    query = _HISTORY
+    before = await _read_histories(session, query, digests)
+    if all(history.window_s < MIN_SUMMARY_WINDOW_S for _, history in before.values()):
+        query = _LONG_HISTORY
+        before = await _read_histories(session, query, digests)
     began = clock()
     await asyncio.sleep(RATE_INTERVAL_S if before else 0)
-    after = await _read_histories(session, list(before))
+    after = await _read_histories(session, query, list(before))
 
     statements = []
     for digest, user, count, age_s in running:
@@ -97,8 +103,10 @@ async def _list_statements(session: SqlSession) -> tuple[RunningStatements, ...]
     return tuple(statements)
 
 
-async def _read_histories(session: SqlSession, digests: list[str]) -> dict[str, tuple[str, StatementHistory]]:
-    rows = await _query(session, _HISTORY, *(digests * MAX_ROWS)[:MAX_ROWS]) if digests else ()
+async def _read_histories(
+    session: SqlSession, query: str, digests: list[str]
+) -> dict[str, tuple[str, StatementHistory]]:
+    rows = await _query(session, query, *(digests * MAX_ROWS)[:MAX_ROWS]) if digests else ()
     histories = {}
     for digest, text, window_s, seen_s, plan_s, executions, seconds in rows:
         history = StatementHistory(_count(window_s), _count(seen_s), _count(plan_s), _count(executions), float(seconds))

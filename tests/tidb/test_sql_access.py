@@ -116,6 +116,18 @@ async def test_slow_store_keeps_the_statements(monkeypatch: pytest.MonkeyPatch) 
     assert inspection.problem.startswith("query failed")
 
 
+@pytest.mark.parametrize(("window_s", "expected_s"), [(119, 1900), (120, 120)])
+async def test_earlier_summaries_are_read_only_early_in_a_window(monkeypatch, window_s: int, expected_s: int) -> None:
+    async def execute(query: str, *values: str) -> list[tuple]:
+        if "statements_summary" in query:
+            return [(DIGEST, "select ?", 1900 if "summary_history" in query else window_s, 5, 5, 40, 80.0)]
+        return [(DIGEST, "app", 4, 9)] if "digest, user" in query else []
+
+    monkeypatch.setattr(sql_inspection, "RATE_INTERVAL_S", 0.001)
+    (statement,) = (await inspect_sessions(Mock(execute=execute), ALL_TOPICS)).statements
+    assert statement.history.window_s == expected_s
+
+
 @pytest.fixture
 def log_in(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
     """Replaces the driver. By default, it rejects the password."""
