@@ -51,7 +51,8 @@ def label_period(period: ImpactPeriod) -> str:
     if period.tool_failure is not None:
         return f"tool down {format_duration(period.seconds)}"
     if period.type is ImpactType.DEGRADED and period.has_hung:
-        return f"hung {'>' if period.is_end_unknown else ''}{round(period.seconds, 3):.0f}s"
+        subject = "a request " if period.source is Source.APPLICATION else ""
+        return f"{subject}hung {'>' if period.is_end_unknown else ''}{round(period.seconds, 3):.0f}s"
     if period.type is ImpactType.HIGH_LATENCY:  # Without "for", the duration would read as the latency.
         return f"{_LABEL_BY_TYPE[period.type]} for {format_duration(period.seconds)}"
     return f"{_LABEL_BY_TYPE[period.type]} {format_length(period)}"

@@ -172,3 +172,8 @@ class ApplicationState(Struct, frozen=True):
     is_paused: bool = False  # copied from the latest report
     hangs: tuple[Period, ...] = ()  # recent requests still pending after their probe timed out
     sql_rounds: tuple[SqlRound, ...] = ()  # recent rounds; empty unless the app uses SQL
+
+    @property
+    def has_hung_request(self) -> bool:
+        """Whether a request is still pending after its probe timed out."""
+        return bool(self.hangs) and self.hangs[-1].ended == self.t

@@ -20,6 +20,7 @@ from console.util.formatting import pluralize
 from console.util.structs import replace
 
 from .progress import ProgressEvent
+from .shell_options import ShellOptions
 
 CHART_LEAD_S = 10.0  # A chart starts this long before the injection.
 _FIGURE_TITLES = {Task.CLUSTER_TEST: "recovery", Task.APP_TEST: "app lag", Task.TUNE: "outage"}
@@ -64,6 +65,22 @@ def finish_checklist(checklist: Checklist, summary: ResultSummary, rollbacks: Se
     )
     rollback = max(rollbacks, key=list(Outcome).index, default=Outcome.COMPLETE)
     return replace(checklist, rows=rows, summary=summary, rollback=rollback, is_stopping=False)
+
+
+def limit_rerun_to_failures(checklist: Checklist, command: str, shell: ShellOptions) -> Checklist:
+    """Make the advised command select the same scenarios as the rerun key."""
+    original = shell.format_command(command)
+    limited = replace(shell, only=checklist.list_failures() or shell.only).format_command(command)
+
+    def limit(summary: ResultSummary) -> ResultSummary:
+        advice = []
+        for each in summary.advice:
+            commands = tuple(limited if text == original else text for text in each.commands)
+            advice.append(replace(each, commands=commands))
+        return replace(summary, advice=tuple(advice))
+
+    rows = tuple(replace(row, summary=row.summary and limit(row.summary)) for row in checklist.rows)
+    return replace(checklist, rows=rows, summary=checklist.summary and limit(checklist.summary))
 
 
 def capture_chart(view: View, fault: Period, baseline_ops: float | None = None) -> ScenarioChart | None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from itertools import chain
+from itertools import chain, pairwise
 
 from console.model.checklist import Checklist, ChecklistRow, Facts, ScenarioChart
 from console.model.checks import CheckResult, CheckStatus
 from console.model.impact_periods import Source
 from console.model.result_summary import Advice, ResultSummary
-from console.model.view import Mode
+from console.model.view import ChartMark, Mode
 from console.util.formatting import join_words
 from console.util.structs import replace
 
@@ -18,7 +18,7 @@ from .result_table import GLYPH_BY_STATUS, STYLE_BY_STATUS, draw_rows
 from .styled_text import EMPTY_LINE, Line, fit_words, join_ends, line, measure_width, pad, wrap_after
 from .widgets.chart import AXIS_WIDTH, draw_chart
 from .widgets.large_digits import draw_large_digits
-from .widgets.time_axis import fit_time_axis
+from .widgets.time_axis import end_column_at, fit_time_axis
 from .wrapped_table import (
     COLUMN_GAP,
     COMMAND_STYLE,
@@ -172,5 +172,19 @@ def draw_throughput(chart: ScenarioChart | None, columns: int, height: int) -> l
     if chart is None or not chart.rates or columns < MIN_CHART_COLUMNS or height < MIN_CHART_ROWS:
         return []
     axis = fit_time_axis(chart.samples, chart.marks, columns - AXIS_WIDTH)
+    fault_at = next((t for t, mark in chart.marks if mark == ChartMark.FAULT), None)
+    if fault_at is not None:
+        chart = _start_sample_at(chart, fault_at)
+        axis = end_column_at(axis, fault_at)
     title = line((_CHART_TITLE_BY_SOURCE.get(chart.source, "Client throughput (ops/s)"), "head"))
     return [title, *draw_chart(chart, chart.periods, chart.marks, axis, min(height, MAX_CHART_ROWS) - 1)]
+
+
+def _start_sample_at(chart: ScenarioChart, fault_at: float) -> ScenarioChart:
+    """Draw the sample that straddles the injection from that moment, so that its drop does not precede its cause."""
+    rates = list(chart.rates)
+    for index, ((previous_t, previous_s, previous_ops), (t, seconds, ops)) in enumerate(pairwise(chart.rates)):
+        if previous_t < fault_at < t and fault_at - previous_t <= seconds:  # Missing samples remain a gap.
+            rates[index] = (fault_at, previous_s + fault_at - previous_t, previous_ops)
+            rates[index + 1] = (t, min(seconds, t - fault_at), ops)
+    return replace(chart, rates=tuple(rates))

@@ -110,10 +110,13 @@ def _draw_small_chart(chart: ScenarioChart | None, width: int) -> Line:
         if 0 <= column < len(values):  # The mean of a wide column would hide a short stall.
             values[column] = min((ops for t, _, ops in chart.rates if stall.began < t <= stall.ended), default=None)
     hung = {column for period in chart.periods if period.has_hung for column in find_columns(period, axis)}
-    return draw_sparkline(values, chart.baseline_ops or max(ops for _, _, ops in chart.rates), hung)
+    low_share = LOW_SHARE if chart.periods else 0.0  # A dip that does not count as client impact is not highlighted.
+    return draw_sparkline(values, chart.baseline_ops or max(ops for _, _, ops in chart.rates), hung, low_share)
 
 
-def draw_sparkline(values: Sequence[float | None], baseline: float, hung: Collection[int] = ()) -> Line:
+def draw_sparkline(
+    values: Sequence[float | None], baseline: float, hung: Collection[int] = (), low_share: float = LOW_SHARE
+) -> Line:
     """Draw one block for each value, relative to the baseline. A dot marks a missing value."""
     cells = []
     for column, value in enumerate(values):
@@ -121,6 +124,6 @@ def draw_sparkline(values: Sequence[float | None], baseline: float, hung: Collec
             cells.append(("·", "faint"))
         else:
             share = min(1.0, max(0.0, value / baseline))
-            style = "warn" if share < LOW_SHARE or column in hung else "area"
+            style = "warn" if share < low_share or column in hung else "area"
             cells.append((BLOCK_GLYPHS[max(1, round(BASELINE_LEVEL * share))], style))
     return merge_spans(cells)

@@ -44,11 +44,11 @@ def test_fix_of_the_cluster_test_passes(follow):
     output, (fix,) = follow(find_task("cluster test") + " --yes --only tidb-kill,tidb-pause", ExitCode.CHECK_FAILED)
     assert re.findall(r"^✖ (\S+)", output, re.MULTILINE) == ["tidb-pause"]
     output, (usage,) = follow(fix + " --yes")
-    assert "PASS   2 of 2 scenarios met the 30s RTO" in output
+    assert "PASS   1 of 1 scenario met the 30s RTO" in output
     assert "--tiup" in follow(usage)[0]
 
 
 def test_fix_of_the_app_test_passes(follow):
     _, (report, fix) = follow(find_task("app test"), ExitCode.CHECK_FAILED)
     assert "hung until the revert" in follow(report)[0]
-    assert "PASS   2 of 2 scenarios" in follow(fix)[0]
+    assert "PASS   1 of 1 scenario" in follow(fix)[0]

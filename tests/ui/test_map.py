@@ -14,6 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from console.model.application import ApplicationPhase, ApplicationState, Period
 from console.model.cluster import Cluster, Instance, SqlServer, Store, StoreMetrics
 from console.model.component import Role
 from console.model.view import View
@@ -359,3 +360,12 @@ def test_a_killed_store_keeps_its_zone() -> None:
 
     assert node.status[0] == "down"
     assert node.detail[0] == "zone b"
+
+
+@pytest.mark.parametrize(("ended_s_ago", "status"), [(0, "request hung"), (5, "available")])
+async def test_app_is_not_shown_as_available_while_a_request_hangs(ended_s_ago, status) -> None:
+    view = fakes.build_view()
+    now = view.cluster.t
+    hangs = (Period(now - 20, now - ended_s_ago),)
+    app = ApplicationState(ApplicationPhase.RUNNING, within_s=10, t=now, decided_until=now, last_pass=now, hangs=hangs)
+    assert status in await read_map(replace(view, cluster=replace(view.cluster, application=app)), (120, 40))

@@ -12,7 +12,7 @@ from console.model.checks import CheckResult, CheckStatus
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.result_summary import INLINE_COMMAND, Advice
 from console.storage.checklists import read_checklist
-from console.trials.checklist import add_hang
+from console.trials.checklist import add_hang, limit_rerun_to_failures
 from console.trials.shell_options import ShellOptions
 from console.ui.result_lines import draw_open_checks, draw_result, draw_row_page, draw_throughput
 from console.ui.result_table import draw_rows
@@ -93,3 +93,26 @@ def test_passed_checks_appear_only_in_the_details():
 def test_terminal_gives_a_reason_once(why):
     result = replace(FAILED, summary=replace(FAILED.summary, advice=(Advice(why=why),)))
     assert join_lines(draw_for_terminal(result, 120)).count(FAILED_ROW.summary.reason) == 1
+
+
+@pytest.mark.parametrize("columns", [76, 116, 156])
+@pytest.mark.parametrize("fault_at", [10.0, 10.4, 10.9])
+def test_throughput_drops_directly_below_the_fault_marker(columns, fault_at):
+    chart = replace(FAILED_ROW.chart, periods=(), marks=((fault_at, "fault"),))
+    _, marks, *plot = map(get_plain_text, draw_throughput(chart, columns, 12))
+    assert min(row.index("╮") for row in plot if "╮" in row) == marks.index("◆")
+
+
+@pytest.mark.parametrize("periods", [(), FAILED_ROW.chart.periods])
+def test_small_chart_highlights_a_dip_only_with_client_impact(periods):
+    row = replace(FAILED_ROW, chart=replace(FAILED_ROW.chart, periods=periods))
+    _, (spans,) = draw_rows(replace(FAILED, rows=(row,)), 156)
+    assert any(style == "warn" for _, style in spans) == bool(periods)
+
+
+def test_advised_command_reruns_only_the_failures():
+    shell = ShellOptions(only=("store-kill", "tidb-pause"))
+    advice = Advice(commands=("chaos-console down", shell.format_command("cluster test")))
+    result = replace(FAILED, summary=replace(FAILED.summary, advice=(advice,)))
+    (limited,) = limit_rerun_to_failures(result, "cluster test", shell).summary.advice
+    assert limited.commands == ("chaos-console down", "chaos-console cluster test --only tidb-pause")

@@ -223,3 +223,8 @@ async def test_enter_before_the_plan_starts_only_a_simulated_test(is_simulated, 
         is_planned.set()
         await ui.press("j")
         assert ui.session.list_calls("start test") == ([(Task.CLUSTER_TEST, ["tidb-pause"])] if is_simulated else [])
+
+
+async def test_explanation_takes_priority_over_notes():
+    async with open_app(size=(80, 24), view=build_view(replace(FAILED, notes=(("Note", "background"),) * 12))) as ui:
+        assert "Requests hung until the revert" in ui.screen_text

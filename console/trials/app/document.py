@@ -5,7 +5,15 @@ from __future__ import annotations
 import shlex
 
 from console.experiments.runs.session_application import list_application_options
-from console.model.application import MAX_QUOTED_ERROR_LENGTH, SIMULATED_SCHEME, DataStatus, Period, SimulatedKind
+from console.model.application import (
+    MAX_QUOTED_ERROR_LENGTH,
+    NOT_VERIFIED,
+    SIMULATED_SCHEME,
+    DataStatus,
+    Period,
+    ProbeErrorKind,
+    SimulatedKind,
+)
 from console.model.checklist import Checklist, ChecklistRow, ScenarioChart, format_figure
 from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
@@ -14,7 +22,7 @@ from console.model.result_summary import REVERT_STEP, Advice, ResultSummary, mer
 from console.model.view import ChartMark
 from console.settings import ApplicationSettings
 from console.tikv.server_ends import list_seen_crashes
-from console.trials.checklist import add_hang, count_verdicts, finish_checklist
+from console.trials.checklist import add_hang, count_verdicts, finish_checklist, limit_rerun_to_failures
 from console.trials.shell_options import ShellOptions
 from console.util.formatting import elide_middle, format_sentence, join_words
 from console.util.structs import replace
@@ -39,7 +47,7 @@ def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -
         status=status,
         verdict=f"{verdict}: {format_sentence(trial.reason)}",
         client_impact=_describe_impact(trial),
-        data=trial.data.summarize(),
+        data="not checked" if trial.data == NOT_VERIFIED else trial.data.summarize(),
         advice=(replace(build_advice(trial), why=""),),
     )
     row = ChecklistRow(
@@ -70,8 +78,10 @@ def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -
 
 def _mark_recovery(chart: ScenarioChart, trial: FaultTrial) -> ScenarioChart:
     """Throughput can return while a request still hangs, so the mark follows the time that decided the verdict."""
-    marks = [(t, mark) for t, mark in chart.marks if mark != ChartMark.RECOVERED]
-    if trial.application_back_s:
+    marks = [(t, mark) for t, mark in chart.marks if mark not in (ChartMark.RECOVERED, ChartMark.CLUSTER_RECOVERED)]
+    if trial.cluster_back_s and trial.lag_s:  # The lag is counted from here.
+        marks.append((chart.injected_at + trial.cluster_back_s, ChartMark.CLUSTER_RECOVERED))
+    if trial.application_back_s and trial.verdict is not Survival.AFTER_REVERT:
         marks.append((chart.injected_at + trial.application_back_s, ChartMark.RECOVERED))
     if trial.hung_s > trial.longest_stall_s:
         ended = chart.injected_at + trial.hung_until_s
@@ -118,7 +128,9 @@ def _list_details(trial: FaultTrial) -> list[str]:
     if trial.control:
         details.append(format_sentence(trial.control))
     if trial.error and trial.verdict not in (Survival.SURVIVED, Survival.VERIFY_FAILED):
-        details.append(f"Last failed probe: {elide_middle(trial.error, MAX_QUOTED_ERROR_LENGTH)}")
+        has_outlasted_probe = trial.hung_s and trial.error_kind is ProbeErrorKind.TIMEOUT
+        caveat = " (the probe's own limit; the app kept waiting)" if has_outlasted_probe else ""
+        details.append(f"Last failed probe: {elide_middle(trial.error, MAX_QUOTED_ERROR_LENGTH)}{caveat}")
     outputs = {
         "Last app output": trial.output if trial.verdict is Survival.CRASHED else trial.output[-BRIEF_OUTPUT_LINES:],
         "Output of the restarted process": trial.control_output[-BRIEF_OUTPUT_LINES:],
@@ -148,7 +160,7 @@ def add_result(checklist: Checklist, result: ApplicationResult, shell: ShellOpti
     facts = [("Crash", crash.summary) for crash in crashes]
     if checklist.earlier_figures and application.is_simulated and application == _fix_sample_app(application):
         facts.append(("Fix", "This run used the sample app that times out its requests, and then reconnects."))
-    return replace(
+    finished = replace(
         finish_checklist(checklist, summary, [trial.rollback for trial in result.trials]),
         limit_s=application.within,
         facts=tuple(facts),
@@ -162,6 +174,7 @@ def add_result(checklist: Checklist, result: ApplicationResult, shell: ShellOpti
         simulator_options=(*shell.cluster, *shell.test) if application.is_simulated else (),
         has_simulated_fix=fixed != application,
     )
+    return limit_rerun_to_failures(finished, "app test", shell)
 
 
 def _fix_sample_app(application: ApplicationSettings) -> ApplicationSettings:

@@ -271,6 +271,8 @@ def _judge_lag(
     if lag_s <= application.within_s:
         if not is_serving(application):
             return Survival.NOT_JUDGED, "the app was still unstable at the end of the observation window"
+        if not downtime.app_outages:
+            return Survival.SURVIVED, "the app stayed up"
         return Survival.SURVIVED, f"the app recovered within {application.within_s:g}s of cluster recovery"
     if not is_serving(application):
         return Survival.NEVER, f"the app was still down {lag} after the cluster recovered"

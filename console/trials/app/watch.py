@@ -187,8 +187,7 @@ class ApplicationWatch:
 
         # A hung or unavailable app counts as stuck once it has had enough time with an available cluster.
         stuck_after_s = self._within_s + PATIENCE_S
-        is_hanging = application.hangs and application.hangs[-1].ended == application.t
-        if is_hanging:
+        if application.has_hung_request:
             return min(served_s, application.hangs[-1].seconds) >= stuck_after_s
         if not is_serving(application):
             outages = list_outages(application)
@@ -220,4 +219,5 @@ class ApplicationWatch:
         if end := self._measured.end:
             return f"cluster {cluster}; app exited with {end}"
         app = "available" if is_serving(self.application) else "down"
-        return f"cluster {cluster}; app {app}"
+        hang = ", but a request hung" if app == "available" and self.application.has_hung_request else ""
+        return f"cluster {cluster}; app {app}{hang}"

@@ -9,7 +9,7 @@ from console.model.checks import CheckStatus
 from console.model.component import format_names
 from console.model.result_summary import Advice, ResultSummary, merge_advice
 from console.model.view import Mode
-from console.trials.checklist import count_verdicts, finish_checklist
+from console.trials.checklist import count_verdicts, finish_checklist, limit_rerun_to_failures
 from console.trials.series import INTERRUPTED
 from console.util.formatting import join_words
 from console.util.structs import replace
@@ -30,7 +30,7 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
     rerun = add_http_check(report.shell) if has_fix else report.shell
     facts = [("Stopped", _describe_stop(report))] if report.stop_reason else []
     facts += [("Warning", warning) for warning in report.warnings]
-    return replace(
+    finished = replace(
         finish_checklist(checklist, summary, [run.rollback for run in report.runs]),
         title="Cluster test with HTTP checks" if HTTP_CHECK_OPTIONS[1] in report.shell.test else "",
         rows=rows,
@@ -41,6 +41,7 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
         simulator_options=(*rerun.cluster, *rerun.test) if is_simulated else (),
         has_simulated_fix=has_fix,
     )
+    return limit_rerun_to_failures(finished, "cluster test", rerun)
 
 
 def _describe_stop(report: ClusterReport) -> str:
@@ -106,7 +107,8 @@ def _summarize_data(report: ClusterReport) -> tuple[str, str]:
     checked = [run for run in report.runs if run.data.verdict is DataVerdict.INTACT]
     if not checked:
         return "", "not checked"
-    text = describe_data(DataResult(DataVerdict.INTACT, operations=sum(run.data.operations for run in checked)))
+    total = DataResult(DataVerdict.INTACT, operations=sum(run.data.operations for run in checked))
+    text = describe_data(total, is_total=len(checked) > 1)
     unchecked = [run.name for run in report.runs if run.measurement and run.data.verdict is DataVerdict.NOT_CHECKED]
     return ("", f"{text}; not checked in {join_words(unchecked)}") if unchecked else ("no writes lost", text)
 

@@ -31,6 +31,11 @@ _FAILURE_BY_CHECK = {
     CRASH_CHECK: "server crashed",
     REJOIN_CHECK: "rejoin failed",
 }
+_SCOPE_BY_CHECK = {
+    TRANSACTIONS_CHECK: "PD timestamps, not client requests",
+    WRITES_CHECK: "the data check's own writes, not client requests",
+    READS_CHECK: "read probes to the stores, not client requests",
+}
 
 
 class _Figure(NamedTuple):
@@ -63,11 +68,16 @@ def build_row(result: ScenarioResult, report: ClusterReport) -> ChecklistRow:
         target=result.target,
         summary=summary,
         details=tuple(list_details(result, with_impact=False)),
-        checks=tuple(_omit_repeated_hang(check, result) for check in result.checks),
+        checks=tuple(_add_scope(_omit_repeated_hang(check, result)) for check in result.checks),
         chart=_draw_hang(result, report.rto_s),
         is_unreached=result.is_unreached,
         rerun_as=get_selectable_name(result.name),
     )
+
+
+def _add_scope(check: CheckResult) -> CheckResult:
+    """Say what a storage check measures, because it can pass while clients are down."""
+    return replace(check, explanation=check.explanation or _SCOPE_BY_CHECK.get(check.name, ""))
 
 
 def _omit_repeated_hang(check: CheckResult, result: ScenarioResult) -> CheckResult:
@@ -200,8 +210,8 @@ def _format_rejoin(measurement: ScenarioMeasurement) -> str:
     return "minor" if measurement.rejoin else "none"
 
 
-def describe_data(data: DataResult) -> str:
+def describe_data(data: DataResult, *, is_total: bool = False) -> str:
     if data.verdict is DataVerdict.INTACT:
-        return f"no writes lost ({data.operations:,} operations checked)"
+        return f"no writes lost ({data.operations:,} operations checked{' in total' if is_total else ''})"
     word = "consistency violated" if data.verdict is DataVerdict.VIOLATED else "not checked"
     return f"{word}: {data.detail}" if data.detail else word

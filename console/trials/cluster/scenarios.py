@@ -65,6 +65,7 @@ SCENARIOS = (
     Scenario("rolling-restart", FaultType.ROLLING_RESTART, Scope.EVERY_SERVER),
 )
 MAINTENANCE = Scenario("maintenance", FaultType.ROLLING_RESTART, Scope.EVERY_SERVER)
+_MIN_TIED_SHARE = 0.8  # A TiDB server with this fraction of the highest request rate counts as equally busy.
 _ROLE_BY_SCOPE = {Scope.STORE: Role.STORE, Scope.PD_LEADER: Role.PD, Scope.TIDB: Role.TIDB}
 DOMAIN_TYPE_BY_SCOPE = {Scope.HOST: DomainType.HOST, Scope.ZONE: DomainType.ZONE}
 # Load and leadership move between scenarios, so the plan names the target by its role.
@@ -128,6 +129,9 @@ def list_targets(
     names = _list_servers(cluster, _ROLE_BY_SCOPE[scenario.scope])
     if scenario.scope is Scope.PD_LEADER:
         names = [name for name in names if name == cluster.leader]
+    if scenario.scope is Scope.TIDB:  # Sampling noise must not break a tie, or a rerun would test another server.
+        tied_rate = _MIN_TIED_SHARE * max((rates.get(name, 0.0) for name in names), default=0.0)
+        rates = {name: min(rate, tied_rate) for name, rate in rates.items()}
     names.sort(key=lambda name: (rates.get(name, 0.0), _count_leaders(name, cluster)), reverse=True)
     return [ScenarioTarget(name, name, (name,)) for name in names]
 

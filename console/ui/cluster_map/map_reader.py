@@ -381,6 +381,8 @@ class MapReader:
             return (state.effect, IMPACT_TONES[state.impact])
         if self._status.is_unknown:
             return ("unknown", "dim")
+        if application.has_hung_request:
+            return ("request hung", "warn")
         return ("available", "ok") if application.phase is ApplicationPhase.RUNNING else ("not ready", "warn")
 
     def _draw_application(self, status: Span) -> tuple[Line, ...]:

@@ -139,7 +139,7 @@ class ResultPages(Listing):
         room = self.body_height - len(banner) - len(conclusion) - 1
         selection_rows = SELECTION_ROWS if self.body_height >= MIN_LARGE_HEIGHT else 0
         table = self._build_table(columns, room - len(notes) - 1 - selection_rows)
-        rest = stack(conclusion, self._draw_selection(columns, room - len(table) - len(notes) - 2), notes)
+        rest = stack(conclusion, self._draw_selection(columns, room - len(table) - 1, len(notes) + 1), notes)
         return [*map(Row, banner), Row(), *table, *map(Row, rest)]
 
     def _build_table(self, columns: int, height: int) -> list[Row]:
@@ -157,7 +157,8 @@ class ResultPages(Listing):
             rows = [*rows[first : first + count], Row(line(("".join(hints), "dim")))]
         return [*map(Row, header), *rows]
 
-    def _draw_selection(self, columns: int, height: int) -> list[Line]:
+    def _draw_selection(self, columns: int, height: int, note_rows: int) -> list[Line]:
+        """Draw the selected row's explanation, which takes priority over the notes, and its chart, which does not."""
         row = self.checklist.find_row(self.cursor)
         if row is None or row.summary is None:
             return []
@@ -165,7 +166,8 @@ class ResultPages(Listing):
         reason = self.checklist.find_reason(row)
         title = wrap_after(name, reason, columns - measure_width(name)) if reason else [name]
         title += draw_open_checks(row, columns)
-        return title + draw_throughput(row.chart, columns, height - len(title)) if len(title) <= height else []
+        chart = draw_throughput(row.chart, columns, height - len(title) - note_rows)
+        return title + chart if len(title) <= height else []
 
 
 class ResultsScreen(ConsoleScreen):

@@ -15,6 +15,7 @@ MIN_WINDOW_S = 60.0
 MIN_TICK_COLUMNS = 14  # Minimum distance between ticks.
 _ROUND_DURATIONS_S = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800)
 _HOUR_S = 3600
+_EDGE_MARGIN_S = 1e-6
 Marks = Sequence[tuple[float, str]]  # (time, `ChartMark` or fault number) pairs.
 
 
@@ -56,6 +57,15 @@ def fit_time_axis(intervals: Sequence[TrafficSample], marks: Marks, columns: int
     """Return the axis from the first interval to the last interval or mark."""
     began = intervals[0].t - intervals[0].seconds
     return TimeAxis(began, max(began + 1, intervals[-1].t, *(t for t, _ in marks)), columns)
+
+
+def end_column_at(axis: TimeAxis, t: float) -> TimeAxis:
+    """Trim the start of an axis so that `t` is the last moment of its column, and what follows has its own columns."""
+    remaining_s = axis.ended - t - _EDGE_MARGIN_S
+    later_columns = math.ceil(remaining_s / axis.step_s)
+    if not axis.columns / 2 <= later_columns < axis.columns:  # A later time would trim more than two columns.
+        return axis
+    return TimeAxis(axis.ended - axis.columns * remaining_s / later_columns, axis.ended, axis.columns)
 
 
 def draw_ticks(axis: TimeAxis, values: Sequence[float | None]) -> list[Span]:

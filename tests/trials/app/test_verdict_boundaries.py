@@ -70,6 +70,7 @@ def evaluate(monkeypatch: pytest.MonkeyPatch):
 @pytest.mark.parametrize(
     ("facts", "verdict", "reason"),
     [
+        ({}, "SURVIVED", "the app stayed up"),
         ({"stalls": [(21, 40)]}, "SURVIVED", "within 10s"),
         ({"stalls": [(21, 40.3)]}, "LATE", "recovered 10.3s after"),
         ({"stalls": [(21, 41)]}, "LATE", "recovered 11s after"),

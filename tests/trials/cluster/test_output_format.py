@@ -9,13 +9,16 @@ import pytest
 from console.cli.cluster_result import to_data
 from console.impact.measurement import measure_impact
 from console.model.application import Period
+from console.model.checks import CheckResult, CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.reports.results import Results, build_junit
+from console.trials.cluster.document import add_report
 from console.trials.cluster.junit import build_cluster_suite
 from console.trials.cluster.measurement import measure_fault
-from console.trials.cluster.results import ClusterReport, ScenarioResult, ScenarioVerdict
+from console.trials.cluster.results import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
 from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
+from tests.ui.checklists import RUNNING
 
 
 def build_report(verdict: str, **fields) -> ClusterReport:
@@ -82,3 +85,12 @@ def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields
     assert report.exit_code == exit_code
     # The verdict case has a child element only if the exit code is nonzero.
     assert [problem.get("type") for problem in overall] == ([f"exit {exit_code}"] if exit_code else [])
+
+
+def test_result_says_what_totals_and_storage_checks_cover() -> None:
+    checks = (CheckResult("reads-within-rto", CheckStatus.PASS),)
+    report = build_report("PASS", data=DataResult(DataVerdict.INTACT, operations=5), checks=checks)
+    report.runs.append(report.runs[0])
+    result = add_report(RUNNING, report)
+    assert "10 operations checked in total" in result.summary.data
+    assert "not client requests" in result.rows[0].checks[0].explanation

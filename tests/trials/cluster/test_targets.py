@@ -31,3 +31,9 @@ def test_zone_with_tidb_is_preferred_to_the_busiest_store(evicted_zone, target) 
     """Zones are ranked by having region leaders, then SQL clients, then any TiDB server. Store traffic counts last."""
     requests_per_s = {"tidb1": 20, "tikv2": 40}
     assert list_targets(ZONE_PARTITION, build_cluster(evicted_zone), requests_per_s)[0].title == target
+
+
+@pytest.mark.parametrize(("tidb1_rate", "target"), [(9.3, "tidb0"), (10.7, "tidb0"), (16, "tidb1")])
+def test_sampling_noise_does_not_choose_the_tidb_server(tidb1_rate, target) -> None:
+    pause = next(each for each in SCENARIOS if each.name == "tidb-pause")
+    assert list_targets(pause, build_cluster(""), {"tidb0": 10, "tidb1": tidb1_rate})[0].title == target
