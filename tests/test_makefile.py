@@ -23,6 +23,7 @@ def build_editable(directory, *_):
 def project(tmp_path):
     """The real Makefile in a stub project. Its build backend installs a `console` module that prints "started"."""
     shutil.copy(ROOT / "Makefile", tmp_path)
+    shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
     (tmp_path / "requirements.lock").touch()
     (tmp_path / "requirements-build.lock").touch()
     (tmp_path / "backend.py").write_text(BACKEND)
