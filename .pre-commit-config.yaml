@@ -23,4 +23,4 @@ repos:
         entry: .venv/bin/lint-imports
         language: system
         pass_filenames: false
-        files: ^console/.*\.py$|^pyproject\.toml$
+        files: ^console/.*\.py$|^\.importlinter$

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import configparser
 import re
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -78,14 +78,14 @@ def test_package_table_is_in_layer_order() -> None:
     documented = list_documented_packages()
     depth = {package: number for number, layer in enumerate(read_layers()) for package in layer}
     in_layer_order = sorted(documented, key=lambda package: depth[package])
-    assert documented == in_layer_order, f"sort the package table in {ARCHITECTURE} like the layers in pyproject.toml"
+    assert documented == in_layer_order, f"sort the package table in {ARCHITECTURE} like the layers in .importlinter"
 
 
 def read_layers() -> list[list[str]]:
     """Return the order that import-linter enforces."""
-    pyproject = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-    contracts = pyproject["tool"]["importlinter"]["contracts"]
-    (order,) = [contract["layers"] for contract in contracts if contract.get("containers") == ["console"]]
+    config = configparser.ConfigParser()
+    config.read(ROOT / ".importlinter", encoding="utf-8")
+    order = config["importlinter:contract:layers"]["layers"].strip().splitlines()
     return [[package.strip() for package in re.split(r"[|:]", layer)] for layer in order]
 
 
