@@ -85,24 +85,31 @@ def show_console(
         from console.boundary.login_prompts import show_prompts_by
         from console.settings import get_state_dir
         from console.ui.app import ConsoleApp
+        from console.ui.app_options import DisplayOptions, HostServices
         from console.ui.app_runner import run_app
         from console.ui.terminal.plain_characters import needs_ascii
 
     check_screen_settings(settings.screen)
-    app = ConsoleApp(
-        connect,
-        theme=theme or read_theme() or settings.screen.theme,
-        read_only=read_only,
-        screenshot_dir=get_state_dir() / "screenshots",
-        copied_file=get_state_dir() / "copied.txt",
-        on_theme=save_theme,
+    display = DisplayOptions(
         keymap=settings.screen.keys,
-        revert_by_process=_spawn_revert,
         fps=fps,
         columns=settings.screen.columns,
         notify=settings.screen.notify,
         is_ascii=settings.screen.ascii or needs_ascii(os.environ, getattr(sys.__stderr__, "encoding", None)),
+    )
+    services = HostServices(
+        screenshot_dir=get_state_dir() / "screenshots",
+        copied_file=get_state_dir() / "copied.txt",
+        on_theme=save_theme,
+        revert_by_process=_spawn_revert,
         read_drills=read_drills,
+    )
+    app = ConsoleApp(
+        connect,
+        theme=theme or read_theme() or settings.screen.theme,
+        read_only=read_only,
+        display=display,
+        services=services,
     )
     with show_prompts_by(partial(_show_prompt, app)):
         code = run_app(app, mouse=settings.screen.mouse and not no_mouse)

@@ -32,6 +32,7 @@ from console.util.safe_output import clean_block, clean_line
 from console.util.structs import replace
 
 from . import themes
+from .app_options import DisplayOptions, HostServices
 from .host import build_blank_view
 from .intent_runner import IntentRunner
 from .keys import Where, build_bindings, build_textual_keymap
@@ -39,7 +40,7 @@ from .kill_path import KillPath
 from .messages import CommandEntered, Intent, Notice
 from .shutdown import CRASH_EXIT_CODE, Shutdown
 from .themes import find_style_sheets
-from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewFeed
+from .view_feed import FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewFeed
 
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
@@ -65,23 +66,6 @@ CORE_SCREENS = {
 }
 
 
-def describe_new_incident(before: View, view: View) -> str:
-    """Describe the first new incident with a severity above `info`, or return an empty string."""
-    known_ids = {i.id for i in before.incidents}
-    for incident in view.incidents:
-        verdict = view.verdicts.get(incident.id)
-        if incident.id not in known_ids and verdict is not None and verdict.severity != "info":
-            return f"{verdict.fault} on {incident.component or 'the cluster'}"
-    return ""
-
-
-def build_terminal_sequence(method: str, text: str) -> str:
-    """Return the escape sequence for a desktop or bell notification. Control characters are stripped from `text`."""
-    if method == "desktop":
-        return f"\x1b]9;Chaos Console: {clean_line(text, 200)}\x07"
-    return "\x07" if method == "bell" else ""
-
-
 class ConsoleApp(ScreenApp, inherit_bindings=False):
     """The full-screen console application.
 
@@ -91,7 +75,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
     Args:
         session: A running session, or an async function that connects to one after the first paint.
-        revert_by_process: Reverts all faults from a separate process if the event loop is unresponsive.
     """
 
     TITLE = "Chaos Console"
@@ -100,31 +83,37 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
     BINDINGS = build_bindings(Where.APP)
     ENABLE_COMMAND_PALETTE = False
 
+    def get_default_screen(self) -> ConsoleScreen:
+        """Return the bottom of the screen stack. Dialogs, tasks and `CORE_SCREENS` open on top of it.
+
+        Its panes, from `panes/`, are arranged to suit the terminal. At 120x40::
+
+            Header
+            Topology   | Servers, Diagnosis
+            Throughput
+            Faults     | Timeline
+            Key hints
+        """
+        return Dashboard()
+
     def __init__(
         self,
         session: SessionApi | SessionConnector,
         *,
         theme: str | None = None,
         read_only: bool = False,
-        screenshot_dir: Path | None = None,
-        copied_file: Path | None = None,
-        on_theme: Callable[[str], None] | None = None,
-        keymap: Mapping[str, str] | None = None,
-        close_deadline_s: float = 30.0,
-        revert_by_process: Callable[[], None] = lambda: None,
-        fps: float = 1 / CHECK_PERIOD_S,
-        columns: Sequence[str] = (),
-        notify: str = "off",
-        is_ascii: bool = False,
-        read_drills: Callable[[], tuple[DrillEntry, ...]] = tuple,
+        display: DisplayOptions | None = None,
+        services: HostServices | None = None,
     ) -> None:
+        display = display or DisplayOptions()
+        services = services or HostServices()
         super().__init__(
             build_blank_view("the cluster"),
-            Shutdown(close_deadline_s),
+            Shutdown(services.close_deadline_s),
             read_only=read_only,
-            revert_by_process=revert_by_process,
-            copied_file=copied_file,
-            on_theme=on_theme,
+            revert_by_process=services.revert_by_process,
+            copied_file=services.copied_file,
+            on_theme=services.on_theme,
         )
         self.operator = IntentRunner(self, lambda: self.current, self.show_screen)
         self.failure = ""
@@ -132,17 +121,17 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.error_places: set[tuple[object, ...]] = set()  # Code locations of non-fatal errors.
         self.on_driver: Callable[[], None] = lambda: None  # Called after Textual takes over the terminal.
         self._session_source = session
-        self._fps = fps
-        self.columns = tuple(columns)
-        self._notify = notify
-        self.is_ascii = is_ascii  # If set, the driver writes only ASCII.
+        self._fps = display.fps
+        self.columns = tuple(display.columns)
+        self._notify = display.notify
+        self.is_ascii = display.is_ascii
         self._kill_path: KillPath | None = None
-        self.screenshot_dir = screenshot_dir or Path.cwd()
-        self._read_drills = read_drills
+        self.screenshot_dir = services.screenshot_dir or Path.cwd()
+        self._read_drills = services.read_drills
         self.chosen_drill = ""  # The drill to open after this console exits.
         self.next_command: tuple[str, ...] = ()  # The arguments of the command to run after this console exits.
         self._feed: ViewFeed | None = None
-        self.keymap: Mapping[str, str] = keymap or {}
+        self.keymap: Mapping[str, str] = display.keymap
         self.set_keymap(build_textual_keymap(self.keymap))
         for own_theme in themes.ALL_THEMES:
             self.register_theme(own_theme)
@@ -151,9 +140,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.stylesheet.set_variables(self._css_variables)  # The style sheets are parsed later.
 
     # Startup
-
-    def get_default_screen(self) -> ConsoleScreen:
-        return Dashboard()
 
     def on_mount(self) -> None:
         self.on_driver()
@@ -428,3 +414,20 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         """Save the traceback of an unhandled exception, without local variable values."""
         self.crash = clean_block(traceback.format_exc(limit=-CRASH_TRACEBACK_FRAMES))
         self.shutdown.code = self.shutdown.code or CRASH_EXIT_CODE
+
+
+def describe_new_incident(before: View, view: View) -> str:
+    """Describe the first new incident with a severity above `info`, or return an empty string."""
+    known_ids = {i.id for i in before.incidents}
+    for incident in view.incidents:
+        verdict = view.verdicts.get(incident.id)
+        if incident.id not in known_ids and verdict is not None and verdict.severity != "info":
+            return f"{verdict.fault} on {incident.component or 'the cluster'}"
+    return ""
+
+
+def build_terminal_sequence(method: str, text: str) -> str:
+    """Return the escape sequence for a desktop or bell notification. Control characters are stripped from `text`."""
+    if method == "desktop":
+        return f"\x1b]9;Chaos Console: {clean_line(text, 200)}\x07"
+    return "\x07" if method == "bell" else ""

@@ -10,6 +10,7 @@ from pathlib import Path
 from console.model.fault import InjectionRequest
 from console.model.session_api import SessionApi
 from console.ui.app import ConsoleApp
+from console.ui.app_options import HostServices
 from console.ui.app_runner import run_app
 
 
@@ -40,7 +41,8 @@ def main() -> int:
             await session.inject(InjectionRequest("kill", "tikv1", duration_s=300.0))
         return session
 
-    code = run_app(ConsoleApp(connect, theme=given.theme, screenshot_dir=Path("/tmp"), close_deadline_s=10.0))
+    services = HostServices(screenshot_dir=Path("/tmp"), close_deadline_s=10.0)
+    code = run_app(ConsoleApp(connect, theme=given.theme, services=services))
     if given.calls:
         Path(given.calls).write_text("".join(f"{name} {args}\n" for name, args in session.calls), encoding="utf-8")
     return code

@@ -16,6 +16,7 @@ from textual.widgets import Input
 
 from console.model.view import View
 from console.ui.app import ConsoleApp
+from console.ui.app_options import DisplayOptions, HostServices
 from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen
 from console.ui.widgets.bars import NoticeBar
@@ -132,7 +133,11 @@ async def open_app(
     session = session or FakeSession()
     if view is not None:
         session.shown = view
-    app = ConsoleApp(session, theme=options.pop("theme", "chaos"), **options)
+    display, services = (
+        group(**{name: options.pop(name) for name in group.__struct_fields__ if name in options})
+        for group in (DisplayOptions, HostServices)
+    )
+    app = ConsoleApp(session, theme=options.pop("theme", "chaos"), display=display, services=services, **options)
     with patch.object(Compositor, "render_update", _skip_picture):
         async with app.run_test(size=size) as pilot:
             driver = Driver(app, pilot, session)
