@@ -138,11 +138,11 @@ def test_every_diagnosis_value_is_documented() -> None:
 def test_kind_that_shares_a_diagnosis_says_what_would_distinguish_it(kind: str) -> None:
     same = SAME_AS[kind]
 
-    assert same.word in DIAGNOSIS_WORDS
+    assert same.fault_type in DIAGNOSIS_WORDS
     assert kind not in DIAGNOSIS_WORDS
     assert same.because
     assert same.distinction
-    assert format_answer_word(kind) == f" (shows as {same.word})"
+    assert format_answer_word(kind) == f" (shows as {same.fault_type})"
 
 
 def score_answers(fault: str, *diagnoses: str) -> FlightScore:

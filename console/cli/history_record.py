@@ -53,12 +53,15 @@ def record(
     state, crashes = recording
     analysis = state.analysis
     if as_json:
-        figures = {name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history", "unled")}
+        figures = {name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history")}
+        figures["unled"] = state.uncovered
         figures["trouble"] = state.error
         emit_json({**msgspec.to_builtins(analysis), **figures, "crashes": [crash.to_data() for crash in crashes]})
     else:
         lines = (format_counts(analysis), analysis.reason, f"longest write gap: {state.longest_gap_s:.1f}s")
-        click.echo("\n".join(filter(None, (*lines, state.describe_unled(), f"history: {state.history}", state.error))))
+        click.echo(
+            "\n".join(filter(None, (*lines, state.describe_uncovered(), f"history: {state.history}", state.error)))
+        )
         for crash in crashes:
             click.echo("\n    ".join((crash.summary, *crash.log.excerpt)))
         if crashes:

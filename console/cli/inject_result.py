@@ -62,7 +62,7 @@ def _preview_to_data(preview: Preview) -> dict[str, Any]:
         "clients": preview.client_impact,
         "carries": preview.current_load,
         "effect": preview.effect.text,
-        "felt": preview.effect.is_felt if preview.effect.text else None,
+        "felt": preview.effect.has_impact if preview.effect.text else None,
         "offer": dict(preview.effect.offer),
         "quorum": preview.quorum,
         "expires_s": preview.expires_s,

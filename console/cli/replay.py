@@ -87,14 +87,14 @@ def replay(
       chaos-console replay session.jsonl --json               reanalyze incidents
       chaos-console replay session.jsonl --record out.cast    for `asciinema play`
     """
-    from console.reports.incident_report import find_vantage
-    from console.session.replay.json_report import ALL_VANTAGES, build_report
+    from console.reports.incident_report import find_source
+    from console.session.replay.json_report import ALL_SOURCES, build_report
 
     hidden = [v.strip() for v in ",".join(without).split(",") if v.strip()]
-    unknown = [v for v in hidden if v not in ALL_VANTAGES]
+    unknown = [v for v in hidden if v not in ALL_SOURCES]
     if unknown:
         raise CommandError(
-            f"--without: unknown source {unknown[0]!r} (choose from: {', '.join(ALL_VANTAGES)})", ExitCode.USAGE
+            f"--without: unknown source {unknown[0]!r} (choose from: {', '.join(ALL_SOURCES)})", ExitCode.USAGE
         )
     record = _read_record(file)
     if as_json:
@@ -103,7 +103,7 @@ def replay(
         emit_json(report)
         return ExitCode.OK
     if hidden:
-        record.observations = [o for o in record.observations if find_vantage(o) not in hidden]
+        record.observations = [o for o in record.observations if find_source(o) not in hidden]
     if tape is None:
         return _show_record(record, blind=blind, reveal=reveal, speed=speed, theme=theme)
     out = Path(tape or f"{file.name.split('.')[0]}.cast")

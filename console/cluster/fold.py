@@ -20,7 +20,7 @@ from console.model.cluster import (
 from console.model.component import PLAIN_ROLES, Role
 from console.model.consistency import CheckState, Verdict
 from console.model.crash import CRASH_LOG_KIND
-from console.model.health.membership import is_stranger
+from console.model.health.membership import is_in_other_cluster
 from console.model.load_tool import STATE_KIND
 from console.model.observation import (
     BUILTIN_LOAD,
@@ -256,7 +256,7 @@ def _is_from_non_member(cluster: Cluster, obs: Observation) -> bool:
     if obs.src in cluster.members:
         return False
     instance = cluster.instances.get(obs.src)
-    return instance is not None and instance.role is Role.PD and is_stranger(cluster, obs.src)
+    return instance is not None and instance.role is Role.PD and is_in_other_cluster(cluster, obs.src)
 
 
 def fold_all(observations: Iterable[Observation], start: Cluster | None = None) -> Cluster:

@@ -15,7 +15,7 @@ from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.cluster import Cluster, Member, PdRegion, RegionChange, RegionList, Regions
 from console.model.component import Role
-from console.model.health.membership import is_stranger
+from console.model.health.membership import is_in_other_cluster
 from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import find_component_at
 from console.util.finite_number import parse_int
@@ -228,7 +228,7 @@ def _sync_members(cluster: Cluster, obsolete_names: set[str]) -> Cluster:
     added_members = {name: Member(name) for name in cluster.member_names.values() if name not in cluster.members}
     members = {}
     for name, member in {**cluster.members, **added_members}.items():
-        is_dropped = name in obsolete_names or is_stranger(cluster, name)
+        is_dropped = name in obsolete_names or is_in_other_cluster(cluster, name)
         if not is_dropped:
             members[name] = member
 

@@ -65,7 +65,7 @@ class KeySpace:
             profile = sql_profile or SqlProfile()
             self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster, profile, config.seed)
         self.client = self.sql or self._raw_client
-        self.unled: tuple[str, ...] = ()  # see `CheckState`
+        self.uncovered: tuple[str, ...] = ()  # see `CheckState`
         self.roles = StoreRoles()
         self._rows: dict[int, dict[str, Any]] = {}  # store rows by ID, cached for PD outages
         self._sql_leaders: dict[int, int] = {}  # leader store ID by region ID
@@ -136,7 +136,7 @@ class KeySpace:
                     injections = await journal.list_live()
                     faults = [injection for injection in injections if injection.kind not in BACKGROUND_KINDS]
                     if any(not injection.state.undone for injection in faults):
-                        self.unled = ()  # Missing leaders are caused by the fault, and could reveal a hidden one.
+                        self.uncovered = ()  # Missing leaders are caused by the fault, and could reveal a hidden one.
                     else:
                         await self._spread_once()
 
@@ -224,7 +224,7 @@ class KeySpace:
             await asyncio.sleep(keys.RETRY_S)
 
     async def _spread_once(self) -> bool:
-        """Update `unled` and `roles`, and ask PD for one round of moves. Return whether another round is needed."""
+        """Update `uncovered` and `roles`, and ask PD for one round of moves. Return whether another round is needed."""
         stores = await self._list_serving()
         regions: list[RegionRoute] = []
         if self.sql:
@@ -247,7 +247,7 @@ class KeySpace:
             self._record_roles(StoreRoles(doubt=str(error)), idle)
             return True
         self._record_roles(placement.find_roles(regions, stores), idle)
-        if not self.unled:
+        if not self.uncovered:
             return False
         if not self.sql:
             await keys.split_ranges(self._lab.pd, self.cluster, self._config.parts)  # PD may have merged them.
@@ -266,7 +266,7 @@ class KeySpace:
 
     def _record_roles(self, roles: StoreRoles, idle_stores: Sequence[str]) -> None:
         self.roles = roles
-        self.unled = tuple(name for name in idle_stores if name not in (*roles.followers, *roles.nonvoters))
+        self.uncovered = tuple(name for name in idle_stores if name not in (*roles.followers, *roles.nonvoters))
 
 
 class KeysRemainError(PlatformError):

@@ -257,7 +257,7 @@ class CheckProcess:
 
     def _update_and_emit(self) -> None:
         """Bring the state up to date with the recorder, and emit it."""
-        state = replace(self._state, ticks=(), unled=self._keys.unled, roles=self._keys.roles)
+        state = replace(self._state, ticks=(), uncovered=self._keys.uncovered, roles=self._keys.roles)
         if self._recorder is not None:
             state = self._add_recorder_results(state, self._recorder)
         self._state = state

@@ -24,7 +24,7 @@ from .guided_demo import GuidedDemo
 from .script import Script, ScriptError, find_script
 from .stage import DETECTION_TIMEOUT_S, PlayOptions
 from .stopped_instances import start_stopped_lab
-from .tape.virtual_session import PlayedDemo, play_demo
+from .tape.virtual_session import FinishedDemo, play_demo
 
 ReportUnsaved = Callable[[Exception], None]
 
@@ -84,12 +84,12 @@ class ChaosDemo:
         if self._is_simulated:
             play = self._options
             script = self._script
-            played_demo = await asyncio.to_thread(
+            finished_demo = await asyncio.to_thread(
                 play_demo, script, self._seed, target=play.target, detect_s=play.detect_s
             )
-            for _, chapter, line in played_demo.lines:
+            for _, chapter, line in finished_demo.lines:
                 play.print_line(chapter, line)
-            return _check_run(played_demo.code, await store_simulated_demo(played_demo, script, get_state_dir()))
+            return _check_run(finished_demo.code, await store_simulated_demo(finished_demo, script, get_state_dir()))
         settings = load_settings(is_required=True)
         settings.safety.limit = max(settings.safety.limit, self._script.blast_radius)
         options = Options(
@@ -159,14 +159,14 @@ async def play_and_store(
     return code, run
 
 
-async def store_simulated_demo(played_demo: PlayedDemo, script: Script, home: Path) -> Run:
+async def store_simulated_demo(finished_demo: FinishedDemo, script: Script, home: Path) -> Run:
     """Store a demo that ran in virtual time. Raises StorageError or OSError."""
-    demo_run = _begin_run(script, played_demo.demo.target)
-    for t, chapter, line in played_demo.lines:
+    demo_run = _begin_run(script, finished_demo.demo.target)
+    for t, chapter, line in finished_demo.lines:
         demo_run.add_line(t, chapter.title, line or chapter.caption)
     async with open_database(home, repair=True) as db:
         return await store_demo_run(
-            db, played_demo.session, home, demo_run, played_demo.demo.summarize_end(played_demo.code)
+            db, finished_demo.session, home, demo_run, finished_demo.demo.summarize_end(finished_demo.code)
         )
 
 

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from console.session.options import Options
     from console.settings import ApplicationSettings
 
-    from .tape.virtual_session import PlayedDemo
+    from .tape.virtual_session import FinishedDemo
 
     # Builds the options from the function that outputs each line of the demo.
     PlayOptionsBuilder = Callable[[Callable[[Chapter, str], None]], PlayOptions]
@@ -292,7 +292,7 @@ class _LinePrinter:
 
 def _play_in_virtual_time(
     script: Script, options: Options, application: ApplicationSettings | None, *, target: str, timeout: float
-) -> PlayedDemo:
+) -> FinishedDemo:
     from .tape.virtual_session import play_demo
 
     return play_demo(
@@ -315,19 +315,19 @@ def _play_simulated(
     from console.demo.chaos_demo import store_simulated_demo
     from console.storage import StorageError
 
-    played_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
+    finished_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
     click.echo("SIMULATED cluster, running in virtual time")
     if os.environ.get("ANTHROPIC_API_KEY"):
         click.echo("using rule-based diagnosis; the model is used only in the UI or on a lab", err=True)
     printer = _LinePrinter()
-    for _, chapter, line in played_demo.lines:
+    for _, chapter, line in finished_demo.lines:
         printer.print_line(chapter, line)
-    _print_card(played_demo.session.view())
+    _print_card(finished_demo.session.view())
     try:
-        run_async(store_simulated_demo(played_demo, script, get_state_dir()))
+        run_async(store_simulated_demo(finished_demo, script, get_state_dir()))
     except (StorageError, OSError) as error:
         _report_unsaved(error)
-    return played_demo.code
+    return finished_demo.code
 
 
 async def _play_in_lines(options: Options, script: Script, build_play_options: PlayOptionsBuilder) -> int:
@@ -435,10 +435,10 @@ def _record_tape(
 ) -> int:
     from console.demo.tape.recording import record_demo
 
-    played_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
-    if played_demo.code != ExitCode.OK:
-        raise CommandError(f"demo failed; no asciicast written: {_describe_failure(played_demo)}", played_demo.code)
-    write_tape(path, lambda progress: record_demo(path, script, played_demo, form, progress))
+    finished_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
+    if finished_demo.code != ExitCode.OK:
+        raise CommandError(f"demo failed; no asciicast written: {_describe_failure(finished_demo)}", finished_demo.code)
+    write_tape(path, lambda progress: record_demo(path, script, finished_demo, form, progress))
     return ExitCode.OK
 
 
@@ -463,8 +463,8 @@ def _selects_live_cluster(cluster_args: ClusterArgs) -> bool:
     return bool(platform["engines"] or platform["tiup"])
 
 
-def _describe_failure(played_demo: PlayedDemo) -> str:
+def _describe_failure(finished_demo: FinishedDemo) -> str:
     """Describe the faults that were not reverted, or else the deviations from the script."""
-    reverts = (r for r in played_demo.demo.reverts if r.outcome is not Outcome.COMPLETE)
+    reverts = (r for r in finished_demo.demo.reverts if r.outcome is not Outcome.COMPLETE)
     not_reverted = [f"{r.kind} on {r.component} is not reverted ({r.detail})" for r in reverts]
-    return "; ".join(not_reverted or played_demo.demo.deviations)
+    return "; ".join(not_reverted or finished_demo.demo.deviations)

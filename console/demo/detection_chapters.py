@@ -1,15 +1,16 @@
 """The chapters that show how the console detects and diagnoses a fault.
 
-A source (`Vantage`) is the platform, a probe, PD or the workload. Scripts and fault records list them under `lanes`.
+A source (`DetectionSource`) is the platform, a probe, PD or the workload. Scripts and fault records list them under
+`lanes`.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.model.cluster import name_vantage
+from console.model.cluster import format_source
 from console.model.diagnosis import Diagnosis, DiagnosisRun, format_confidence
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.vocabulary import FaultType
 
 from . import captions
@@ -60,16 +61,16 @@ class DetectionChapters:
             self._note_deviation(f"nothing was detected within {self._timeout_s:.0f}s")
         await self._stage.wait_for_presenter(chapter)
 
-    def _choose_sources(self, chapter: ScriptChapter) -> list[Vantage]:
+    def _choose_sources(self, chapter: ScriptChapter) -> list[DetectionSource]:
         """Return the chapter's detection sources, except those that cannot see the fault or were already waited for."""
         view = self._session.view()
         is_partition = any(injection.kind == FaultType.PARTITION for injection in view.active)
         is_hidden_from_platform = is_partition and not view.cluster.traits.shows_networks
-        unavailable = set[Vantage]()
+        unavailable = set[DetectionSource]()
         if view.blind or is_hidden_from_platform:
-            unavailable.add(Vantage.DOCKER)
+            unavailable.add(DetectionSource.DOCKER)
         if not self.has_load or self._has_waited_for_clients:
-            unavailable.add(Vantage.WORKLOAD)
+            unavailable.add(DetectionSource.WORKLOAD)
         return [source for source in chapter.lanes if source not in unavailable]
 
     async def _wait_for_detection(self, condition: Callable[[], bool]) -> bool:
@@ -81,23 +82,23 @@ class DetectionChapters:
 
         return await self._stage.wait_until(poll, self._timeout_s)
 
-    async def _wait_for_all_sources(self, sources: list[Vantage]) -> None:
+    async def _wait_for_all_sources(self, sources: list[DetectionSource]) -> None:
         if not await self._wait_for_detection(lambda: self._list_detecting_sources() >= set(sources)):
             self._note_skipped_sources(sources)
-            if Vantage.WORKLOAD in sources:
+            if DetectionSource.WORKLOAD in sources:
                 self._has_waited_for_clients = True
-        elif Vantage.PD in sources:
+        elif DetectionSource.PD in sources:
             await self._stage.wait_until(self._is_pd_decided, self._timeout_s)
 
     def _print_detection_times(self) -> None:
         record = self._session.view().latest_record
-        for source in Vantage:
+        for source in DetectionSource:
             elapsed = "not detected yet"
             if record is not None and (detected_at := dict(record.lanes).get(source)) is not None:
                 elapsed = f"{detected_at - record.began:.1f}s"
-            self._stage.print_line(f"{name_vantage(source.value, self._session.view().cluster):>9}  {elapsed}")
+            self._stage.print_line(f"{format_source(source.value, self._session.view().cluster):>9}  {elapsed}")
 
-    def _note_skipped_sources(self, sources: list[Vantage]) -> None:
+    def _note_skipped_sources(self, sources: list[DetectionSource]) -> None:
         detecting = self._list_detecting_sources()
         missing = [captions.NAME_BY_SOURCE[source] for source in sources if source not in detecting]
         record = self._session.view().latest_record

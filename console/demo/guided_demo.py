@@ -18,7 +18,7 @@ from console.impact.lag import (
     list_cluster_outages,
 )
 from console.model.application import Period
-from console.model.cluster import name_vantage
+from console.model.cluster import format_source
 from console.model.component import SERVER_ROLES, Role
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
@@ -26,7 +26,7 @@ from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level, count_well
 from console.model.health.component_health import evaluate_components
 from console.model.session_events import Noted
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.session.application_controller import NotReadyError
 from console.session.load_tool_controller import LoadToolError
 from console.trials.app.result import FaultTrial
@@ -100,8 +100,8 @@ class GuidedDemo:
         code = int(ExitCode.NOT_RUN)
         try:
             async with (
-                run_meanwhile("kill switch", self._watch_kill_switch()),
-                run_meanwhile("captions", self._stage.refresh_captions()),
+                run_concurrently("kill switch", self._watch_kill_switch()),
+                run_concurrently("captions", self._stage.refresh_captions()),
             ):
                 code = await self._play_chapters()
         except DemoAbortedError:
@@ -487,7 +487,7 @@ class GuidedDemo:
 
     def _print_milestones(self, record: FaultRecord) -> None:
         for milestone, reached_at in captions.list_milestones(record):
-            name = name_vantage(milestone, self._session.view().cluster)
+            name = format_source(milestone, self._session.view().cluster)
             elapsed = "-" if reached_at is None else f"{reached_at - record.began:.1f}s"
             self._stage.print_line(f"{name:>12}  {elapsed}")
 

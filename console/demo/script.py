@@ -14,7 +14,7 @@ from console.boundary import caps, text_file, toml_text
 from console.faults import guard
 from console.model.application import SimulatedKind
 from console.model.fault_catalogue import FAULTS
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.view import ChapterFocus
 from console.session import game_master
 from console.settings import MAX_LIMIT
@@ -119,7 +119,7 @@ class ScriptChapter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     target: str = ""  # The target selector, for an inject chapter.
     params: dict[str, float] = {}  # The fault parameters, for an inject chapter.
     refused: str = ""  # The refusal code that the guard is expected to return.
-    lanes: tuple[Vantage, ...] = tuple(Vantage)  # The sources that should detect the fault.
+    lanes: tuple[DetectionSource, ...] = tuple(DetectionSource)  # The sources that should detect the fault.
     read_s: float = 4.0  # How long an automatic run shows the chapter.
 
     @property

@@ -222,7 +222,7 @@ class Cause:
             if episode.is_own and max(observed_s, 0.0) >= episode.row.timing.confirm_s:
                 return True
             if observed_s >= MIN_CONFIRMED_S:
-                confirming_sources.add(episode.finding.vantage)
+                confirming_sources.add(episode.finding.source)
         return len(confirming_sources) > 1
 
     def build_incident(self, identity: Identity, t: float) -> Incident:
@@ -253,7 +253,7 @@ class Cause:
             elif episode is not self.root:
                 finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_remainder)
             findings[finding.key] = finding
-        return tuple(sorted(findings.values(), key=lambda finding: (finding.seen, finding.vantage, finding.symptom)))
+        return tuple(sorted(findings.values(), key=lambda finding: (finding.seen, finding.source, finding.symptom)))
 
 
 def _merge_episode(earlier_finding: Finding, episode: Episode) -> Finding:

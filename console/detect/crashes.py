@@ -12,14 +12,14 @@ from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom
-from console.tikv.server_ends import list_wordless_ends
+from console.tikv.server_ends import list_unlogged_exits
 
 from .symptoms import MOMENT_S, ORDERLY_ENDS, is_failure_code
 
 ALL_SERVERS = "*"
 
 
-class OrderedEnd(NamedTuple):
+class ExpectedExit(NamedTuple):
     """A time window in which a fault is expected to terminate a component's process."""
 
     component: str
@@ -30,7 +30,7 @@ class OrderedEnd(NamedTuple):
     allows_failures: bool = True  # if False, an OOM kill or an exit with an error code is not expected
 
 
-def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
+def list_expected_exits(injection: Injection, since: float, until: float = math.inf) -> list[ExpectedExit]:
     """Return the time windows in which an injection is expected to make server processes exit.
 
     The list is empty if the fault leaves processes running.
@@ -39,11 +39,11 @@ def list_ordered_ends(injection: Injection, since: float, until: float = math.in
     if fault is None:
         return []
     if fault.destroys_data:
-        return [OrderedEnd(ALL_SERVERS, since, until)]
+        return [ExpectedExit(ALL_SERVERS, since, until)]
     if not fault.ends_process and not fault.expected_crashes:
         return []
     return [
-        OrderedEnd(target.service, since, until, expected_crashes=fault.expected_crashes)
+        ExpectedExit(target.service, since, until, expected_crashes=fault.expected_crashes)
         for target in injection.targets
     ]
 
@@ -52,23 +52,23 @@ def list_crashes(
     cluster: Cluster,
     incidents: Iterable[Incident],
     since: float,
-    ordered_ends: Sequence[OrderedEnd],
+    expected_exits: Sequence[ExpectedExit],
     *,
     allows_kills: bool,
 ) -> tuple[Crash, ...]:
     """Return the unexpected crashes from `since` onward, oldest first.
 
     An exit with a crash log counts unless a fault expects that message, as with a hung disk. An exit without a log
-    counts if it is outside `ordered_ends`, or was caused by a crash signal such as SIGSEGV.
+    counts if it is outside `expected_exits`, or was caused by a crash signal such as SIGSEGV.
 
     Args:
         allows_kills: Treat a SIGKILL of unknown origin as a manually injected fault instead of a crash.
     """
-    crash_windows = [window for window in ordered_ends if window.expected_crashes]
-    exit_windows = [window for window in ordered_ends if not window.expected_crashes]
+    crash_windows = [window for window in expected_exits if window.expected_crashes]
+    exit_windows = [window for window in expected_exits if not window.expected_crashes]
 
     crashes = [crash for crash in cluster.crashes if crash.t >= since and not _is_expected_crash(crash, crash_windows)]
-    for component, t, end in list_wordless_ends(cluster, incidents):
+    for component, t, end in list_unlogged_exits(cluster, incidents):
         if t < since or end.fault in ORDERLY_ENDS:
             continue
         if allows_kills and end.fault is FaultType.KILL:
@@ -80,7 +80,7 @@ def list_crashes(
     return tuple(sorted(crashes, key=lambda crash: crash.t))
 
 
-def _is_expected_crash(crash: Crash, windows: Sequence[OrderedEnd]) -> bool:
+def _is_expected_crash(crash: Crash, windows: Sequence[ExpectedExit]) -> bool:
     for window in windows:
         is_in_window = window.component == crash.component and window.since <= crash.t <= window.until + MOMENT_S
         if is_in_window and any(message in crash.log.message for message in window.expected_crashes):
@@ -88,7 +88,7 @@ def _is_expected_crash(crash: Crash, windows: Sequence[OrderedEnd]) -> bool:
     return False
 
 
-def _is_expected_exit(component: str, t: float, windows: Sequence[OrderedEnd], cluster: Cluster) -> bool:
+def _is_expected_exit(component: str, t: float, windows: Sequence[ExpectedExit], cluster: Cluster) -> bool:
     started_at = -math.inf
     for event in cluster.events:
         if event.service == component and event.action == "start" and event.t < t:

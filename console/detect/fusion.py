@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from console.model.component import Role
 from console.model.domains import Domain
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Trait
 from console.tikv.names import guess_role
 from console.util.structs import replace
@@ -308,7 +308,7 @@ def _rank_episode(episode: Episode) -> _EpisodeRank:
         strength=episode.strength,
         is_component_blip=is_blip and finding.component is not None,
         has_no_component=finding.component is None,
-        is_from_workload=finding.vantage is Vantage.WORKLOAD,
+        is_from_workload=finding.source is DetectionSource.WORKLOAD,
         is_ambiguous=bool(episode.row.side_effect_of),
         onset=onset,
     )

@@ -7,7 +7,7 @@ from collections.abc import Container
 from typing import ClassVar, Protocol
 
 from console.model.cluster import Cluster, StoreMetrics
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.sql_evidence import SqlRates
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.util.structs import replace
@@ -16,7 +16,7 @@ from .baseline import Baseline
 from .noise import Noise, NoiseReason
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal, describe_finding
 
-FindingKey = tuple[Vantage, Symptom, str | None]
+FindingKey = tuple[DetectionSource, Symptom, str | None]
 WITHDRAWN = -math.inf  # the end time of a false positive; it precedes the onset, which no real end does
 VALUE_UPDATE_PERIOD_S = 1.0  # minimum time between updates of a finding's values
 DEPARTURE_S = 10.0  # time for an idle console to notice that PD removed a store
@@ -144,7 +144,7 @@ class Ledger:
             is_strong = False
 
         # A new finding starts weak, and is promoted by the first strong report, which may be this one.
-        key = signal.vantage, symptom, component
+        key = signal.source, symptom, component
         onset = min(onset, self._t)
         is_new = key not in self.active
         finding = Finding(*key, onset=onset, seen=self._t, text="", is_strong=False) if is_new else self.active[key]
@@ -221,7 +221,7 @@ class Ledger:
     def find(self, symptom: Symptom, component: str | None, signal: Signal | None = None) -> Finding | None:
         """Return the active finding for a symptom and component, if any."""
         signal = signal or SYMPTOMS[symptom].signal
-        return self.active.get((signal.vantage, symptom, component))
+        return self.active.get((signal.source, symptom, component))
 
     def take_changes(self) -> list[Finding]:
         """Return the changes since the last call, in order."""

@@ -10,7 +10,7 @@ from functools import partial
 from msgspec import Struct
 
 from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE, EndReason
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.vocabulary import FaultType, Symptom
 from console.util.structs import replace
 
@@ -68,15 +68,15 @@ class Signal(Enum):
     READS = auto()  # read probe results
 
     @property
-    def vantage(self) -> Vantage:
+    def source(self) -> DetectionSource:
         """The source that provides this signal."""
-        return _VANTAGE_BY_SIGNAL.get(self, Vantage.PROBE)
+        return _SOURCE_BY_SIGNAL.get(self, DetectionSource.PROBE)
 
 
-_VANTAGE_BY_SIGNAL = {
-    **dict.fromkeys((Signal.STATE, Signal.ENGINE, Signal.TRAFFIC), Vantage.DOCKER),
-    **dict.fromkeys((Signal.MEMBERS, Signal.PD, Signal.HEARTBEATS, Signal.SCORES), Vantage.PD),
-    **dict.fromkeys((Signal.CLIENT, Signal.PERFORMANCE, Signal.READS), Vantage.WORKLOAD),
+_SOURCE_BY_SIGNAL = {
+    **dict.fromkeys((Signal.STATE, Signal.ENGINE, Signal.TRAFFIC), DetectionSource.DOCKER),
+    **dict.fromkeys((Signal.MEMBERS, Signal.PD, Signal.HEARTBEATS, Signal.SCORES), DetectionSource.PD),
+    **dict.fromkeys((Signal.CLIENT, Signal.PERFORMANCE, Signal.READS), DetectionSource.WORKLOAD),
 }
 
 

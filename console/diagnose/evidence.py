@@ -14,7 +14,7 @@ from console.detect.detectors.instances import RESTART_S
 from console.detect.detectors.path import NEARLY_CONSTANT
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
 from console.impact.thresholds import MIN_BASELINE_INTERVALS
-from console.model.cluster import Cluster, Store, name_vantage
+from console.model.cluster import Cluster, Store, format_source
 from console.model.component import Role
 from console.model.health.cluster_level import is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape
@@ -74,7 +74,7 @@ def format_evidence(finding: Finding, began: float, text: str = "", *, platform:
         platform: The display name of the platform source.
     """
     offset_s = round(finding.seen - began, 1) or 0.0  # avoid printing -0.0
-    source = platform if finding.vantage == DOCKER else finding.vantage
+    source = platform if finding.source == DOCKER else finding.source
     return f"{source} {offset_s:+.1f}s: {text or finding.text}"
 
 
@@ -137,7 +137,7 @@ def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evide
     """Return the clues for one component from an incident's findings alone."""
     end = _find_failure_end(incident, component, cluster.t)
     role = find_role(cluster, component)
-    platform = name_vantage(DOCKER, cluster)
+    platform = format_source(DOCKER, cluster)
     evidence = Evidence(component, role, max(0.0, end - incident.began), platform=platform)
     for finding in list_findings(incident, component):
         _add_finding(evidence, finding, incident.began, end)

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
 from console.impact.attribution import summarize_span
+from console.impact.impact_text import list_impact_sentences
 from console.impact.measurement import list_fault_times, measure_impact
-from console.impact.words import list_impact_sentences
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
 from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis, format_confidence
@@ -26,9 +26,9 @@ from console.util.formatting import format_duration, join_words
 
 from .ambiguity import find_ambiguity, is_plausible
 from .commands import fill_commands, find_component
-from .election_words import explain_outage
+from .election_text import explain_outage
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
-from .response_words import MAX_NAMED, describe_response, was_pd_leader
+from .response_text import MAX_NAMED, describe_response, was_pd_leader
 from .severity import MIN_CERTAIN_CONFIDENCE, evaluate_severity
 from .signatures import Signature, load_signatures
 

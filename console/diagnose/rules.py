@@ -106,7 +106,7 @@ def _find_evidence_cap(incident: Incident, *, may_be_contention: bool) -> float:
     if not incident.is_confirmed:
         return MAX_UNSURE_CONFIDENCE
     strong = [finding for finding in incident.findings if finding.is_strong and not finding.is_aftermath]
-    source_count = len({finding.vantage for finding in strong})
+    source_count = len({finding.source for finding in strong})
     if may_be_contention:
         return _CAP_BY_SOURCE_COUNT[min(source_count, 1)]
     # Some symptoms, such as facts and kernel counters, need no confirmation.

@@ -116,7 +116,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         steady_before=state.steady_before,
         steady_after=state.steady_after,
         hypothesis=(state.hypothesis_before, state.hypothesis_after),
-        played=activities_in_start_order,
+        executed=activities_in_start_order,
         during=tuple(state.hypothesis_during),
         toolkit_status=state.toolkit_status,
         failed_fast=bool(state.fail_fast_reason) and not state.deviation_reason,

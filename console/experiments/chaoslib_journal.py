@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import to_builtins
 
-from console.model.experiment import HypothesisState, PlayedActivity, Run, RunMark, Status
+from console.model.experiment import ExecutedActivity, HypothesisState, Run, RunMark, Status
 from console.model.fault import Outcome
 from console.model.run_behaviour import summarize_behaviour
 from console.model.run_facts import RunFacts
@@ -24,9 +24,9 @@ LIB_VERSION = "1.44.0"  # The version whose journal format is written.
 def build_journal(run: Run) -> dict[str, Any]:
     """Return the journal as a JSON-serializable dict."""
     origin = run.samples[0].t if run.samples else 0.0
-    method = [activity for activity in run.played if activity.part == "method"]
+    method = [activity for activity in run.executed if activity.part == "method"]
     reverts = [_build_revert_activity(mark) for mark in run.marks if mark.what == RunEvent.REVERT_FINISHED]
-    rollbacks = [activity for activity in run.played if activity.part == "rollbacks"]
+    rollbacks = [activity for activity in run.executed if activity.part == "rollbacks"]
     return {
         "chaoslib-version": LIB_VERSION,
         "platform": platform.platform(),
@@ -167,11 +167,11 @@ def _build_hypothesis_state(
     return {"steady_state_met": is_met, "probes": probes}
 
 
-def _build_revert_activity(mark: RunMark) -> PlayedActivity:
+def _build_revert_activity(mark: RunMark) -> ExecutedActivity:
     """Represent the console's own revert as the `revert_all` rollback activity that library experiments declare."""
     provider = {"type": "python", "module": "console.experiments.chaostoolkit.actions", "func": "revert_all"}
     activity = {"type": "action", "name": mark.what, "provider": provider}
-    return PlayedActivity(
+    return ExecutedActivity(
         "rollbacks",
         activity=activity,
         succeeded=mark.message == Outcome.COMPLETE,
@@ -181,18 +181,18 @@ def _build_revert_activity(mark: RunMark) -> PlayedActivity:
     )
 
 
-def _build_entry(run: Run, played_activity: PlayedActivity, origin: float) -> dict[str, Any]:
+def _build_entry(run: Run, executed_activity: ExecutedActivity, origin: float) -> dict[str, Any]:
     """Return the journal entry for an activity. `origin` is the session time that corresponds to `run.began_wall`."""
     entry: dict[str, Any] = {
-        "activity": dict(played_activity.activity),
-        "output": played_activity.message,
-        "status": "succeeded" if played_activity.succeeded else "failed",
-        "start": _format_iso_time(run.began_wall + played_activity.began - origin),
-        "end": _format_iso_time(run.began_wall + played_activity.ended - origin),
-        "duration": round(played_activity.ended - played_activity.began, 3),
+        "activity": dict(executed_activity.activity),
+        "output": executed_activity.message,
+        "status": "succeeded" if executed_activity.succeeded else "failed",
+        "start": _format_iso_time(run.began_wall + executed_activity.began - origin),
+        "end": _format_iso_time(run.began_wall + executed_activity.ended - origin),
+        "duration": round(executed_activity.ended - executed_activity.began, 3),
     }
-    if not played_activity.succeeded:
-        entry["exception"] = [played_activity.message]
+    if not executed_activity.succeeded:
+        entry["exception"] = [executed_activity.message]
     return entry
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from console.model.experiment import PlayedActivity, Step
+from console.model.experiment import ExecutedActivity, Step
 from console.model.fault import Outcome, Revert
 from console.model.run_values import RunEvent
 
@@ -162,7 +162,7 @@ class FileRollbacks:
             result = str(error)
             outcome = Outcome.FAILED
         complete = outcome is Outcome.COMPLETE
-        self._state.activities[number] = PlayedActivity(
+        self._state.activities[number] = ExecutedActivity(
             "rollbacks", activity=step.raw, succeeded=complete, message=result, began=began, ended=self._context.now()
         )
         await self._context.sleep(after_s)

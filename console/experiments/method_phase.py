@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from console.model.experiment import PlayedActivity, Step
+from console.model.experiment import ExecutedActivity, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.measures import describe_load
 from console.model.platform import PlatformError
@@ -126,7 +126,7 @@ class MethodPhase:
 
     def _record_activity(self, step: Step, start: _ActivityStart, message: str, succeeded: bool = True) -> None:
         ended = self._context.now()
-        self._state.activities[start.number] = PlayedActivity(
+        self._state.activities[start.number] = ExecutedActivity(
             "method", activity=step.raw, succeeded=succeeded, message=message, began=start.began, ended=ended
         )
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from console.impact.impact_text import describe_impact, format_length
 from console.impact.thresholds import MAX_TRICKLE_S, MIN_MISSED_S, UNEXPLAINED_SHARE
-from console.impact.words import describe_impact, format_length
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.impact_summary import ImpactSummary
 from console.model.run_behaviour import format_number

@@ -24,7 +24,7 @@ from console.model.fault import Refusal
 from console.model.incident import Incident
 from console.model.oracles import Oracle
 from console.model.run_values import RunEvent
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.util.formatting import pluralize
 
 from . import criteria
@@ -87,7 +87,7 @@ class Execution:
     async def run(self) -> RunState:
         """Run all phases. Injections are always reverted, even on cancellation."""
         is_completed = False
-        async with run_meanwhile("experiment samples", self._sample_repeatedly()):
+        async with run_concurrently("experiment samples", self._sample_repeatedly()):
             try:
                 is_ready = await self._method.apply_controls("experiment", "before") and await self._start_check()
                 if is_ready and await self._baseline.run():

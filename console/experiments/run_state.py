@@ -8,17 +8,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
-from console.detect.crashes import OrderedEnd, list_ordered_ends
+from console.detect.crashes import ExpectedExit, list_expected_exits
 from console.model.application import DataStatus, Verification
 from console.model.cluster import Cluster
 from console.model.consistency import CheckState
 from console.model.crash import Crash
 from console.model.election_settings import RaftSettings
 from console.model.experiment import (
+    ExecutedActivity,
     Experiment,
     HypothesisState,
     MeasuredLoad,
-    PlayedActivity,
     RunEffects,
     RunMark,
     Sample,
@@ -65,7 +65,7 @@ class RunContext(Protocol):
 
     def list_incidents(self) -> Sequence[Incident]: ...
 
-    async def list_crashes(self, expected_exits: Sequence[OrderedEnd], *, allows_kills: bool) -> tuple[Crash, ...]:
+    async def list_crashes(self, expected_exits: Sequence[ExpectedExit], *, allows_kills: bool) -> tuple[Crash, ...]:
         """Return the server crashes since the run began, other than the exits that its faults explain."""
 
     def find_diagnosis(self, incident: str) -> DiagnosisSummary | None:
@@ -164,7 +164,7 @@ class RunState:
     injections: list[Injection] = field(default_factory=list)
     # Finished method steps and rollbacks, keyed by the number that each drew when it started. Background steps can
     # finish out of order.
-    activities: dict[int, PlayedActivity] = field(default_factory=dict)
+    activities: dict[int, ExecutedActivity] = field(default_factory=dict)
     activity_numbers: Iterator[int] = field(default_factory=itertools.count)
     incidents: dict[str, Incident] = field(default_factory=dict)
     raft: RaftSettings | None = None  # From the store with the longest election timeout. None if not read.
@@ -208,7 +208,7 @@ class RunState:
         """Whether an injection failed midway, so that it may have taken effect."""
         return self.refusal is not None and self.refusal.code == RefusalCode.NOT_APPLIED
 
-    def list_expected_exits(self) -> list[OrderedEnd]:
+    def list_expected_exits(self) -> list[ExpectedExit]:
         """Return the periods in which process exits are expected: from each injection until its revert is verified."""
         revert_ends = [mark.t for mark in self.marks if mark.what == RunEvent.REVERT_FINISHED]
         revert_ended = revert_ends[0] if revert_ends else math.inf
@@ -216,7 +216,7 @@ class RunState:
         for injection in self.injections:
             called_at = injection.called or self.began or 0.0
             until = self.reverted_at.get(injection.id, revert_ended)
-            expected_exits += list_ordered_ends(injection, called_at, until)
+            expected_exits += list_expected_exits(injection, called_at, until)
         if self.revert_began is None:
             return expected_exits
         return [period._replace(revert_began=self.revert_began) for period in expected_exits]

@@ -22,7 +22,7 @@ from .pd.down_time import shorten_down_time
 from .registry import Registry
 
 APPLY_TIMEOUT_S = 80.0  # docker stop may wait for its whole grace period
-MAX_LANDING_S = APPLY_TIMEOUT_S + 40.0  # a call that has not taken effect by then is assumed lost
+MAX_PENDING_CALL_S = APPLY_TIMEOUT_S + 40.0  # a call that has not taken effect by then is assumed lost
 EFFECT_TIMEOUT_S = 5.0
 EFFECT_POLL_S = 0.2
 
@@ -76,10 +76,12 @@ class Applier:
         try:
             await self._check_same_instance(injection)
             extra_s = kind.calculate_extra_apply_s(read_undo(injection))
-            lands = read_boot_clock() + MAX_LANDING_S * self._lab.timeout_factor + extra_s
-            injection = await self._registry.transition(injection, InjectionEvent.CALL_BEGAN, lands_boot=lands)
+            deadline = read_boot_clock() + MAX_PENDING_CALL_S * self._lab.timeout_factor + extra_s
+            injection = await self._registry.transition(
+                injection, InjectionEvent.CALL_BEGAN, pending_until_boot=deadline
+            )
             if is_halted():
-                self._registry.put(replace(injection, lands_boot=0.0))
+                self._registry.put(replace(injection, pending_until_boot=0.0))
                 raise NotAppliedError("the kill switch was pressed")
             injection, call = await self._call_engine(kind, injection)
             if call.cancelled():
@@ -121,7 +123,7 @@ class Applier:
         self._registry.calls[injection.id] = call
         await asyncio.wait({call})
         if has_answered(call) and not call.cancelled():
-            injection = replace(injection, returned=self._clock(), lands_boot=0.0)
+            injection = replace(injection, returned=self._clock(), pending_until_boot=0.0)
             self._registry.put(replace(injection, state=self._registry[injection.id].state))
         return injection, call
 
@@ -142,7 +144,7 @@ class Applier:
         """
         if injection.id in self._registry.reverts:
             return injection
-        return await self._registry.transition(injection, event, note, lands_boot=injection.lands_boot)
+        return await self._registry.transition(injection, event, note, pending_until_boot=injection.pending_until_boot)
 
 
 def has_answered(call: asyncio.Task[None]) -> bool:

@@ -97,7 +97,7 @@ def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) ->
         effect = replace(effect, text=f"{effect.text}. {HIDDEN_DISK}")
     if use.leads_nothing and fault.kind in _SLOWING_FAULTS:
         idle = f"{use.name} has no region leaders, so expect little client impact"
-        return Effect("; ".join(filter(None, (idle, effect.text))), is_felt=False, offer=effect.offer)
+        return Effect("; ".join(filter(None, (idle, effect.text))), has_impact=False, offer=effect.offer)
     return effect
 
 
@@ -109,7 +109,7 @@ def is_slowdown_expected(fault: Fault, effect: Effect) -> bool:
     if fault.failure_type != "latency" and fault.kind not in (FaultType.CPU, FaultType.CPU_STRESS):
         return False
     depends_on_usage = fault.kind in _RULE_BY_KIND
-    return effect.is_felt and (bool(effect.text) or not depends_on_usage)
+    return effect.has_impact and (bool(effect.text) or not depends_on_usage)
 
 
 def needs_rates(kind: str) -> bool:
@@ -133,8 +133,8 @@ def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, us
     rounded_limit = float(f"{usage * OFFERED_SHARE:.2g}")  # two significant digits
     offered_value = max(param.low, rounded_limit // 1)
     if offered_value > usage:
-        return Effect(f"{present}, so expect no effect at any value; increase the load first", is_felt=False)
-    return Effect(f"{present}, so little or no effect is expected", is_felt=False, offer={param.name: offered_value})
+        return Effect(f"{present}, so expect no effect at any value; increase the load first", has_impact=False)
+    return Effect(f"{present}, so little or no effect is expected", has_impact=False, offer={param.name: offered_value})
 
 
 def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
@@ -150,13 +150,13 @@ def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -
     present = f"{use.name} may use {limit:g} of {use.cores} cores"
     needed_loops = math.ceil(limit * MIN_LOOPS_A_CORE)
     if use.cores < needed_loops:
-        return Effect(f"{present}, so expect no effect at any value; use the `cpu` fault", is_felt=False)
+        return Effect(f"{present}, so expect no effect at any value; use the `cpu` fault", has_impact=False)
     if workers >= needed_loops:
         return Effect(f"{present}, so {workers:g} workers will slow it if the host has idle cores for them")
     offer = {"workers": float(min(2 * needed_loops, fault.params[0].high))}
     return Effect(
         f"{present}, and {workers:g} workers leave it enough CPU; expect little or no effect",
-        is_felt=False,
+        has_impact=False,
         offer=offer,
     )
 
@@ -169,7 +169,9 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     reserve = max(use.reserve_bytes, RESERVED_SHARE * use.capacity_bytes) if use.reserve_bytes else 0
     if reserve <= MIN_FREE_MB * BYTES_PER_MIB:
         reason = f"{use.name} rejects writes only within its storage.reserve-space of {format_size(reserve)}"
-        return Effect(f"expect no effect at any value: {reason}, and {MIN_FREE_MB} MB always stays free", is_felt=False)
+        return Effect(
+            f"expect no effect at any value: {reason}, and {MIN_FREE_MB} MB always stays free", has_impact=False
+        )
     present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} free on {use.name}"
     if free - size < reserve:
         return Effect(f"{present}, so it will reject writes within a minute")
@@ -178,7 +180,7 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     offer = {"megabytes": float(math.ceil((free - left_bytes) / BYTES_PER_MIB))}
     return Effect(
         f"{present}, and it rejects writes only below {format_size(reserve)}; no effect is expected",
-        is_felt=False,
+        has_impact=False,
         offer=offer,
     )
 

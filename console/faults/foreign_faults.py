@@ -21,7 +21,7 @@ from console.util.formatting import format_utc, pluralize
 from console.util.own_process import describe_account
 from console.util.safe_output import clean_line
 
-from .apply import MAX_LANDING_S
+from .apply import MAX_PENDING_CALL_S
 from .lab import Lab
 from .log_limit import LOG_LIMIT
 from .markers import KEY_PREFIX, Marker, read_markers, release_markers, write_marker
@@ -125,7 +125,7 @@ async def claim_targets(lab: Lab, journal: Journal, own_markers: Sequence[Marker
 async def _select_claims(lab: Lab, journal: Journal, markers: Sequence[Marker]) -> list[Marker]:
     claims = []
     for marker in await _select_foreign(journal, markers):
-        may_be_starting = lab.read_wall() < min(marker.began + MAX_LANDING_S, marker.expires)
+        may_be_starting = lab.read_wall() < min(marker.began + MAX_PENDING_CALL_S, marker.expires)
         if may_be_starting or await _may_be_active(lab, marker):
             claims.append(marker)
     return claims

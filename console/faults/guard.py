@@ -18,7 +18,7 @@ from console.model.fault import Availability, Fault, Injection, Refusal, Target,
 from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.model.health.cluster_level import is_cluster_unreachable
 from console.model.health.health_problems import describe_unlisted, list_unlisted
-from console.model.health.membership import is_stranger
+from console.model.health.membership import is_in_other_cluster
 from console.model.health.quorum import QuorumLoss, Quorums, build_quorums
 from console.model.placement import Placement, RegionPeers
 from console.model.refusal_code import RefusalCode
@@ -154,11 +154,13 @@ def _check_target_role(situation: GuardInput) -> str | None:
             return f"{situation.fault.kind} requires a {required}; {target.service} is a {target.role.value}"
 
     for target in situation.targets:
-        if target.running and is_stranger(situation.cluster, target.service):
+        if target.running and is_in_other_cluster(situation.cluster, target.service):
             return f"{target.service} is not a cluster member: PD does not list it"
 
     if situation.fault.majority:
-        group = [c for c in situation.instances if c.role in roles and not is_stranger(situation.cluster, c.service)]
+        group = [
+            c for c in situation.instances if c.role in roles and not is_in_other_cluster(situation.cluster, c.service)
+        ]
         majority = len(group) // 2 + 1
         if len(situation.targets) < majority:
             return f"{situation.fault.kind} requires {majority} of {len(group)} targets; use the selector 'majority'"

@@ -181,12 +181,12 @@ class InjectionPlanner:
         """
         stores = sum(c.role is Role.STORE for c in guard_input.instances)
         if guard_input.fault.kind == FaultType.SHUFFLE_REGION and stores <= guard_input.placement.fewest_voters:
-            return Effect(f"No effect expected: each of the {stores} stores holds every region.", is_felt=False)
+            return Effect(f"No effect expected: each of the {stores} stores holds every region.", has_impact=False)
         cuts_one_link = len(guard_input.targets) == 1 and len(guard_input.far_side) == 1
         if cuts_one_link and stores > 2 and guard_input.targets[0].role is Role.STORE:
             return Effect(
                 "Usually no symptoms: both sides reach the other stores, so every region keeps quorum.",
-                is_felt=False,
+                has_impact=False,
             )
         effects = []
         for target in guard_input.targets:
@@ -198,7 +198,7 @@ class InjectionPlanner:
                 use = replace(use, reserve_bytes=await read_reserve(self._lab, target))
             effects.append(predict_effect(guard_input.fault, guard_input.params, use))
         # False sorts before True, so an unaffected target comes first.
-        return min(effects, key=lambda effect: effect.is_felt, default=Effect())
+        return min(effects, key=lambda effect: effect.has_impact, default=Effect())
 
     def end_request(self) -> None:
         """Let the next request select other random targets. Until then, each plan has those of the preview."""

@@ -135,8 +135,10 @@ class Registry:
             for injection in await self.journal.list_live():
                 known_injection = self._by_id.setdefault(injection.id, injection)
                 # Another process has just finished applying this injection.
-                if known_injection.lands_boot and injection.state is InjectionState.VERIFIED:
-                    self._by_id[injection.id] = replace(known_injection, lands_boot=injection.lands_boot)
+                if known_injection.pending_until_boot and injection.state is InjectionState.VERIFIED:
+                    self._by_id[injection.id] = replace(
+                        known_injection, pending_until_boot=injection.pending_until_boot
+                    )
 
     async def read_result(self, injection: Injection) -> None:
         """Reload a reverted injection from the journal, falling back to its last known state if the read fails."""

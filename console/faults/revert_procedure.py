@@ -4,8 +4,9 @@ Injections are reverted in parallel and independently, so one failure does not s
 and every result is verified against the actual system state. See `InjectionEvent` for the resulting states.
 
 A *revert* has two steps: *undo* the fault, then verify that the target has recovered. As a noun, `undo` is the revert
-plan from the journal. An inject call that the platform never answered *lands* if it takes effect later, possibly after
-the revert. That can happen until `Injection.lands_boot`, so the injection stays live in the WATCHED state until then.
+plan from the journal. An inject call that the platform never answered is *pending*. It may take effect later, possibly
+after the revert. That can happen until `Injection.pending_until_boot`, so the injection stays live in the WATCHED state
+until then.
 """
 
 from __future__ import annotations
@@ -151,12 +152,12 @@ async def _choose_reason(journal: Journal, injection: Injection, requested_reaso
 async def recheck_watched(lab: Lab, journal: Journal, injection: Injection, pace: RevertPace | None = None) -> bool:
     """Check or close a WATCHED injection, and return whether its fault is still inactive.
 
-    While the inject call can still land, this only reads state. After that, it reverts the injection once more, which
+    While the inject call is pending, this only reads state. After that, it reverts the injection once more, which
     closes it.
     """
     kind = find_kind(lab, injection)
     lab = lab.at_host(injection.host)
-    if kind is None or journal.untrusted or get_landing_seconds(injection) <= 0:
+    if kind is None or journal.untrusted or get_pending_seconds(injection) <= 0:
         return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
     return await _is_inactive(lab, kind, injection, pace or RevertPace())
 
@@ -189,11 +190,11 @@ def describe_early_end(cause: str) -> str:
     return f"{ENDED_EARLY}: {cause}"
 
 
-def get_landing_seconds(injection: Injection) -> float:
+def get_pending_seconds(injection: Injection) -> float:
     """Return the seconds left during which an unanswered inject call may still take effect, or 0 after a reboot."""
     if injection.boot != read_boot_id():
         return 0.0
-    return max(0.0, injection.lands_boot - read_boot_clock())
+    return max(0.0, injection.pending_until_boot - read_boot_clock())
 
 
 class _ResultRecorder:
@@ -228,12 +229,12 @@ class _ResultRecorder:
     async def record(self, event: InjectionEvent, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
         """Write the result to the journal. Raises ConcurrentUpdateError.
 
-        While the inject call can still land, the journal gets a substitute for `event` that keeps the injection live:
+        While the inject call is pending, the journal gets a substitute for `event` that keeps the injection live:
         RECOVERED_EARLY after a success, or else REVERT_POSTPONED. The returned outcome is always that of `event`.
         """
         outcome = _OUTCOME_BY_EVENT.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self._remains)))
-        remaining_s = get_landing_seconds(self.injection)
+        remaining_s = get_pending_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED
         journal_event = event
         if is_final and remaining_s > 0 and not await is_instance_removed(self.lab, self.injection):
@@ -253,7 +254,7 @@ class _ResultRecorder:
                 journal_event,
                 journal_note,
                 verified=verified_checks,
-                lands_boot=self.injection.lands_boot,
+                pending_until_boot=self.injection.pending_until_boot,
             )
         except ConcurrentUpdateError:
             raise

@@ -1,7 +1,7 @@
 """Decides when injections are reverted. The revert itself is in `revert_procedure.py`.
 
 The scheduler finds injections that are due, deduplicates concurrent revert requests, and reverts again if a delayed
-inject call takes effect ("lands"). See `InjectionState` for the *watched* and *stuck* states.
+inject call takes effect. See `InjectionState` for the *watched* and *stuck* states.
 """
 
 from __future__ import annotations
@@ -58,12 +58,12 @@ class RevertScheduler:
         self._pace = pace
         self.background_tasks: set[asyncio.Task[None]] = set()  # checks, and repeated reverts after a delayed call
         self.early_ends: dict[str, str] = {}  # why a fault ended early, by injection ID
-        self._landed_ids: set[str] = set()  # watched injections whose delayed call has taken effect
+        self._late_applied_ids: set[str] = set()  # watched injections whose delayed call has taken effect
         # One timer per injection ID, in monotonic time. It carries over when the state changes, and the state decides
         # what happens when it expires:
         #   active     check whether the fault has ended early
         #   REVERTING  retry the revert, or take it over from another process
-        #   WATCHED    check whether the inject call has landed
+        #   WATCHED    check whether the inject call has taken effect
         self._next_action_at: dict[str, float] = {}
 
     def poll_due(self) -> list[Injection]:
@@ -80,9 +80,9 @@ class RevertScheduler:
             case InjectionState.PARTIAL | InjectionState.FAILED:
                 return False  # requires manual intervention
             case InjectionState.WATCHED:
-                if injection.id in self._landed_ids:
+                if injection.id in self._late_applied_ids:
                     return True
-                self._start_landing_check_if_due(injection, now)
+                self._start_pending_check_if_due(injection, now)
                 return False
             case InjectionState.REVERTING:  # started by another process, or postponed by this one
                 retry_at = self._next_action_at.setdefault(injection.id, now + OTHER_PROCESS_GRACE_S)
@@ -98,11 +98,11 @@ class RevertScheduler:
         is_detached = injection.owner == DETACHED_OWNER  # The watchdog reverts these.
         return injection.owner == self._owner and not is_detached
 
-    def _start_landing_check_if_due(self, injection: Injection, now: float) -> None:
+    def _start_pending_check_if_due(self, injection: Injection, now: float) -> None:
         check_at = self._next_action_at.get(injection.id, 0.0)
         if now >= check_at:
             self._next_action_at[injection.id] = now + RETRY_DELAY_S
-            self._start_task(self._check_landing(injection))
+            self._start_task(self._check_pending_call(injection))
 
     def _start_early_end_check_if_due(self, injection: Injection, now: float) -> None:
         check_at = self._next_action_at.setdefault(injection.id, now + revert_procedure.END_PERIOD_S)
@@ -123,11 +123,11 @@ class RevertScheduler:
             if stored is not None and stored.state is InjectionState.VERIFIED:
                 self.early_ends[injection.id] = reason
 
-    async def _check_landing(self, injection: Injection) -> None:
+    async def _check_pending_call(self, injection: Injection) -> None:
         if await revert_procedure.recheck_watched(self._lab, self._registry.journal, injection, self._pace):
             await self._registry.read_result(injection)
         else:
-            self._landed_ids.add(injection.id)
+            self._late_applied_ids.add(injection.id)
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)
@@ -167,8 +167,8 @@ class RevertScheduler:
         )
         self._next_action_at[injection.id] = read_loop_time() + RETRY_DELAY_S
         if call is not None and not call.done():
-            self._start_task(self._revert_after_landing(call, injection))
-        self._landed_ids.discard(injection.id)
+            self._start_task(self._revert_after_pending_call(call, injection))
+        self._late_applied_ids.discard(injection.id)
         self.early_ends.pop(injection.id, None)
         await self._registry.read_result(injection)
         await self._record_result(result)
@@ -179,14 +179,14 @@ class RevertScheduler:
         pace = self._pace or revert_procedure.RevertPace()
         return replace(pace, poll_s=pace.poll_s * max(1.0, len(self._registry.reverts) / FULL_PACE_REVERTS))
 
-    async def _revert_after_landing(self, call: asyncio.Task[None], injection: Injection) -> None:
+    async def _revert_after_pending_call(self, call: asyncio.Task[None], injection: Injection) -> None:
         """Wait for a pending inject call to finish, and then revert the injection again.
 
         The call may have applied the fault after the first revert.
         """
         await asyncio.wait({call})
         self._registry.calls.pop(injection.id, None)
-        injection = _clear_landing_if_answered(injection, call)
+        injection = _clear_pending_if_answered(injection, call)
         # `injection` predates the first revert. In the REVERTED state, `revert_one` treats this one as a repeat: it
         # keeps the original reason, and may reopen the closed journal entry.
         injection = replace(injection, state=InjectionState.REVERTED)
@@ -196,19 +196,19 @@ class RevertScheduler:
     async def _wait_for_call(self, call: asyncio.Task[None], injection: Injection) -> Injection:
         """Wait up to `APPLY_GRACE_S` for a platform call that is still applying the fault.
 
-        The call is canceled first if the fault type allows that. Returns the result of `_clear_landing_if_answered`.
+        The call is canceled first if the fault type allows that. Returns the result of `_clear_pending_if_answered`.
         """
         kind = find_kind(self._lab, injection)
         if kind is not None and kind.interruptible:
             call.cancel()
         await asyncio.wait({call}, timeout=APPLY_GRACE_S)
-        return _clear_landing_if_answered(injection, call)
+        return _clear_pending_if_answered(injection, call)
 
 
-def _clear_landing_if_answered(injection: Injection, call: asyncio.Task[None]) -> Injection:
-    """Return the injection with `lands_boot` cleared if the inject call has ended with a definite result.
+def _clear_pending_if_answered(injection: Injection, call: asyncio.Task[None]) -> Injection:
+    """Return the injection with `pending_until_boot` cleared if the inject call has ended with a definite result.
 
-    `lands_boot` is the deadline until which a pending call may still apply the fault. A revert can close the injection
-    only when that is no longer possible.
+    `pending_until_boot` is the deadline until which a pending call may still apply the fault. A revert can close the
+    injection only when that is no longer possible.
     """
-    return replace(injection, lands_boot=0.0) if has_answered(call) else injection
+    return replace(injection, pending_until_boot=0.0) if has_answered(call) else injection

@@ -199,7 +199,7 @@ def _explain_revert(injection: Injection) -> str:
 
 async def _revert_due(state: WatchdogState, injection: Injection, reason: str) -> None:
     try:
-        # A WATCHED injection is already reverted, so it is due again only if its delayed inject call has landed.
+        # A WATCHED injection is already reverted, so it is due again only if its delayed inject call has taken effect.
         if injection.state is InjectionState.WATCHED:
             state.checked_at[injection.id] = time.monotonic()
             if await revert_procedure.recheck_watched(state.lab, state.journal, injection):

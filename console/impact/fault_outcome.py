@@ -7,7 +7,7 @@ from msgspec import Struct
 from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.vocabulary import FaultType, Trait
 
-from .words import summarize_impact
+from .impact_text import summarize_impact
 
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"

@@ -18,7 +18,7 @@ from .consistency import CheckState
 from .crash import Crash
 from .domains import LabelPairs
 from .error_codes import ErrorCodes
-from .incident import Vantage
+from .incident import DetectionSource
 from .load_tool import LoadToolState
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
@@ -396,9 +396,9 @@ class SourceHealth(Struct, frozen=True):
     period_s: float | None = None
 
 
-def name_vantage(vantage: str, cluster: Cluster) -> str:
+def format_source(source: str, cluster: Cluster) -> str:
     """Return a source's display name. The platform source is stored as `docker` on every platform."""
-    return cluster.traits.title if vantage == DOCKER else Vantage.find_label(vantage)
+    return cluster.traits.title if source == DOCKER else DetectionSource.find_label(source)
 
 
 def is_instance_source(name: str) -> bool:

@@ -135,7 +135,8 @@ class CheckState(Struct, frozen=True):
     ticks: tuple[CheckTick, ...] = ()
     history: str = ""  # path of the recorded history
     error: str = field(default="", name="trouble")  # why the check stopped, or why cleanup failed
-    unled: tuple[str, ...] = ()  # stores that still need a leader of a checked key, or a voter if they cannot lead
+    # The stores that still need a leader of a checked key, or a voter if they cannot lead.
+    uncovered: tuple[str, ...] = field(default=(), name="unled")
     oracles: tuple[OracleResult, ...] = ()  # set when the check ends
     is_cluster_gone: bool = False  # the cluster was replaced, so no keys are left to clean up
     waiting: str = ""  # the latest transient failure that delayed the start
@@ -151,12 +152,12 @@ class CheckState(Struct, frozen=True):
         """Whether the check process is still running."""
         return self.phase is not CheckPhase.ENDED
 
-    def describe_unled(self) -> str:
+    def describe_uncovered(self) -> str:
         """Return a warning that names the stores that are not the leader for any checked key, or an empty string."""
-        if not self.unled:
+        if not self.uncovered:
             return ""
-        replica = "a voter" if set(self.unled).issubset(self.roles.nonleaders) else "its leader"
-        warning = f"no checked key has {replica} on {join_words(self.unled)}, so a fault there would test nothing"
+        replica = "a voter" if set(self.uncovered).issubset(self.roles.nonleaders) else "its leader"
+        warning = f"no checked key has {replica} on {join_words(self.uncovered)}, so a fault there would test nothing"
         return f"{warning}; {self.roles.doubt}" if self.roles.doubt else warning
 
     def draw_lanes(self, began: float, cell_s: float, cells: int) -> list[str]:

@@ -9,7 +9,7 @@ from .vocabulary import FaultType
 def find_answer_word(injected_kind: str) -> str:
     """Return the expected diagnosis for an injected fault type. Types without an equivalent are returned unchanged."""
     equivalents = SAME_AS.get(injected_kind)
-    return equivalents.word.value if equivalents is not None else injected_kind
+    return equivalents.fault_type.value if equivalents is not None else injected_kind
 
 
 def is_correct_diagnosis(diagnosed_word: str, injected_kind: str) -> bool:
@@ -34,4 +34,4 @@ def list_valid_components(injected_kind: str, component: str) -> set[str]:
 
 def format_answer_word(injected_kind: str) -> str:
     """Return a suffix such as ` (shows as loss)` if the fault is diagnosed as another type, or an empty string."""
-    return f" (shows as {SAME_AS[injected_kind].word})" if injected_kind in SAME_AS else ""
+    return f" (shows as {SAME_AS[injected_kind].fault_type})" if injected_kind in SAME_AS else ""

@@ -367,7 +367,7 @@ class RunMark(Struct, frozen=True):
         return RunEvent.find_label(self.what)
 
 
-class PlayedActivity(Struct, frozen=True):
+class ExecutedActivity(Struct, frozen=True):
     part: str  # method or rollbacks
     activity: Mapping[str, Any]
     succeeded: bool
@@ -412,7 +412,7 @@ class Run(Struct, frozen=True):
     steady_before: bool | None = None  # the steady state held before the method; None if not checked
     steady_after: bool | None = None
     hypothesis: tuple[HypothesisState | None, HypothesisState | None] = (None, None)  # before and after the method
-    played: tuple[PlayedActivity, ...] = ()  # the activities that were executed
+    executed: tuple[ExecutedActivity, ...] = field(default=(), name="played")
     during: tuple[HypothesisState, ...] = ()  # the hypothesis checks made while the method ran
 
     # Early termination

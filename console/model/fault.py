@@ -57,7 +57,7 @@ class Param(Struct, frozen=True):
 class SameAs(Struct, frozen=True):
     """Marks a fault whose symptoms are indistinguishable from those of another fault."""
 
-    word: FaultType  # the correct diagnosis
+    fault_type: FaultType = field(name="word")  # the correct diagnosis
     because: str  # why the symptoms are the same
     distinction: str  # how to distinguish them manually
     unseen: bool = False  # usually has no symptoms, so a missing diagnosis is also correct
@@ -178,7 +178,7 @@ ENDED_EARLY = "ended early"  # prefix of the revert reason when only cleanup rem
 class InjectionState(LabeledEnum):
     """The state of an injection, as stored in the journal. `InjectionEvent` defines the transitions.
 
-    A platform call that never returned can still take effect until the injection's `lands_boot`. A revert that succeeds
+    A platform call that never returned can still take effect until `pending_until_boot`. A revert that succeeds
     before then moves to WATCHED, where the fault is rechecked until that deadline passes. PARTIAL and FAILED are
     *stuck* states, which require manual intervention and block new injections.
     """
@@ -278,7 +278,8 @@ class Injection(Struct, frozen=True):
     owner: str = ""  # the fault ends if this console exits; with DETACHED_OWNER it runs its full duration
     boot: str = ""  # host boot ID; `expires_boot` uses this boot's monotonic clock
     expires_boot: float = 0.0
-    lands_boot: float = 0.0  # boot-clock deadline for a pending engine call to take effect; 0 if none
+    # The boot-clock deadline for a pending engine call to take effect, or 0.
+    pending_until_boot: float = field(default=0.0, name="lands_boot")
     undo: Mapping[str, Any] = field(default_factory=lambda: EMPTY_MAPPING)
     note: str = ""
     verified: tuple[str, ...] = ()  # the checks that passed after the revert, one sentence each
@@ -388,7 +389,7 @@ class Effect(Struct, frozen=True):
     """The predicted impact of a fault, with an explanation. `text` is empty if it cannot be predicted."""
 
     text: str = ""
-    is_felt: bool = True
+    has_impact: bool = field(default=True, name="is_felt")
     offer: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)  # parameters that would have an impact
 
     @property

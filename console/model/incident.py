@@ -13,7 +13,7 @@ from .labeled_enum import LabeledEnum
 from .vocabulary import FaultType, Symptom, Trait
 
 
-class Vantage(LabeledEnum):
+class DetectionSource(LabeledEnum):
     """The four observation sources. Each has a lane in the detection timer."""
 
     DOCKER = "docker"
@@ -33,7 +33,7 @@ class Finding(Struct, frozen=True):
     `is_strong` is True if this finding is enough to open an incident.
     """
 
-    vantage: Vantage
+    source: DetectionSource = field(name="vantage")
     symptom: Symptom
     component: str | None
     onset: float
@@ -56,9 +56,9 @@ class Finding(Struct, frozen=True):
         return self.is_strong
 
     @property
-    def key(self) -> tuple[Vantage, Symptom, str | None]:
+    def key(self) -> tuple[DetectionSource, Symptom, str | None]:
         """The key that identifies the finding: its source, symptom and component."""
-        return (self.vantage, self.symptom, self.component)
+        return (self.source, self.symptom, self.component)
 
     @property
     def is_fact(self) -> bool:
@@ -125,17 +125,17 @@ class Incident(Struct, frozen=True):
         for f in self.findings:
             seen_times = [t for t in (f.seen, f.again) if t is not None and since <= t <= until]
             if seen_times and not (f.is_aftermath or f.is_left_over):
-                first[f.vantage.value] = min(first.get(f.vantage.value, math.inf), *seen_times)
+                first[f.source.value] = min(first.get(f.source.value, math.inf), *seen_times)
         return first
 
     def find_pd_notice(self, since: float = -math.inf, until: float = math.inf) -> float | None:
         """Return when PD first reported a problem, or None if it has not."""
-        return self.filter_to_pd_reports().find_detection_times(since, until).get(Vantage.PD)
+        return self.filter_to_pd_reports().find_detection_times(since, until).get(DetectionSource.PD)
 
     def filter_to_pd_reports(self) -> Incident:
         """Return a copy with only the findings that PD reported directly."""
         pd_statements = (
-            f for f in self.findings if f.vantage is Vantage.PD and not f.symptom.has(Trait.INFERRED_FROM_PD)
+            f for f in self.findings if f.source is DetectionSource.PD and not f.symptom.has(Trait.INFERRED_FROM_PD)
         )
         return replace(self, findings=tuple(pd_statements))
 

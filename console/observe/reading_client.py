@@ -23,7 +23,7 @@ from console.tikv.timestamp_client import TimestampClient, TimestampRefusedError
 
 from .clock import Clock
 from .read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choose_sample
-from .supervised_source import Emit, SourceError, run_meanwhile
+from .supervised_source import Emit, SourceError, run_concurrently
 from .timestamp_rounds import TimestampAnswer, TimestampRounds
 
 MIN_REAL_ROUND_S = 0.5  # responses take wall-clock time even in an accelerated simulation
@@ -72,7 +72,7 @@ class ReadingClient:
         """
         try:
             await self._take_first_sample(stores)
-            async with run_meanwhile("sample", self._keep_sampling()):
+            async with run_concurrently("sample", self._keep_sampling()):
                 await self._run_rounds()
         finally:
             for request in self._requests:

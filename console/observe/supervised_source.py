@@ -151,7 +151,7 @@ class Tasks:
 
 
 @contextlib.asynccontextmanager
-async def run_meanwhile(name: str, work: Coroutine[Any, Any, object]) -> AsyncIterator[None]:
+async def run_concurrently(name: str, work: Coroutine[Any, Any, object]) -> AsyncIterator[None]:
     """Run a background task for the duration of the `async with` block."""
     tasks = Tasks()
     tasks.start(name, work)

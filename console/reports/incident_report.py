@@ -8,10 +8,10 @@ from msgspec import Struct
 
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.application import APPLICATION
-from console.model.cluster import name_vantage
+from console.model.cluster import format_source
 from console.model.diagnosis import Diagnosis
 from console.model.impact_summary import ImpactSummary
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.observation import BUILTIN_LOAD, CONSOLE, DOCKER, LAB, LOAD_TOOL, YCSB, Observation
 from console.model.reads import READER
 from console.model.ticket import WHOLE_CLUSTER
@@ -23,15 +23,15 @@ MAX_RECOVERY_S = 120.0  # how long after an incident to look for client recovery
 SAME_INCIDENT_S = 30.0  # maximum difference between the start times in a ticket and in the recording
 
 
-def find_vantage(obs: Observation) -> Vantage | None:
+def find_source(obs: Observation) -> DetectionSource | None:
     """Return the type of source that an observation came from, or None for the fault injector or the console."""
     if obs.src == DOCKER:
-        return Vantage.DOCKER
+        return DetectionSource.DOCKER
     if obs.src in (YCSB, BUILTIN_LOAD, LOAD_TOOL, READER, APPLICATION):
-        return Vantage.WORKLOAD
+        return DetectionSource.WORKLOAD
     if obs.src in (LAB, CONSOLE):
         return None
-    return Vantage.PROBE if obs.kind in _PROBE_KINDS else Vantage.PD
+    return DetectionSource.PROBE if obs.kind in _PROBE_KINDS else DetectionSource.PD
 
 
 def evaluate_record(
@@ -44,15 +44,15 @@ def evaluate_record(
 ) -> DiagnosisPipeline:
     """Run detection and rule-based diagnosis on a recording, optionally only up to `until` seconds.
 
-    Observations from the fault injector, and from the source types (`Vantage` values) in `without`, are excluded.
-    `passed` is called with the time of each processed observation.
+    Observations from the fault injector, and from the source types (`DetectionSource` values) in `without`, are
+    excluded. `passed` is called with the time of each processed observation.
     """
     hidden = set(without)
     pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
     for obs in record.observations:
         if until is not None and obs.t > until:
             break
-        if obs.src == LAB or find_vantage(obs) in hidden:
+        if obs.src == LAB or find_source(obs) in hidden:
             continue
         if not record.has_ticks:
             pipeline.advance(obs.t)
@@ -68,7 +68,7 @@ class IncidentReport(Struct, frozen=True):
 
     began_wall: float  # Unix seconds
     lasted_s: float | None
-    detected: tuple[tuple[str, float], ...]  # (vantage point, seconds since the incident began)
+    detected: tuple[tuple[str, float], ...]  # (source, seconds since the incident began)
     findings: tuple[tuple[float, Finding], ...]  # (seconds since the incident began, finding)
     diagnosis: Diagnosis
     impact: ImpactSummary
@@ -103,7 +103,7 @@ def build_incident_report(
         raise NotRecordedError("reanalyzing the recording found no such incident")
 
     incident = nearest.incident
-    detected = [(vantage, t - incident.began) for vantage, t in incident.find_detection_times().items()]
+    detected = [(source, t - incident.began) for source, t in incident.find_detection_times().items()]
     detected.sort(key=lambda pair: pair[1])
     findings = [(finding.seen - incident.began, finding) for finding in incident.findings]
     findings.sort(key=lambda pair: pair[0])
@@ -115,7 +115,7 @@ def build_incident_report(
         diagnosis=nearest.diagnosis,
         impact=nearest.impact,
         injector=tuple(_list_injector_acts(record, incident.began, incident.ended)),
-        platform=name_vantage(DOCKER, pipeline.cluster),
+        platform=format_source(DOCKER, pipeline.cluster),
     )
 
 

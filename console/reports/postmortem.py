@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.impact.words import describe_impact
+from console.impact.impact_text import describe_impact
 from console.model.diagnosis import Hypothesis
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.observation import DOCKER
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.util.formatting import format_duration, format_table_head, format_utc, format_utc_clock, format_utc_date
@@ -140,8 +140,8 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
         began = case.report.began_wall
         rows.append((began, "Onset (estimated from later findings)"))
         for t, finding in case.report.findings[:MAX_FINDINGS]:
-            vantage = case.report.platform if finding.vantage == DOCKER else finding.vantage.label
-            rows.append((began + t, f"{vantage}: {finding.text}"))
+            source = case.report.platform if finding.source == DOCKER else finding.source.label
+            rows.append((began + t, f"{source}: {finding.text}"))
     rows.sort(key=lambda row: row[0])
     table_rows = [f"| {format_utc_clock(wall)} | {escape_markdown_cell(text)} |" for wall, text in rows]
     return [
@@ -164,9 +164,9 @@ def _build_detection(case: PostmortemCase) -> list[str]:
         return ["## Detection", "", f"Unknown: {escape_markdown(case.why_no_report)}.", ""]
     detection_times = dict(case.report.detected)
     rows = []
-    for vantage in Vantage:
-        name = case.report.platform if vantage is Vantage.DOCKER else vantage.label
-        seconds = detection_times.get(vantage.value)
+    for source in DetectionSource:
+        name = case.report.platform if source is DetectionSource.DOCKER else source.label
+        seconds = detection_times.get(source.value)
         time_text = "never" if seconds is None else f"{seconds:.1f}s"
         rows.append(f"| {name} | {time_text} |")
     return ["## Detection", "", *format_table_head("source", "time to detect"), *rows, ""]
@@ -217,14 +217,14 @@ def _build_proposals(case: PostmortemCase) -> list[str]:
     if case.report is not None:
         detection_times = dict(case.report.detected)
         first = min(detection_times.values(), default=0.0)
-        pd = detection_times.get(Vantage.PD.value)
+        pd = detection_times.get(DetectionSource.PD.value)
         if detection_times and pd is None:
             proposals.append("PD never detected it: an alert based on PD alone would not have fired.")
         elif pd is not None and pd - first > TARGET_DETECTION_S:
             proposals.append(
                 f"PD detected it {pd - first:.0f}s after the first source: also alert on probes or containers."
             )
-        if detection_times.get(Vantage.WORKLOAD.value) == first:
+        if detection_times.get(DetectionSource.WORKLOAD.value) == first:
             proposals.append("Clients were affected before any other source detected it: look for an earlier signal.")
         if case.report.diagnosis.action:
             proposals.append(f"Add the recommended action to a runbook: {case.report.diagnosis.action}")

@@ -12,7 +12,7 @@ from console.model.consistency import CheckState, format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, RunMark, Status, StoreEffect
 from console.model.health.component_health import Condition
 from console.model.impact_periods import Source
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.run_behaviour import format_number, summarize_behaviour
 from console.model.run_values import Gate, RunEvent
 from console.util.formatting import compact_units, format_table_head, format_utc, pluralize
@@ -27,11 +27,11 @@ LANES_LEGEND = (
     "Succeeded: r read, w write, c compare-and-swap, a add. x failed, ? unknown, - pending, ! violation, # fault. "
     "Times match the history and are relative to console startup."
 )
-_VANTAGE_NAMES: dict[str, str] = {
-    Vantage.DOCKER: "platform (instances and their events)",
-    Vantage.PROBE: "probe (direct requests to every port)",
-    Vantage.PD: "PD (control plane)",
-    Vantage.WORKLOAD: "workload (client log)",
+_SOURCE_NAMES: dict[str, str] = {
+    DetectionSource.DOCKER: "platform (instances and their events)",
+    DetectionSource.PROBE: "probe (direct requests to every port)",
+    DetectionSource.PD: "PD (control plane)",
+    DetectionSource.WORKLOAD: "workload (client log)",
 }
 _PASS_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 
@@ -313,11 +313,11 @@ def _build_detection(run: Run) -> list[str]:
     if not run.intended:
         return []
     lines = ["## Detection", "", *format_table_head("source", "time to detect")]
-    for vantage, seconds in run.seen:
-        lines.append(f"| {_VANTAGE_NAMES.get(vantage, vantage)} | {seconds:.2f}s |")
-    detected_by = {vantage for vantage, _ in run.seen}
-    for vantage, name in _VANTAGE_NAMES.items():
-        if vantage not in detected_by:
+    for source, seconds in run.seen:
+        lines.append(f"| {_SOURCE_NAMES.get(source, source)} | {seconds:.2f}s |")
+    detected_by = {source for source, _ in run.seen}
+    for source, name in _SOURCE_NAMES.items():
+        if source not in detected_by:
             lines.append(f"| {name} | not detected |")
     lines.append("")
     if run.explained:

@@ -137,8 +137,8 @@ class CheckController(ClientController[CheckState]):
         self._feed(Observation(now, CHECK, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.phase is CheckPhase.RECORDING and not self._has_begun.is_set():
             self._emit(Noted(now, "check", "consistency check started", "act"))
-            if state.unled:
-                self._emit(Noted(now, "check", state.describe_unled(), "warn"))
+            if state.uncovered:
+                self._emit(Noted(now, "check", state.describe_uncovered(), "warn"))
             self._has_begun.set()
         elif before is not None and before.run == state.run and before.stale_reads != state.stale_reads:
             setting = "on" if state.stale_reads else "off"

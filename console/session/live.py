@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
+from console.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.extras import load_extra
 from console.model.crash import Crash
 from console.model.election_settings import RaftSettings
@@ -210,7 +210,7 @@ class Session(SessionParts):
         return await self.inspector.inspect_component(component)
 
     async def list_crashes(
-        self, since: float, ordered: Sequence[OrderedEnd] = (), *, allows_kills: bool
+        self, since: float, ordered: Sequence[ExpectedExit] = (), *, allows_kills: bool
     ) -> tuple[Crash, ...]:
         """Wait for pending crash logs, then return the server crashes from `since` onward.
 
@@ -226,7 +226,7 @@ class Session(SessionParts):
                 if not injection.is_called_here:
                     began = self.resources.clock.to_session_time(injection.began_wall)
                     expires = self.resources.clock.to_session_time(injection.expires_wall)
-                    expected_exits += list_ordered_ends(injection, began, expires)
+                    expected_exits += list_expected_exits(injection, began, expires)
         incidents = [diagnosed.incident for diagnosed in self.diagnosed]
         return list_crashes(
             self.resources.pipeline.cluster, incidents, since, expected_exits, allows_kills=allows_kills

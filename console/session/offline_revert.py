@@ -279,7 +279,7 @@ async def _ensure_leftovers_watched(db: Database, lab: KnownLab, journal: Journa
             raise OSError("the journal is not writable")
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:
-        seconds = max(revert_procedure.get_landing_seconds(i) for i in leftovers)
+        seconds = max(revert_procedure.get_pending_seconds(i) for i in leftovers)
         names = ", ".join(i.component for i in leftovers)
         reason = f"faults may still take effect on {names}, and no watchdog can run ({error})"
         reverts.failed.append(f"{lab.project}: {reason}: rerun `chaos-console revert` in {seconds:.0f}s")

@@ -15,7 +15,7 @@ from console.model.platform import PlatformError
 from console.model.reads import PAUSE_KIND, READER
 from console.observe.plan import Sources
 from console.observe.probe import parse_address
-from console.observe.supervised_source import Emit, run_meanwhile, supervise
+from console.observe.supervised_source import Emit, run_concurrently, supervise
 from console.tikv.address import STORE_PORT, split_address
 from console.util.safe_output import clean_line
 
@@ -54,7 +54,7 @@ class ReadingSupervisor:
             if reason := self._find_refusal():
                 self.report_failure(reason)
                 continue
-            async with run_meanwhile(READER, supervise(READER, self, self._read)):
+            async with run_concurrently(READER, supervise(READER, self, self._read)):
                 while not self._find_refusal():
                     await self._wait_a_turn()
 

@@ -17,8 +17,8 @@ from msgspec import Struct
 
 from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.words import summarize_impact
-from console.model.cluster import Cluster, name_vantage
+from console.impact.impact_text import summarize_impact
+from console.model.cluster import Cluster, format_source
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
 from console.model.fault_record import FaultRecord
@@ -423,7 +423,7 @@ def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
     """Return the first findings, and the log excerpt of the first server that crashed."""
     lines = []
     for finding in sorted(incident.findings, key=lambda finding: finding.seen)[:MAX_EVIDENCE_LINES]:
-        source = name_vantage(finding.vantage.value, cluster)
+        source = format_source(finding.source.value, cluster)
         lines.append(f"{finding.seen - incident.began:+.1f}s {source}: {finding.text}")
     if crashes := list_incident_crashes(incident, cluster):
         crash = crashes[0]

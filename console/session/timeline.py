@@ -15,7 +15,7 @@ from console.model.application import APPLICATION, ApplicationPhase, Application
 from console.model.cluster import Cluster, EngineEvent
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
-from console.model.failure_words import describe_failure
+from console.model.error_text import describe_failure
 from console.model.fault import Outcome
 from console.model.fault_record import FaultRecord
 from console.model.load_tool import STATE_KIND, LoadToolState, ToolFailure, ToolPhase

@@ -33,9 +33,9 @@ _PLAIN_COLUMNS = (
     "owner",
     "boot",
     "expires_boot",
-    "lands_boot",
     "note",
 )
+_FIELD_BY_COLUMN = {**{name: name for name in _PLAIN_COLUMNS}, "lands_boot": "pending_until_boot"}
 LIVE_CONDITION = "state NOT IN ('reverted', 'gone-with-target')"  # InjectionState.live, as SQL
 
 
@@ -80,7 +80,7 @@ class RevertSteps(Struct, frozen=True):
 class InjectionChanges(TypedDict, total=False):
     """The fields of an injection that can change along with its state."""
 
-    lands_boot: float  # boot-clock time until which an unanswered inject call may still take effect; 0 if none
+    pending_until_boot: float  # see `Injection`
     verified: tuple[str, ...]
 
 
@@ -165,7 +165,11 @@ class Journal:
         if drops_secrets:
             new_injection = _remove_secrets(new_injection)
             changed_fields = (*changed_fields, "undo")
-        columns = {name: value for name, value in _build_row(new_injection).items() if name in changed_fields}
+        columns = {
+            name: value
+            for name, value in _build_row(new_injection).items()
+            if _FIELD_BY_COLUMN.get(name, name) in changed_fields
+        }
         assignments = ", ".join(f"{name}=?" for name in columns)
 
         condition = "id=?"
@@ -300,7 +304,7 @@ def _add_step(db: Connection, injection: Injection, note: str) -> None:
 
 
 def _build_row(injection: Injection) -> dict[str, Any]:
-    row = {name: getattr(injection, name) for name in _PLAIN_COLUMNS}
+    row = {column: getattr(injection, name) for column, name in _FIELD_BY_COLUMN.items()}
     row["state"] = injection.state.value
     row["targets"] = json.dumps([to_builtins(target) for target in injection.targets])
     row["params"] = json.dumps(dict(injection.params))
@@ -329,7 +333,7 @@ def _parse_injection(row: Row) -> Injection:
 
     undo: dict[str, Any] = read_column("undo", lambda text: dict(json.loads(text)), {})
     injection = Injection(
-        **{name: row[name] for name in _PLAIN_COLUMNS},
+        **{name: row[column] for column, name in _FIELD_BY_COLUMN.items()},
         state=read_column("state", InjectionState, InjectionState.FAILED),
         targets=read_column("targets", _parse_targets, ()),
         params=read_column("params", lambda text: dict(json.loads(text)), {}),

@@ -23,7 +23,7 @@ def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[C
     """Return all crashes confirmed by a crash log or an exit code, oldest first."""
     by_code = [
         Crash(component, t, CrashLog(f"it {end.other}"))
-        for component, t, end in list_wordless_ends(cluster, incidents)
+        for component, t, end in list_unlogged_exits(cluster, incidents)
         if end.fault is FaultType.CRASH
     ]
     return sorted([*cluster.crashes, *by_code], key=lambda crash: crash.t)
@@ -31,7 +31,7 @@ def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[C
 
 def list_possible_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[str]:
     """Return the servers that exited without an exit code or log message, and so may have crashed."""
-    ends = list_wordless_ends(cluster, incidents)
+    ends = list_unlogged_exits(cluster, incidents)
     return list(dict.fromkeys(component for component, _, end in ends if is_silent_end(end)))
 
 
@@ -43,7 +43,7 @@ def is_ending_fault(kind: str) -> bool:
     return fault.ends_process or fault.destroys_data
 
 
-def list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:
+def list_unlogged_exits(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:
     """Yield the component, time and finding of each server exit that left no crash log."""
     for incident in incidents:
         reported_components = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from console.detect.crashes import OrderedEnd
+from console.detect.crashes import ExpectedExit
 from console.model.crash import Crash
 from console.session.live import Session
 
@@ -18,10 +18,10 @@ class CrashLedger:
     def __init__(self, session: Session) -> None:
         self._session = session
         self._since = session.now()
-        self._expected_exits: list[OrderedEnd] = []
+        self._expected_exits: list[ExpectedExit] = []
         self._collected: set[tuple[str, float]] = set()
 
-    async def collect(self, expected_exits: Iterable[OrderedEnd] = ()) -> tuple[Crash, ...]:
+    async def collect(self, expected_exits: Iterable[ExpectedExit] = ()) -> tuple[Crash, ...]:
         """Return the crashes that no earlier call returned.
 
         Args:

@@ -7,7 +7,7 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Sequence
 
-from console.detect.crashes import OrderedEnd, list_ordered_ends
+from console.detect.crashes import ExpectedExit, list_expected_exits
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
 from console.model.exit_codes import ExitCode
@@ -180,13 +180,13 @@ class Trial(ABC):
             expected_exits = [] if fault is None else self.list_expected_exits(fault)
             self.evidence.crashes = await self.crash_ledger.collect(expected_exits)
 
-    def list_expected_exits(self, fault: Period) -> list[OrderedEnd]:
+    def list_expected_exits(self, fault: Period) -> list[ExpectedExit]:
         """Return the server exits that are not crashes."""
         expected_exits = []
         for injection in self.evidence.injections:
             called = fault.began if injection.called is None else injection.called
             revert_began = self._revert_began_by_id.get(injection.id, math.inf)
-            for window in list_ordered_ends(injection, called):
+            for window in list_expected_exits(injection, called):
                 expected_exits.append(window._replace(revert_began=revert_began))
         return expected_exits
 

@@ -18,7 +18,7 @@ from console.util.safe_output import clean_line
 from . import themes
 from .keys import Key
 from .shutdown import Shutdown
-from .status_words import explain_read_only
+from .status_labels import explain_read_only
 from .terminal.app import TerminalApp
 
 NOTICE_DURATION_S = {"info": 5.0, "good": 6.0, "warn": 9.0, "bad": 20.0}

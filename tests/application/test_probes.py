@@ -21,7 +21,7 @@ from console.demo.tape.virtual_session import LoopClock, run_in_virtual_time
 from console.impact.lag import list_stalls
 from console.model.application import ProbeResult
 from console.model.cluster import Cluster
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.settings import ApplicationSettings
 from console.util.secrets import redact_known_secrets
 from tests.support.local_http import CLOSE, LocalHttp, LocalResponse, serve_http
@@ -224,7 +224,7 @@ async def pause_while_hanging() -> tuple[list[str], list[str], int]:
     application = HangingApplication(clock, began=5.0, ended=6.0)
     log = ProbeLog()
     prober = Prober(application, log, within_s=10.0, clock=clock, emit=lambda _: None)
-    async with run_meanwhile("probes", prober.run()):
+    async with run_concurrently("probes", prober.run()):
         await asyncio.sleep(7)
         async with prober.pause():
             assert not application.in_flight

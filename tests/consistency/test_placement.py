@@ -155,8 +155,8 @@ def test_barred_store_is_a_follower_unless_pd_is_unreadable(monkeypatch, case) -
             state = await session.consistency.stop()
             if case.startswith("/"):
                 assert not submitted
-                assert "tikv2" in state.unled
-                assert "failed to read PD" in state.describe_unled()
+                assert "tikv2" in state.uncovered
+                assert "failed to read PD" in state.describe_uncovered()
             else:
                 assert store not in [operator["to_store_id"] for operator in submitted]
                 assert state.roles.followers == ("tikv2",)

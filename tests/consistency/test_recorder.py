@@ -273,7 +273,7 @@ async def wait_for_leaders(session: Session, count: int) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("may_lead", [True, False])
 def test_fault_is_not_tested_unless_store_regains_leaders(monkeypatch: pytest.MonkeyPatch, may_lead: bool) -> None:
-    """A fault on a store that leads none of the checked keys proves nothing. `unled` lists such stores."""
+    """A fault on a store that leads none of the checked keys proves nothing. `uncovered` lists such stores."""
 
     async def decline(*_: object) -> None:
         """PD moves no leader."""
@@ -294,7 +294,7 @@ def test_fault_is_not_tested_unless_store_regains_leaders(monkeypatch: pytest.Mo
                     world.raft.transfer_leader(region, tikv1_id)
             await wait_for_leaders(session, count=2)
             await asyncio.sleep(6)
-            assert check.state.unled == (() if may_lead else ("tikv0",))
+            assert check.state.uncovered == (() if may_lead else ("tikv0",))
 
             # Pause tikv0 for 3s.
             injection = await session.operations.inject(InjectionRequest("pause", "tikv0"))

@@ -12,7 +12,7 @@ from console.detect.detectors.path import EgressDetector
 from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Instance, InstanceStats
 from console.model.component import Role
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.vocabulary import Symptom
 
 from .builders import run_detector
@@ -31,7 +31,7 @@ def is_reported_capped(*rates: float) -> bool:
     ledger = Ledger()
     for t, rate in enumerate(rates):
         run_detector(detector, ledger, build_cluster(t=float(t), tx_rate=rate))
-    return (Vantage.DOCKER, Symptom.CAPPED, "tikv2") in ledger.active
+    return (DetectionSource.DOCKER, Symptom.CAPPED, "tikv2") in ledger.active
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from console.detect.crashes import OrderedEnd, list_crashes
+from console.detect.crashes import ExpectedExit, list_crashes
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.crash import EndReason
 from console.model.fault_record import FaultRecord, RecordedIncident
@@ -21,7 +21,7 @@ from tests.ui import fakes
 from .builders import ENDED, end_server
 
 
-def count_crashes(pipeline: DiagnosisPipeline, injected_exits: Sequence[OrderedEnd] = ()) -> int:
+def count_crashes(pipeline: DiagnosisPipeline, injected_exits: Sequence[ExpectedExit] = ()) -> int:
     return len(list_crashes(pipeline.cluster, pipeline.detection.incidents, 0.0, injected_exits, allows_kills=True))
 
 
@@ -63,7 +63,7 @@ def test_exit_is_classified_by_its_status_and_log(name: str, code: int | None, c
 
 def test_segfault_during_injected_stop_counts_as_crash() -> None:
     pipeline = end_server("tikv1", code=139, signal="15")  # SIGSEGV after SIGTERM
-    injected_stop = OrderedEnd("tikv1", since=0.0, until=math.inf)
+    injected_stop = ExpectedExit("tikv1", since=0.0, until=math.inf)
     assert count_crashes(pipeline, [injected_stop]) == 1
 
 

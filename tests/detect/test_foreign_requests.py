@@ -15,7 +15,7 @@ from console.detect.fusion import Fusion
 from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Store, StoreMetrics, TrafficSample, Workload
 from console.model.consistency import CheckPhase, CheckState, CheckTick
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.vocabulary import Symptom
 from tests.support.builders import build_traffic
 
@@ -134,8 +134,12 @@ def test_a_store_that_got_all_leaders_in_an_outage_is_not_hot() -> None:
 )
 def test_foreign_load_does_not_inherit_start_of_much_older_slowdown(onset: float, beginnings: list[float]) -> None:
     fusion = Fusion()
-    slowdown = Finding(Vantage.WORKLOAD, Symptom.FALLEN, component=None, onset=30, seen=35, text="throughput fell")
-    load = Finding(Vantage.PROBE, Symptom.FOREIGN_LOAD, component=None, onset=onset, seen=onset, text="other clients")
+    slowdown = Finding(
+        DetectionSource.WORKLOAD, Symptom.FALLEN, component=None, onset=30, seen=35, text="throughput fell"
+    )
+    load = Finding(
+        DetectionSource.PROBE, Symptom.FOREIGN_LOAD, component=None, onset=onset, seen=onset, text="other clients"
+    )
 
     fusion.update_incidents(slowdown.seen, [slowdown])
     fusion.update_incidents(load.seen, [load])

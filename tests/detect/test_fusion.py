@@ -33,11 +33,9 @@ FAULT_BY_FACT = {
 
 def build_finding(symptom: Symptom, component: str | None, began: float, ended: float, **more: object) -> Finding:
     """Build a finding that lasts from second `began` to `ended`. Cluster-wide symptoms have no component."""
-    vantage = SYMPTOMS[symptom].signal.vantage
+    source = SYMPTOMS[symptom].signal.source
     fault = FAULT_BY_FACT.get(symptom)
-    return replace(
-        Finding(vantage, symptom, component, began, began, symptom.value, cleared=ended, fault=fault), **more
-    )
+    return replace(Finding(source, symptom, component, began, began, symptom.value, cleared=ended, fault=fault), **more)
 
 
 def build_restart(component: str, began: float) -> Finding:

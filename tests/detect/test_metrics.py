@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from console.detect.detectors.metrics import MetricsDetector
 from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Observer, Store, StoreMetrics
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.vocabulary import Symptom
 
 from .builders import run_detector
@@ -77,7 +77,7 @@ def test_slow_disk_finding_gives_the_write_latency() -> None:
     for cluster in (*BASELINE_SCRAPES, scrape_appends(t=30, append_ms={"tikv1": 40})):
         run_detector(detector, ledger, cluster)
 
-    finding = ledger.active[Vantage.PROBE, Symptom.DISK_WAITS, "tikv1"]
+    finding = ledger.active[DetectionSource.PROBE, Symptom.DISK_WAITS, "tikv1"]
     assert finding.text == "tikv1's Raft log writes take 40ms (baseline 4ms)"
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
 
@@ -30,7 +30,7 @@ def test_health_report_counts_only_if_the_reporter_passes_it(is_reporter_healthy
 @pytest.mark.parametrize("symptom", [Symptom.REFUSED, Symptom.SILENT])
 def test_failed_request_to_a_member_is_not_a_pd_report(symptom: Symptom) -> None:
     """Both findings come from polling PD, but the console only infers the first. PD itself states the second."""
-    failed_request = Finding(Vantage.PD, symptom, "pd0", onset=10.0, seen=10.2, text="")
-    report = Finding(Vantage.PD, Symptom.UNHEALTHY, "pd0", onset=11.0, seen=11.0, text="")
+    failed_request = Finding(DetectionSource.PD, symptom, "pd0", onset=10.0, seen=10.2, text="")
+    report = Finding(DetectionSource.PD, Symptom.UNHEALTHY, "pd0", onset=11.0, seen=11.0, text="")
     incident = Incident("i1", began=10.0, opened=10.2, findings=(failed_request, report), components=("pd0",))
     assert incident.filter_to_pd_reports().findings == (report,)

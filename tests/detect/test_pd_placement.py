@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.detect.detectors.pd_config import PdConfigDetector
 from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Member, Probe, Store
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 from tests.support.builders import build_pd_store
@@ -29,7 +29,7 @@ def is_conflict_reported(*clusters: Cluster) -> bool:
     ledger = Ledger()
     for cluster in clusters:
         run_detector(detector, ledger, cluster)
-    return (Vantage.PD, Symptom.UNPLACED, "pd") in ledger.active
+    return (DetectionSource.PD, Symptom.UNPLACED, "pd") in ledger.active
 
 
 def test_placement_conflict_is_reported_and_ends_with_the_rule() -> None:

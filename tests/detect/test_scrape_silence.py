@@ -14,7 +14,7 @@ from console.detect import Detection
 from console.diagnose.evidence import gather_evidence
 from console.diagnose.signatures import Clue
 from console.model.health.component_health import evaluate_store
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
 
@@ -178,7 +178,7 @@ def test_host_counts_as_busy_for_a_minute_after_pressure_drops(calm_s: int, is_b
 def test_store_counts_as_responsive_during_scrape() -> None:
     detection = observe_minute(is_silent=lambda t: t >= 57)
     late = Finding(
-        Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=20, seen=35, text="PD has had no heartbeat of tikv1"
+        DetectionSource.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=20, seen=35, text="PD has had no heartbeat of tikv1"
     )
     incident = Incident("i1", began=20, opened=35, findings=(late,), components=("tikv1",))
 

@@ -13,7 +13,7 @@ from console.cluster.fold import fold_all
 from console.detect.detectors.slow_score import SlowScoreDetector
 from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Member, Observer, Probe, Store, StoreMetrics
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.observation import Observation, Reach
 from console.model.vocabulary import Symptom
 from console.tikv.pd_responses import reduce_stores
@@ -22,7 +22,7 @@ from tests.support.builders import build_pd_store
 
 from .builders import run_detector
 
-TIKV1_FINDING_KEY = (Vantage.PD, Symptom.SLOW_SCORE, "tikv1")
+TIKV1_FINDING_KEY = (DetectionSource.PD, Symptom.SLOW_SCORE, "tikv1")
 HEALTHY_LINKS: dict[int, dict[int, int]] = {0: {}, 1: {}, 2: {}}
 
 
@@ -132,7 +132,7 @@ def test_link_score_needs_confirmation_if_store_has_link_metrics() -> None:
     cluster = report_link_scores(10, {0: {1: 16}, 1: {}, 2: {1: 8}}, link_metrics)
     run_detector(detector, ledger, cluster)
 
-    assert not ledger.active[Vantage.PD, Symptom.NETWORK_SCORE, "tikv1"].is_strong
+    assert not ledger.active[DetectionSource.PD, Symptom.NETWORK_SCORE, "tikv1"].is_strong
 
 
 def test_high_link_scores_identify_affected_store() -> None:
@@ -143,7 +143,7 @@ def test_high_link_scores_identify_affected_store() -> None:
 
     high_on_tikv1_links = {0: {1: 16}, 1: {0: 32, 2: 16}, 2: {1: 8}}
     run_detector(detector, ledger, report_link_scores(t=10, scores=high_on_tikv1_links))
-    assert set(ledger.active) == {(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1")}
+    assert set(ledger.active) == {(DetectionSource.PD, Symptom.NETWORK_SCORE, "tikv1")}
 
     slightly_lower = {0: {1: 13}, 1: {0: 29, 2: 13}, 2: {1: 5}}
     run_detector(detector, ledger, report_link_scores(t=40, scores=slightly_lower))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.impact.sql_words import describe_lead_statement
+from console.impact.sql_text import describe_lead_statement
 from console.model.sql_evidence import RunningStatements, StatementHistory
 from tests.detect.busy_tidb import JOBS, App, run_busy_tidb
 from tests.detect.sql_metrics import DUPLICATE_KEY, NO_SUCH_TABLE, READ_ONLY_MODE

@@ -6,7 +6,7 @@ import pytest
 
 from console.detect.detectors import DETECTORS
 from console.detect.symptoms import SYMPTOMS, describe_finding
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.vocabulary import Symptom
 
 
@@ -24,6 +24,6 @@ def test_detectors_run_after_their_dependencies() -> None:
 def test_symptom_description_is_one_plain_clause(symptom: Symptom, is_past: bool) -> None:
     """No template syntax, such as `[is|was]` or `{value}`, and no clause separator may remain."""
     finding = Finding(
-        Vantage.PROBE, symptom, "tikv1", onset=0, seen=0, text="", value=58.3, baseline=1.66, other="tikv2"
+        DetectionSource.PROBE, symptom, "tikv1", onset=0, seen=0, text="", value=58.3, baseline=1.66, other="tikv2"
     )
     assert not set(describe_finding(finding, is_past=is_past)) & set("[]{}|:;")

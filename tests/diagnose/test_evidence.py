@@ -12,7 +12,7 @@ from console.diagnose.signatures import Clue
 from console.model.cluster import Cluster, Instance, Probe, Store, Workload
 from console.model.component import Role
 from console.model.crash import EndReason
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.observation import Reach
 from console.model.vocabulary import FaultType, Symptom
 from tests.support.builders import build_pd_store, build_traffic
@@ -22,7 +22,7 @@ NOW = 160.0
 
 
 def build_finding(symptom: Symptom, component: str | None = "tikv1", **more: object) -> Finding:
-    return Finding(Vantage.PROBE, symptom, component, INCIDENT_START, INCIDENT_START + 0.5, "seen", **more)
+    return Finding(DetectionSource.PROBE, symptom, component, INCIDENT_START, INCIDENT_START + 0.5, "seen", **more)
 
 
 def collect_evidence(*findings: Finding, cluster: Cluster | None = None, component: str = "tikv1") -> Evidence:

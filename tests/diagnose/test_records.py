@@ -1,6 +1,6 @@
 """Test the diagnosed fault, component and times for recordings of a real cluster.
 
-A vantage is a source of observations. Data-plane mode (`blind`) hides the engine's command events, paused states,
+A source is a source of observations. Data-plane mode (`blind`) hides the engine's command events, paused states,
 networks and statistics. `reveal` adds the injected fault and a score. See docs/reference/recording-format.md.
 """
 
@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from console.observe.record import read_record
-from console.session.replay.json_report import ALL_VANTAGES, build_report
+from console.session.replay.json_report import ALL_SOURCES, build_report
 from tests.conftest import RECORDS
 from tests.support.marks import parametrize_first_quick
 
@@ -60,11 +60,11 @@ def test_record_gives_fault_component_and_times(name: str, blind: bool) -> None:
     assert incident["began_s"] == pytest.approx(expected.began, abs=ONSET_TOLERANCE_S)
     assert incident["over_s"] == pytest.approx(expected.ended, abs=END_TOLERANCE_S)
     assert incident["confidence"] > 0.9
-    for vantage, seconds in expected.within.items():
-        if blind and vantage == "docker" and expected.fault in ("pause", "partition"):
-            assert vantage not in incident["detected_s"], "in data-plane mode, the engine reports only exits"
+    for source, seconds in expected.within.items():
+        if blind and source == "docker" and expected.fault in ("pause", "partition"):
+            assert source not in incident["detected_s"], "in data-plane mode, the engine reports only exits"
         else:
-            assert expected.began <= incident["detected_s"][vantage] <= expected.began + seconds
+            assert expected.began <= incident["detected_s"][source] <= expected.began + seconds
     assert report["score"]["right"] is True
 
 
@@ -102,10 +102,10 @@ def test_faults_seen_only_in_operators_or_traffic_are_diagnosed(name: str, fault
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", RECORDINGS)
-@pytest.mark.parametrize("vantage", ALL_VANTAGES)
-def test_hidden_signal_has_no_detection_time(name: str, vantage: str) -> None:
-    report = replay_recording(name, without=(vantage,))
-    assert all(vantage not in i["detected_s"] for i in report["incidents"])
+@pytest.mark.parametrize("source", ALL_SOURCES)
+def test_hidden_signal_has_no_detection_time(name: str, source: str) -> None:
+    report = replay_recording(name, without=(source,))
+    assert all(source not in i["detected_s"] for i in report["incidents"])
     assert len(report["incidents"]) <= 1
 
 
@@ -113,8 +113,8 @@ def test_hidden_signal_has_no_detection_time(name: str, vantage: str) -> None:
 @pytest.mark.parametrize("name", ["kill_store_leader", "pause_store_leader"])
 def test_each_signal_finds_the_component_independently(name: str) -> None:
     expected = RECORDINGS[name]
-    for vantage in expected.within:
-        other_sources = [other for other in ALL_VANTAGES if other != vantage]
+    for source in expected.within:
+        other_sources = [other for other in ALL_SOURCES if other != source]
         (incident,) = replay_recording(name, without=other_sources)["incidents"]
         assert incident["component"] == expected.component
 

@@ -22,7 +22,7 @@ from console.model.cluster import Cluster, Observer
 from console.model.component import Role
 from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import Level, evaluate_level
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType, Symptom
 from tests.detect.builders import REFUSED_ANSWER, SILENT_ANSWER, Stream, build_event
@@ -230,8 +230,10 @@ def test_leader_transfer_and_return_are_one_incident() -> None:
 
 def test_hypotheses_include_components_without_direct_evidence() -> None:
     """This happens when all of a lab's servers are replaced while one has an open incident."""
-    death = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv0", onset=1.0, seen=1.0, text="exited", fault=FaultType.KILL)
-    refusal = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", onset=1.0, seen=1.0, text="refused")
+    death = Finding(
+        DetectionSource.DOCKER, Symptom.EXITED, "tikv0", onset=1.0, seen=1.0, text="exited", fault=FaultType.KILL
+    )
+    refusal = Finding(DetectionSource.PROBE, Symptom.REFUSED, "tikv1", onset=1.0, seen=1.0, text="refused")
     incident = Incident("i1", began=1.0, opened=1.0, findings=(death, refusal), components=("tikv0", "tikv1"))
     hypotheses = rank_hypotheses(incident, start_pipeline().cluster)
     assert {"tikv0", "tikv1"} <= {hypothesis.component for hypothesis in hypotheses}
@@ -251,9 +253,9 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
 ) -> None:
     """Host load can cause delays under 1s in both the probes and PD. With one source, confidence is capped at 0.8."""
     findings = (
-        Finding(Vantage.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=value),
-        Finding(Vantage.PROBE, Symptom.RESENDS, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False),
-        Finding(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1", onset=10.0, seen=12.0, text=""),
+        Finding(DetectionSource.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=value),
+        Finding(DetectionSource.PROBE, Symptom.RESENDS, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False),
+        Finding(DetectionSource.PD, Symptom.NETWORK_SCORE, "tikv1", onset=10.0, seen=12.0, text=""),
     )
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
     incident = Incident("i1", began=10.0, opened=11.0, findings=findings, components=("tikv1",))
@@ -280,13 +282,13 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
     pressure: float, symptom: Symptom, delay_ms: float, impact: Symptom | None, fault: str
 ) -> None:
     """A stall needs a delay of at least 200ms. On a busy host, a delay without client impact is only noise."""
-    findings = [Finding(Vantage.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=delay_ms)]
+    findings = [Finding(DetectionSource.PROBE, symptom, "tikv1", onset=10.0, seen=11.0, text="", value=delay_ms)]
     if symptom is Symptom.SLOW:  # Slow responses indicate packet loss if there are a few retransmissions.
         findings.append(
-            Finding(Vantage.PROBE, Symptom.RESENDS, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False)
+            Finding(DetectionSource.PROBE, Symptom.RESENDS, "tikv1", onset=10.0, seen=11.0, text="", is_strong=False)
         )
     if impact is not None:
-        findings.append(Finding(Vantage.WORKLOAD, impact, component=None, onset=10.0, seen=11.0, text=""))
+        findings.append(Finding(DetectionSource.WORKLOAD, impact, component=None, onset=10.0, seen=11.0, text=""))
     incident = Incident("i1", began=10.0, opened=11.0, findings=tuple(findings), components=("tikv1",))
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
 
@@ -300,7 +302,7 @@ def test_low_confidence_hypothesis_is_only_listed_as_a_possibility() -> None:
         "i1",
         began=10.0,
         opened=11.0,
-        findings=(Finding(Vantage.WORKLOAD, Symptom.STALLED, component=None, onset=10.0, seen=11.0, text=""),),
+        findings=(Finding(DetectionSource.WORKLOAD, Symptom.STALLED, component=None, onset=10.0, seen=11.0, text=""),),
     )
 
     guess = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", confidence=0.13),))

@@ -18,7 +18,7 @@ from console.experiments.validation import check_experiment
 from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 from tests.support.builders import build_pd_store, build_traffic
@@ -89,7 +89,7 @@ class FakeWorld:
         if self.injected is None:
             return ()
         at = self.injected + 0.3
-        found = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", self.injected, at, "refused")
+        found = Finding(DetectionSource.PROBE, Symptom.REFUSED, "tikv1", self.injected, at, "refused")
         over = self.reverted_at if not self.sick_after else None
         return [Incident("i1", self.injected, at, (found,), self.blame, over)] if self.t >= at else ()
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from console.detect.crashes import OrderedEnd
+from console.detect.crashes import ExpectedExit
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.exit_codes import ExitCode
 from console.observe.record import read_record
@@ -88,12 +88,12 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
     unexpected = await session.list_crashes(since=0.0, allows_kills=False)
     assert unexpected[1].summary == "tikv1 crashed: it exited with code 137, not caused by an injected fault"
 
-    # An `OrderedEnd` is a period in which an injected fault may end the process. It explains the kill, not the panic.
-    injected = OrderedEnd("tikv1", since=0.0, until=session.now())
+    # An `ExpectedExit` is a period in which an injected fault may end the process. It explains the kill, not the panic.
+    injected = ExpectedExit("tikv1", since=0.0, until=session.now())
     assert await session.list_crashes(0.0, [injected], allows_kills=False) == unexpected[:1]
 
     # It explains neither if its revert began before both.
-    reverted = OrderedEnd("tikv1", since=0.0, until=session.now(), revert_began=unexpected[0].t - 0.001)
+    reverted = ExpectedExit("tikv1", since=0.0, until=session.now(), revert_began=unexpected[0].t - 0.001)
     assert await session.list_crashes(0.0, [reverted], allows_kills=False) == unexpected
 
     # The ticket quotes the log.

@@ -26,7 +26,7 @@ from console.model.abort_conditions import UNITS_BY_METRIC, parse_condition
 from console.model.experiment import Experiment
 from console.model.fault import InjectionRequest
 from console.model.observation import Observation
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.session.live import Session
 from console.settings import ApplicationSettings
 from console.sim.evaluate.simulated_observer import SimObserver
@@ -196,7 +196,7 @@ async def open_scenario(scenario: Scenario) -> AsyncIterator[Session]:
         async with open_virtual_session(seed=1, cluster=scenario.cluster, application=scenario.app) as session:
             session.resources.db = session.resources.actor.db
             await asyncio.sleep(WARMUP_S)
-            async with run_meanwhile("side effect", apply_side_effect()):
+            async with run_concurrently("side effect", apply_side_effect()):
                 yield session
 
 

@@ -34,7 +34,7 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime, Status, Step
 from console.model.fault import Outcome, Refusal, Revert
 from console.model.impact_summary import ImpactSummary
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
@@ -165,7 +165,7 @@ async def test_baseline_waits_only_for_unconfirmed_incident(is_confirmed: bool, 
 
     class EarlyIncidentWorld(FakeWorld):
         def list_incidents(self) -> Sequence[Incident]:
-            silence = Finding(Vantage.PROBE, Symptom.SILENT, "tikv0", onset=0.0, seen=0.0, text="silent")
+            silence = Finding(DetectionSource.PROBE, Symptom.SILENT, "tikv0", onset=0.0, seen=0.0, text="silent")
             early = Incident(
                 "i0", began=0.0, opened=0.0, findings=(silence,), components=("tikv0",), is_confirmed=is_confirmed
             )

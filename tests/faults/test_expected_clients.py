@@ -105,7 +105,7 @@ def test_unknown_leaders_do_not_predict_no_impact() -> None:
 
 def test_a_limit_slows_clients_only_if_the_target_reaches_it() -> None:
     assert predict("cpu", "tikv1", effect=Effect("it will hit the limit")) == "expected: slower requests to its regions"
-    assert predict("cpu", "tikv1", effect=Effect("no effect", is_felt=False)) == NO_PREDICTION
+    assert predict("cpu", "tikv1", effect=Effect("no effect", has_impact=False)) == NO_PREDICTION
     assert predict("bandwidth", "tikv1") == NO_PREDICTION  # The target's usage is unknown.
 
 

@@ -1,6 +1,6 @@
 """Test that a preview warns when a fault will have no effect, and suggests an effective value.
 
-`is_felt` is whether an effect is expected, and `offer` holds the suggested parameters.
+`has_impact` is whether an effect is expected, and `offer` holds the suggested parameters.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ def list_defaults(kind: str) -> dict[str, float]:
 def test_ineffective_default_suggests_effective_value(kind: str, message: str) -> None:
     effect = predict_effect(FAULTS[kind], list_defaults(kind), IDLE)
     assert effect.text.startswith(message)
-    assert not effect.is_felt
+    assert not effect.has_impact
     assert effect.offer
     assert describe_wrong_parameter(FAULTS[kind], effect.offer) is None
-    assert predict_effect(FAULTS[kind], effect.offer, IDLE).is_felt
+    assert predict_effect(FAULTS[kind], effect.offer, IDLE).has_impact
 
 
 @pytest.mark.parametrize(
@@ -65,14 +65,14 @@ def test_ineffective_default_suggests_effective_value(kind: str, message: str) -
 def test_no_value_is_offered_if_none_has_an_effect(kind: str, use: TargetUse) -> None:
     effect = predict_effect(FAULTS[kind], list_defaults(kind), use)
     assert "expect no effect at any value" in effect.text
-    assert effect.is_felt is False
+    assert effect.has_impact is False
     assert effect.offer == {}
 
 
 def test_store_without_leaders_has_little_effect() -> None:
     effect = predict_effect(FAULTS["latency"], list_defaults("latency"), replace(IDLE, leads_nothing=True))
     assert effect.text == "tikv1 has no region leaders, so expect little client impact"
-    assert effect.is_felt is False
+    assert effect.has_impact is False
 
 
 @pytest.mark.parametrize("kind", FAULTS)

@@ -59,7 +59,7 @@ async def kill_during_call(shell: Shell, proxy: EngineProxy) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("reverted_by", ["revert", "console"])
-async def test_call_that_lands_after_verification_is_reverted(
+async def test_call_that_applies_after_verification_is_reverted(
     bed: Bed, shell: Shell, proxy: EngineProxy, sessions: Sessions, reverted_by: str
 ) -> None:
     """While a call is pending, `revert` and the next console give no all-clear, and each leaves a watchdog running."""
@@ -80,11 +80,11 @@ async def test_call_that_lands_after_verification_is_reverted(
     since = await bed.read_time()
     proxy.let_go()
 
-    async def has_landed_and_reverted() -> bool:
+    async def is_applied_and_reverted() -> bool:
         changes = await bed.list_changes(since)
         return {f"pause {bed.name('tikv1')}", f"unpause {bed.name('tikv1')}"} <= set(changes)
 
-    await bed.wait_until(has_landed_and_reverted, "the call, and its undoing", seconds=60)
+    await bed.wait_until(is_applied_and_reverted, "the call, and its undoing", seconds=60)
     assert await bed.snapshot_service("tikv1") == before
 
 
@@ -144,7 +144,7 @@ async def test_helper_created_too_late_is_removed(
 
 
 @pytest.mark.thorough
-async def test_injection_closes_when_no_call_can_land(
+async def test_injection_closes_when_no_call_can_apply(
     bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
@@ -153,7 +153,7 @@ async def test_injection_closes_when_no_call_can_land(
 
     # Move it to `watched`, with a deadline for late calls that has long passed: 1s after boot.
     reverted = replace(injection, state=InjectionState.REVERTED)
-    await injector.actor.journal.transition(reverted, InjectionEvent.RECOVERED_EARLY, lands_boot=1.0)
+    await injector.actor.journal.transition(reverted, InjectionEvent.RECOVERED_EARLY, pending_until_boot=1.0)
     await injector.actor.refresh()
 
     async def is_ended() -> bool:

@@ -180,12 +180,12 @@ async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, inje
 
 
 @pytest.mark.thorough
-async def test_injection_is_not_reverted_while_a_call_may_land(
+async def test_injection_is_not_reverted_while_a_call_may_apply(
     injector: Injector, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The inject call may take effect for another 60s, so a partial revert stays `reverting` and is retried."""
     injection = await injector.inject_or_fail("pause", "tikv1")
-    late = replace(injection, state=InjectionState.APPLYING, lands_boot=read_boot_clock() + 60)
+    late = replace(injection, state=InjectionState.APPLYING, pending_until_boot=read_boot_clock() + 60)
 
     with monkeypatch.context() as patch:
         patch.setattr(type(KINDS["pause"]), "verify", fail_verification)

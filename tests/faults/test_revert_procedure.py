@@ -21,7 +21,7 @@ from console.faults.revert_procedure import (
     close_removed,
     find_early_end,
     find_worst_outcome,
-    get_landing_seconds,
+    get_pending_seconds,
     recheck_watched,
     revert_many,
 )
@@ -262,7 +262,7 @@ def test_fault_that_never_started_is_not_undone(harness, response) -> None:
 
 @pytest.mark.parametrize(
     ("reloaded", "state"),
-    [(replace(ACTIVE, lands_boot=BOOT_CLOCK_S + 5), "WATCHED"), (None, "REVERTED")],
+    [(replace(ACTIVE, pending_until_boot=BOOT_CLOCK_S + 5), "WATCHED"), (None, "REVERTED")],
 )
 def test_fault_that_starts_during_its_withdrawal_is_undone(harness, reloaded, state) -> None:
     harness.journal.transition = Call(ConcurrentUpdateError("applying"), StorageError("disk full"))
@@ -301,10 +301,12 @@ def test_unknown_fault_type_fails_unless_another_process_reverted_it(harness, er
     assert harness.revert().outcome == outcome
 
 
-@pytest.mark.parametrize(("boot", "lands_boot", "seconds"), [("b", 35, 25), ("b", 5, 0), ("a", 35, 0), ("c", 35, 0)])
+@pytest.mark.parametrize(
+    ("boot", "pending_until_boot", "seconds"), [("b", 35, 25), ("b", 5, 0), ("a", 35, 0), ("c", 35, 0)]
+)
 @pytest.mark.usefixtures("harness")
-def test_pending_call_ends_at_its_deadline_or_a_reboot(boot, lands_boot, seconds) -> None:
-    assert get_landing_seconds(replace(ACTIVE, boot=boot, lands_boot=lands_boot)) == seconds
+def test_pending_call_ends_at_its_deadline_or_a_reboot(boot, pending_until_boot, seconds) -> None:
+    assert get_pending_seconds(replace(ACTIVE, boot=boot, pending_until_boot=pending_until_boot)) == seconds
 
 
 @pytest.mark.parametrize(
@@ -319,7 +321,7 @@ def test_pending_call_ends_at_its_deadline_or_a_reboot(boot, lands_boot, seconds
 def test_pending_call_keeps_the_injection_live(harness, response, instance, state, is_monitored) -> None:
     harness.kind.revert = Call(response)
     harness.lab.inspect_instance = Call(instance)
-    result = harness.revert(lands_boot=BOOT_CLOCK_S + 1)
+    result = harness.revert(pending_until_boot=BOOT_CLOCK_S + 1)
     assert harness.stored_state == state
     assert ("monitoring for another 1s" in result.detail) == is_monitored
 
@@ -328,7 +330,7 @@ def test_pending_call_keeps_the_injection_live(harness, response, instance, stat
 @pytest.mark.parametrize(("poll", "is_inactive"), [([HEALTHY], True), ([HEALTHY, EXITED], False), (REMOVED, True)])
 def test_watched_fault_is_undone_again_only_after_its_deadline(harness, pending_s, poll, is_inactive) -> None:
     harness.kind.verify = Call(poll)
-    watched = replace(ACTIVE, state=InjectionState.WATCHED, lands_boot=BOOT_CLOCK_S + pending_s)
+    watched = replace(ACTIVE, state=InjectionState.WATCHED, pending_until_boot=BOOT_CLOCK_S + pending_s)
     assert run_in_virtual_time(recheck_watched(harness.lab, harness.journal, watched)) == is_inactive
     assert bool(harness.kind.revert.times) == (pending_s == 0)
 

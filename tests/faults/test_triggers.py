@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
-from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
+from console.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.faults.kind import RevertUnderWayError
@@ -84,8 +84,8 @@ def test_disk_hang_expects_only_its_own_crash(component: str, t: float, log: str
     """TiKV exits on purpose when its disk hangs ("fail-fast" in disk-hang.log). Any other crash is unexpected."""
     crash = Crash(component, t, read_crash_log(log))
     # The fault is active on tikv1 from 10s to 100s.
-    hang = OrderedEnd("tikv1", since=10, until=100, expected_crashes=FAULTS["disk-hang"].expected_crashes)
-    found = list_crashes(Cluster(crashes=(crash,)), incidents=(), since=0, ordered_ends=[hang], allows_kills=False)
+    hang = ExpectedExit("tikv1", since=10, until=100, expected_crashes=FAULTS["disk-hang"].expected_crashes)
+    found = list_crashes(Cluster(crashes=(crash,)), incidents=(), since=0, expected_exits=[hang], allows_kills=False)
     assert found == ((crash,) if is_unexpected else ())
 
 
@@ -101,7 +101,7 @@ def test_disk_error_expects_only_sync_crash(message: str, is_unexpected: bool) -
         Cluster(crashes=(crash,)),
         incidents=(),
         since=0,
-        ordered_ends=list_ordered_ends(injection, since=10),
+        expected_exits=list_expected_exits(injection, since=10),
         allows_kills=False,
     )
     assert bool(found) is is_unexpected

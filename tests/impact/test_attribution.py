@@ -9,8 +9,8 @@ from __future__ import annotations
 import pytest
 
 from console.impact.attribution import FaultSpan, summarize_faults, summarize_span
+from console.impact.impact_text import summarize_impact
 from console.impact.measurement import ClientImpact, measure_impact
-from console.impact.words import summarize_impact
 from console.model.fault import Injection, InjectionState, Target
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.session_events import FaultRemoved

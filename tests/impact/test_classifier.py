@@ -17,9 +17,9 @@ import random
 import pytest
 
 from console.impact.cluster_status import build_cluster_status
+from console.impact.impact_text import describe_impact, summarize_impact
 from console.impact.measurement import measure_impact
 from console.impact.thresholds import MAX_INTERVALS
-from console.impact.words import describe_impact, summarize_impact
 from console.model.application import Period
 from console.model.cluster import SqlServer
 from console.model.fault_record import FaultRecord

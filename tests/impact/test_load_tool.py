@@ -11,8 +11,8 @@ from console.cluster.fold import fold
 from console.experiments.criteria import parse_criterion, take_sample
 from console.experiments.criterion_metrics import RunMeasures
 from console.impact.attribution import summarize_span
+from console.impact.impact_text import describe_impact, summarize_impact
 from console.impact.measurement import measure_impact
-from console.impact.words import describe_impact, summarize_impact
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.model.error_codes import count_errors, describe_error_codes, read_error_codes, sum_error_codes

@@ -14,9 +14,9 @@ from console.cluster import fold
 from console.experiments.criteria import parse_criterion
 from console.experiments.criterion_metrics import RunMeasures
 from console.impact.attribution import summarize_span
+from console.impact.impact_text import summarize_impact
 from console.impact.measurement import measure_impact
 from console.impact.thresholds import MIN_MISSED_S
-from console.impact.words import summarize_impact
 from console.model.application import Period
 from console.model.cluster import Cluster, SqlServer
 from console.model.fault_record import FaultRecord

@@ -12,8 +12,8 @@ import pytest
 
 from console.cluster import fold
 from console.diagnose.pipeline import DiagnosisPipeline
+from console.impact.impact_text import NOT_MEASURED, describe_impact, summarize_impact
 from console.impact.measurement import measure_impact
-from console.impact.words import NOT_MEASURED, describe_impact, summarize_impact
 from console.model.cluster import Cluster, Workload
 from console.model.observation import CHECK, YCSB, Observation
 from console.model.reads import OwnReads, ReadRound

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from console.impact.impact_text import describe_impact
 from console.impact.measurement import measure_impact
-from console.impact.words import describe_impact
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.trials.cluster.measurement import measure_fault

@@ -3,9 +3,9 @@
 import pytest
 
 from console.impact.attribution import FaultSpan, summarize_faults
+from console.impact.impact_text import DURING_ANOTHER, summarize_impact
 from console.impact.measurement import measure_impact
-from console.impact.sql_words import describe_database_time
-from console.impact.words import DURING_ANOTHER, summarize_impact
+from console.impact.sql_text import describe_database_time
 from console.model.database_time import Wait
 from console.model.sql_causes import Layer
 from console.model.sql_evidence import SqlMetric, SqlRates

@@ -12,8 +12,8 @@ import math
 import pytest
 
 from console.impact.cluster_status import build_cluster_status
+from console.impact.impact_text import describe_impact, summarize_impact
 from console.impact.measurement import measure_impact
-from console.impact.words import describe_impact, summarize_impact
 from console.model.observation import Observation, is_urgent
 from console.model.reads import READER
 from tests.support.results import format_session

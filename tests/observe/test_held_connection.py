@@ -14,7 +14,7 @@ from console.observe.clock import Clock
 from console.observe.held_connection import HeldConnection
 from console.observe.pace import PERIODS, Pace, Periods, Poll
 from console.observe.pd import PdMemberProbe
-from console.observe.supervised_source import HealthReporter, run_meanwhile
+from console.observe.supervised_source import HealthReporter, run_concurrently
 from console.observe.tikv import ServerProbe
 from console.tikv.deadlines import Deadlines
 from console.tikv.pd_client import PdClient, use_fixed_members
@@ -93,7 +93,7 @@ async def test_healthy_server_is_probed_on_two_connections(server, kind, path, m
         source = ServerProbe("tikv0", *common, health=health, tls=server.tls, pace=Pace(lambda: 1))
 
     statuses = []
-    async with run_meanwhile("probe", source.run()):
+    async with run_concurrently("probe", source.run()):
         while len(statuses) < 30:
             observation = await observations.get()
             if observation.kind == kind:

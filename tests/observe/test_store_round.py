@@ -11,7 +11,7 @@ from console.observe.clock import Clock
 from console.observe.pace import Pace
 from console.observe.pd import StoreListTurn
 from console.observe.store_round import STORES_PER_BEAT, RoundRobinProbe
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.observe.tikv import ServerProbe
 
 
@@ -48,7 +48,7 @@ async def test_suspects_are_polled_every_tick_and_others_once_per_round() -> Non
     )
 
     requested: list[str] = []
-    async with run_meanwhile("round", stores.run()):
+    async with run_concurrently("round", stores.run()):
         while not urls.keys() <= set(requested):
             requested.append(await queue.get())
 

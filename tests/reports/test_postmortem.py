@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.diagnosis import Diagnosis, Hypothesis
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.impact_summary import ImpactSummary
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.ticket import Ticket, TicketEntry, TicketState
 from console.model.vocabulary import Symptom
 from console.reports.incident_report import IncidentReport
@@ -40,7 +40,9 @@ OOM_HYPOTHESIS = Hypothesis("memory", "tikv1", confidence=0.05, supporting=(), a
 STALL = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, began=0.0, ended=12.345, baseline_ops=1000.0)
 INCIDENT_REPORT = IncidentReport(
     began_wall=INCIDENT_START, lasted_s=30.0, detected=(("docker", 0.0), ("workload", 1.0)),
-    findings=((0.0, Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=0, seen=0, text="container tikv1 exited")),),
+    findings=(
+        (0.0, Finding(DetectionSource.DOCKER, Symptom.EXITED, "tikv1", onset=0, seen=0, text="container tikv1 exited")),
+    ),
     diagnosis=Diagnosis("kill", "tikv1", 0.9, "killed", (KILL_HYPOTHESIS, OOM_HYPOTHESIS), "Start it again."),
     impact=ImpactSummary(Source.CLIENT, (STALL,)), injector=((-0.1, "kill on tikv1: injected"),),
 )  # fmt: skip

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Diagnosis, Hypothesis
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
 
 WALL_OFFSET = 10_000.0
@@ -14,8 +14,8 @@ def build_diagnosed_incident(
     id_: str = "i1", severity: str = "critical", *, is_confirmed: bool = True, over: float | None = None
 ) -> DiagnosedIncident:
     findings = (
-        Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 100.0, 100.0, "refuses connections"),
-        Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 100.1, 100.1, "exited with code 137"),
+        Finding(DetectionSource.PROBE, Symptom.REFUSED, "tikv1", 100.0, 100.0, "refuses connections"),
+        Finding(DetectionSource.DOCKER, Symptom.EXITED, "tikv1", 100.1, 100.1, "exited with code 137"),
     )
     said = Diagnosis(
         "kill", "tikv1", 0.9, "it was killed", (Hypothesis("kill", "tikv1", 0.9),), "start it", severity=severity

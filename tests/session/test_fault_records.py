@@ -19,7 +19,7 @@ from console.model.fault import Injection, InjectionState, Target
 from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.impact_summary import ImpactSummary
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.observation import CONSOLE, Observation
 from console.model.session_events import FaultRemoved, Injected, RevertBegun
 from console.model.view import View
@@ -57,7 +57,7 @@ def build_incident(
 ) -> DiagnosedIncident:
     """Build an incident diagnosed as a kill. `docker=10.2` means that the Docker source detected it at 10.2s."""
     findings = tuple(
-        Finding(Vantage(v), Symptom.REFUSED, component, onset=began, seen=t, text="text")
+        Finding(DetectionSource(v), Symptom.REFUSED, component, onset=began, seen=t, text="text")
         for v, t in detected_at.items()
     )
     incident = Incident(id_, began, began, findings, (component,), ended, cause_ended=ended)
@@ -170,7 +170,7 @@ def test_second_fault_on_the_same_component_is_timed_by_its_own_findings() -> No
     # After a second kill at 40s, Docker has a new finding, and the probe's finding recurs.
     docker, probe, pd = diagnosed.incident.findings
     probe = replace(probe, cleared=30.0, again=41.5, times=2)
-    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=40.1, seen=40.2, text="text")
+    exited = Finding(DetectionSource.DOCKER, Symptom.EXITED, "tikv1", onset=40.1, seen=40.2, text="text")
     diagnosed = replace_findings(diagnosed, docker, probe, pd, exited)
     update(tracker, [build_injection(), build_injection(t=40.0, id_="x2")], [diagnosed])
 
@@ -255,7 +255,7 @@ def test_catch_up_snapshots_get_no_separate_record() -> None:
     tracker = FaultTracker()
     absence = build_incident(began=10.1, ended=25.0, docker=10.2)
     snapshots = Finding(
-        Vantage.PROBE,
+        DetectionSource.PROBE,
         Symptom.SNAPSHOTS_NEEDED,
         "tikv1",
         onset=25.0,
@@ -298,7 +298,7 @@ def test_late_heartbeat_is_a_signal_but_not_pd_detection() -> None:
     """The console infers a late heartbeat from PD's data. `pd_noticed` is when PD itself reports the store."""
     tracker = FaultTracker()
     incident = build_incident(began=10.1, docker=10.2)
-    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="text")
+    late = Finding(DetectionSource.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="text")
     disconnected = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
 
     update(tracker, [build_injection()], [replace_findings(incident, late)])
@@ -334,7 +334,9 @@ def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
 
 def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> None:
     """Duplicated packets since 10s do not explain the kill that Docker reports at 40s."""
-    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", onset=40.0, seen=40.1, text="text", fault=FaultType.KILL)
+    exited = Finding(
+        DetectionSource.DOCKER, Symptom.EXITED, "tikv1", onset=40.0, seen=40.1, text="text", fault=FaultType.KILL
+    )
     view = build_view(
         replace(build_injection(), kind="duplicate"), replace_findings(build_incident(began=40.0), exited)
     )
@@ -373,7 +375,7 @@ def test_a_slow_store_eviction_is_a_side_effect_of_the_earlier_fault_on_that_sto
     tracker = FaultTracker()
     hang = replace(build_injection(), kind="disk-hang", state=InjectionState.REVERTED)
     eviction = Finding(
-        Vantage.PD, Symptom.HELD_AS_SLOW, "tikv1", onset=55.0, seen=55.0, text="text", fault=FaultType.EVICTION
+        DetectionSource.PD, Symptom.HELD_AS_SLOW, "tikv1", onset=55.0, seen=55.0, text="text", fault=FaultType.EVICTION
     )
     incidents = [
         build_incident(began=10.1, ended=35.0, probe=12.0),
@@ -465,14 +467,16 @@ def test_two_causes_have_a_record_each() -> None:
 
 def test_crash_during_injected_fault_gets_separate_record() -> None:
     tracker = FaultTracker()
-    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", onset=15.0, seen=15.1, text="text", fault=FaultType.CRASH)
+    exited = Finding(
+        DetectionSource.DOCKER, Symptom.EXITED, "tikv2", onset=15.0, seen=15.1, text="text", fault=FaultType.CRASH
+    )
     crashed = replace_findings(build_incident(began=15.0, component="tikv2", id_="i2"), exited)
     update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2), crashed])
     assert [record.title for record in tracker.records] == ["kill tikv1", "kill tikv2"]
 
 
 def test_timeline_separates_late_heartbeat_from_disconnected() -> None:
-    late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="no heartbeat")
+    late = Finding(DetectionSource.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="no heartbeat")
     disconnected = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0, text="Disconnected")
     assert list_lines([], replace_findings(build_incident(began=10.1), late, disconnected)) == [
         (15, "no heartbeat"),
@@ -512,7 +516,7 @@ def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
 def test_timeline_does_not_repeat_pd_prefix() -> None:
     """PD's own report already names its source, so it is shown without a "PD:" prefix."""
     text = "PD reports tikv1 as Disconnected"
-    disconnected = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", onset=10.0, seen=29.0, text=text)
+    disconnected = Finding(DetectionSource.PD, Symptom.DISCONNECTED, "tikv1", onset=10.0, seen=29.0, text=text)
     late = replace(disconnected, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")
     lines = list_lines([], replace_findings(build_incident(began=10.1), late, disconnected))
     assert lines == [(15, "no heartbeat"), (29, text)]

@@ -14,7 +14,7 @@ import pytest
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.experiment import Run, Status
 from console.model.fault import Injection, InjectionState, Outcome, Refusal, Revert, Target
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.observation import LAB
 from console.model.session_events import (
     DiagnosisDone,
@@ -136,10 +136,10 @@ def test_record_has_each_action_with_its_time(tmp_path: Path) -> None:
     ]
 
 
-def build_incident(*seen: Vantage, ended: float | None = None) -> Incident:
+def build_incident(*seen: DetectionSource, ended: float | None = None) -> Incident:
     """Build an incident with one finding from each source in `seen`, or from the probe by default."""
     findings = tuple(
-        Finding(v, Symptom.REFUSED, "tikv1", onset=1.0, seen=1.0, text="text") for v in seen or (Vantage.PROBE,)
+        Finding(v, Symptom.REFUSED, "tikv1", onset=1.0, seen=1.0, text="text") for v in seen or (DetectionSource.PROBE,)
     )
     return Incident("i1", began=1.0, opened=1.0, findings=findings, components=("tikv1",), ended=ended)
 
@@ -152,9 +152,9 @@ def test_incident_is_emitted_only_when_it_changes() -> None:
 
     assert list_changes(build_incident()) == [IncidentChange.OPENED]
     assert list_changes(build_incident()) == []
-    assert list_changes(build_incident(Vantage.PROBE, Vantage.PD)) == [IncidentChange.UPDATED]
-    assert list_changes(build_incident(Vantage.PROBE, Vantage.PD, ended=9.0)) == [IncidentChange.OVER]
-    assert list_changes(build_incident(Vantage.PROBE, Vantage.PD)) == [IncidentChange.REOPENED]
+    assert list_changes(build_incident(DetectionSource.PROBE, DetectionSource.PD)) == [IncidentChange.UPDATED]
+    assert list_changes(build_incident(DetectionSource.PROBE, DetectionSource.PD, ended=9.0)) == [IncidentChange.OVER]
+    assert list_changes(build_incident(DetectionSource.PROBE, DetectionSource.PD)) == [IncidentChange.REOPENED]
 
 
 def test_incident_that_ended_unseen_is_emitted_as_ended() -> None:

@@ -26,7 +26,7 @@ from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
 from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.session_events import DiagnosisDone, FaultRemoved, Injected, Noted, RunEnded, SessionEvent
 from console.model.ticket import Ticket, TicketState, identify_cause
 from console.model.view import Mode
@@ -100,7 +100,7 @@ def test_cause_is_the_strongest_fact_in_any_order() -> None:
 
 
 def build_finding(symptom: Symptom, **fields: Any) -> Finding:
-    return Finding(Vantage.PROBE, symptom, "tikv1", onset=100.0, seen=100.0, text="text", **fields)
+    return Finding(DetectionSource.PROBE, symptom, "tikv1", onset=100.0, seen=100.0, text="text", **fields)
 
 
 def replace_incident(diagnosed: DiagnosedIncident, **fields: Any) -> DiagnosedIncident:
@@ -166,7 +166,7 @@ async def test_the_same_fault_before_the_recovery_reopens_its_ticket(session: Ti
 
 
 def build_unlocated_incident(id_: str, began: float, ended: float | None = None) -> DiagnosedIncident:
-    stalled = Finding(Vantage.WORKLOAD, Symptom.STALLED, "", began, began, "no requests complete")
+    stalled = Finding(DetectionSource.WORKLOAD, Symptom.STALLED, "", began, began, "no requests complete")
     unknown = Diagnosis(
         "unknown", "cluster", confidence=0.3, narrative="clients stall", hypotheses=(), action="", severity="critical"
     )

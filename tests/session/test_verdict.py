@@ -16,7 +16,7 @@ from console.model.cluster import Cluster
 from console.model.correct_diagnosis import find_answer_word
 from console.model.diagnosis import Diagnosis, Hypothesis
 from console.model.fault import Injection, InjectionRequest, Target
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
 from console.session.records.events import describe_result
 from console.session.records.tracker import FaultTracker
@@ -74,7 +74,7 @@ def build_injection(kind: str = "pause") -> Injection:
 def build_diagnosed_incident(
     fault: str, component: str | None = "tikv1", began: float = 5.2, seen: float = 6.5
 ) -> DiagnosedIncident:
-    finding = Finding(Vantage.PROBE, Symptom.SILENT, component, began, seen, "silent")
+    finding = Finding(DetectionSource.PROBE, Symptom.SILENT, component, began, seen, "silent")
     components = () if component is None else (component,)
     return DiagnosedIncident(
         Incident("i1", began, seen, (finding,), components),

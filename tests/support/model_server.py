@@ -243,7 +243,7 @@ class ScriptedEndpoint(ModelEndpoint):
             "index": 0,
             "content_block": {"type": "thinking", "thinking": "", "signature": ""},
         }
-        for piece in ("Two vantage points agree. ", "The port refuses, so the process is gone, not frozen."):
+        for piece in ("Two sources agree. ", "The port refuses, so the process is gone, not frozen."):
             yield {"type": "content_block_delta", "index": 0, "delta": {"type": "thinking_delta", "thinking": piece}}
             await asyncio.sleep(self.behaviour.pace_s)
         yield {"type": "content_block_delta", "index": 0, "delta": {"type": "signature_delta", "signature": "c2ln"}}

@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock, Mock
 import aiomysql
 import pytest
 
-from console.impact.sql_words import describe_statement
+from console.impact.sql_text import describe_statement
 from console.model.sql_evidence import ConnectResult, InspectionTopic
 from console.settings import SqlSettings
 from console.tidb import sql_access, sql_inspection

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from itertools import groupby
 from pathlib import Path
 
-from console.faults.apply import MAX_LANDING_S
+from console.faults.apply import MAX_PENDING_CALL_S
 from console.faults.revert_procedure import END_PERIOD_S
 from console.faults.watchdog import CHECK_INTERVAL_S
 from console.model.fault import Fault
@@ -119,7 +119,8 @@ intent ───► applying ───► applied ───► verified
   └──► reverted: nothing was changed            └──► partial, failed: stuck
 ```
 
-- A timed-out engine call can take effect up to {MAX_LANDING_S:g}s later. Until then, a **watched** fault is checked
+- A timed-out engine call can take effect up to {MAX_PENDING_CALL_S:g}s later. Until then, a **watched** fault is\
+ checked
   every {CHECK_INTERVAL_S:g}s and reverted again if necessary.
 - A **stuck** injection blocks new ones until a revert succeeds or its container is removed.
 - Every {END_PERIOD_S:g}s, the console or watchdog cleans up faults that were undone externally (for example, with

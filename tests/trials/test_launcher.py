@@ -10,7 +10,7 @@ from textual.events import Key
 from console.application.verify_command import VerifyAttempt, VerifyCommand
 from console.cli.option_groups import ClusterArgs
 from console.cli.task_launcher import install_launcher
-from console.impact.words import label_period
+from console.impact.impact_text import label_period
 from console.model.builtin_load import LoadRequest
 from console.model.checks import CheckStatus
 from console.model.fault import InjectionRequest

@@ -12,7 +12,7 @@ import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.platform import PlatformError
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.session.live import Session
 from console.session.options import Options
 from console.session.simulation.world_lab import _WorldControl
@@ -38,7 +38,7 @@ def use_virtual_time(monkeypatch: pytest.MonkeyPatch, command: ModuleType, scrip
         async with open_virtual_session(1, application=options.application) as session:
             session.resources.db = session.actor.db
             await asyncio.sleep(WARM_UP_S)
-            async with run_meanwhile("script", (script or AsyncMock())(session, asyncio.current_task().cancel)):
+            async with run_concurrently("script", (script or AsyncMock())(session, asyncio.current_task().cancel)):
                 yield session
 
     monkeypatch.setattr(command, "run_session", open_session)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisSections, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Outcome, Revert, Target
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.view import TimelineEvent
 from console.model.vocabulary import Symptom
 from console.util.structs import replace
@@ -36,9 +36,11 @@ INCIDENT = Incident(
     FAULT_AT + 0.1,
     FAULT_AT + 0.6,
     (
-        Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", FAULT_AT, FAULT_AT + 0.3, "tikv1 exited with code 137"),
         Finding(
-            Vantage.PROBE,
+            DetectionSource.DOCKER, Symptom.EXITED, "tikv1", FAULT_AT, FAULT_AT + 0.3, "tikv1 exited with code 137"
+        ),
+        Finding(
+            DetectionSource.PROBE,
             Symptom.REFUSED,
             "tikv1",
             FAULT_AT,
@@ -46,7 +48,7 @@ INCIDENT = Incident(
             "tikv1's status port refuses connections",
         ),
         Finding(
-            Vantage.WORKLOAD,
+            DetectionSource.WORKLOAD,
             Symptom.FALLEN,
             None,
             FAULT_AT,
@@ -55,7 +57,12 @@ INCIDENT = Incident(
             is_strong=False,
         ),
         Finding(
-            Vantage.PD, Symptom.DISCONNECTED, "tikv1", FAULT_AT, FAULT_AT + 17.2, "PD reports tikv1 as Disconnected"
+            DetectionSource.PD,
+            Symptom.DISCONNECTED,
+            "tikv1",
+            FAULT_AT,
+            FAULT_AT + 17.2,
+            "PD reports tikv1 as Disconnected",
         ),
     ),
     ("tikv1",),
@@ -67,7 +74,9 @@ OLD_INCIDENT = replace(
     opened=120.4,
     components=("pd0",),
     ended=151.0,
-    findings=(Finding(Vantage.PROBE, Symptom.SILENT, "pd0", 120.0, 120.9, "pd0 does not respond", cleared=150.2),),
+    findings=(
+        Finding(DetectionSource.PROBE, Symptom.SILENT, "pd0", 120.0, 120.9, "pd0 does not respond", cleared=150.2),
+    ),
 )
 TIMELINE = (
     TimelineEvent(2.0, "console", "attached to tikvlab: 3 PD members, 3 stores", "info"),

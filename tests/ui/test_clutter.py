@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from console.impact.words import describe_impact, summarize_impact
+from console.impact.impact_text import describe_impact, summarize_impact
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.traffic_history import TrafficHistory
 from console.model.view import SIMULATED_SOURCE, TimelineEvent

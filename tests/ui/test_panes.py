@@ -33,7 +33,7 @@ from console.ui.panes.shown_diagnosis import find_contradiction, find_deciding_t
 from console.ui.panes.strip import filter_events
 from console.ui.panes.timer import compare_with_pd, format_detection_time, list_timings
 from console.ui.panes.topology_table import draw_share_bar
-from console.ui.status_words import LoadState, find_load_state
+from console.ui.status_labels import LoadState, find_load_state
 from console.ui.styled_text import get_plain_text
 from console.util.structs import replace
 

@@ -16,7 +16,7 @@ from textual.css.query import NoMatches
 
 from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Cluster, SourceHealth
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.view import ComponentDetails
 from console.model.vocabulary import Symptom
 from console.ui.formatting import format_seconds
@@ -151,7 +151,7 @@ async def test_signal_source_is_labeled_pods_on_kubernetes() -> None:
     ],
 )
 def test_finding_explains_an_end_that_differs_from_the_incident(symptom, onset, cleared, text) -> None:
-    finding = Finding(Vantage.PD, symptom, "tikv1", onset=onset, seen=10.2, text="", cleared=cleared)
+    finding = Finding(DetectionSource.PD, symptom, "tikv1", onset=onset, seen=10.2, text="", cleared=cleared)
     assert describe_timing(finding, incident_ended=30.0) == text
 
 

@@ -10,7 +10,7 @@ from console.model.component import Role
 from console.model.diagnosis import Diagnosis
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.impact_summary import ImpactSummary
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.sql_causes import Layer, SqlCause, SqlExplanation
 from console.model.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound
 from console.model.view import View
@@ -25,7 +25,7 @@ from .driving import open_app
 
 BEGAN = parts.NOW - 9
 FINDING = Finding(
-    Vantage.PROBE, Symptom.SQL_ENDPOINT_DOWN, component=None, onset=BEGAN, seen=BEGAN + 4, text="no response"
+    DetectionSource.PROBE, Symptom.SQL_ENDPOINT_DOWN, component=None, onset=BEGAN, seen=BEGAN + 4, text="no response"
 )
 INCIDENT = Incident("i1", began=BEGAN, opened=BEGAN + 4, findings=(FINDING,), components=())
 EXPLANATION = SqlExplanation(Layer.PROXY, SqlCause.ENDPOINT_DOWN, "The proxy hangs.", "Check the proxy.")

@@ -17,7 +17,7 @@ from console.util.structs import replace
 from . import output_file
 from .camera import END_SEQUENCE, draw_frames
 from .output_file import TapeEvent, format_tape
-from .virtual_session import FRAME_PERIOD_S, PlayedDemo
+from .virtual_session import FRAME_PERIOD_S, FinishedDemo
 
 MIN_SIZE = (40, 10)
 MAX_SIZE = (400, 120)
@@ -48,16 +48,20 @@ def parse_size(text: str) -> tuple[int, int]:
 
 
 def record_demo(
-    path: Path, script: Script, played_demo: PlayedDemo, form: TapeFormat, progress: ProgressListener = lambda _: None
+    path: Path,
+    script: Script,
+    finished_demo: FinishedDemo,
+    form: TapeFormat,
+    progress: ProgressListener = lambda _: None,
 ) -> None:
     """Write a finished demo as an asciicast, with a marker at each chapter. Raises OSError."""
     asyncio.run(
         _write_frames(
             path,
-            played_demo.frames,
+            finished_demo.frames,
             form,
             title=f"Chaos Console: {script.title}",
-            marks=_mark_chapters(played_demo.frames),
+            marks=_mark_chapters(finished_demo.frames),
             progress=progress,
         )
     )

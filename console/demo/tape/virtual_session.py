@@ -19,7 +19,7 @@ from console.faults.lab_control import Policy
 from console.model.application import SIMULATED_SCHEME
 from console.model.view import Chapter, Mode, View
 from console.observe.plan import Plan
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.session.live import Session
 from console.session.options import SIMULATED_STORES
 from console.session.resources import SessionResources
@@ -36,8 +36,8 @@ from console.util.virtual_time import VirtualLoop, run_in_virtual_time
 __all__ = [
     "FRAME_PERIOD_S",
     "SETTLE_S",
+    "FinishedDemo",
     "LoopClock",
-    "PlayedDemo",
     "VirtualLoop",
     "get_world_lab",
     "open_virtual_session",
@@ -48,7 +48,7 @@ FRAME_PERIOD_S = 0.25  # Matches the console's frame rate.
 
 
 @dataclass
-class PlayedDemo:
+class FinishedDemo:
     """A demo that has run in virtual time, with its exit code, timestamped output lines and captured views."""
 
     session: Session
@@ -69,7 +69,7 @@ def play_demo(
     zones: int = 0,
     tidb: int = 0,
     application: ApplicationSettings | None = None,
-) -> PlayedDemo:
+) -> FinishedDemo:
     """Run a complete demo in virtual time. The same arguments always give the same result.
 
     Args:
@@ -116,7 +116,7 @@ async def open_virtual_session(
         attach_world(session, lab)
         session.operations.list_faults()
         try:
-            async with run_meanwhile("world", keep_advancing(lab)):
+            async with run_concurrently("world", keep_advancing(lab)):
                 await session.operations.check_availability()
                 session.application.begin()
                 yield session
@@ -141,7 +141,7 @@ async def _play_demo(
     blind: bool,
     detect_s: float,
     application: ApplicationSettings | None,
-) -> PlayedDemo:
+) -> FinishedDemo:
     async with open_virtual_session(
         cluster.seed, limit=script.blast_radius, blind=blind, cluster=cluster, application=application
     ) as session:
@@ -152,10 +152,12 @@ async def _play_demo(
             target=target,
             detect_s=detect_s,
         )
-        played_demo = PlayedDemo(session, GuidedDemo(session, script, options), lines=lines)
-        async with run_meanwhile("frames", _repeat(FRAME_PERIOD_S, lambda: played_demo.frames.append(session.view()))):
-            played_demo.code = await played_demo.demo.run()
-        return played_demo
+        finished_demo = FinishedDemo(session, GuidedDemo(session, script, options), lines=lines)
+        async with run_concurrently(
+            "frames", _repeat(FRAME_PERIOD_S, lambda: finished_demo.frames.append(session.view()))
+        ):
+            finished_demo.code = await finished_demo.demo.run()
+        return finished_demo
 
 
 async def _repeat(period_s: float, action: Callable[[], object]) -> None:

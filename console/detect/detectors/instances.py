@@ -13,7 +13,7 @@ from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import SERVER_ROLES, Role
 from console.model.crash import CRASH_SIGNALS, Crash, EndReason
 from console.model.health.component_health import MAX_EVENT_DELAY_S
-from console.model.health.membership import is_leftover, is_stranger
+from console.model.health.membership import is_in_other_cluster, is_leftover
 from console.model.incident import Finding
 from console.model.observation import PLATFORM, Reach
 from console.model.vocabulary import FaultType, Symptom
@@ -51,7 +51,7 @@ class InstanceDetector(Detector):
             self._last_event = cluster.events[-1]
             self._healthy_instances = {}
         for name, instance in cluster.instances.items():
-            if instance.role is Role.PD and is_stranger(cluster, name):
+            if instance.role is Role.PD and is_in_other_cluster(cluster, name):
                 for symptom in self.raises:
                     ledger.withdraw(symptom, name)
             elif instance.role in _WATCHED_ROLES and self._healthy_instances.get(name) is not instance:
@@ -321,7 +321,7 @@ class CrashDetector(Detector):
 
 
 def _is_outside_cluster(name: str, cluster: Cluster) -> bool:
-    return is_leftover(cluster, name) or is_stranger(cluster, name)
+    return is_leftover(cluster, name) or is_in_other_cluster(cluster, name)
 
 
 def _find_restart(crash: Crash, cluster: Cluster) -> float | None:

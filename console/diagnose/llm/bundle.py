@@ -16,12 +16,12 @@ from secrets import token_hex
 from statistics import median
 
 from console.diagnose.commands import KnownComponent, find_component
-from console.diagnose.election_words import describe_pd_wait, describe_raft_wait, format_setting
+from console.diagnose.election_text import describe_pd_wait, describe_raft_wait, format_setting
 from console.impact.attribution import summarize_span
+from console.impact.impact_text import describe_impact
 from console.impact.measurement import measure_impact
-from console.impact.words import describe_impact
 from console.model.application import Period
-from console.model.cluster import Cluster, Probe, name_vantage
+from console.model.cluster import Cluster, Probe, format_source
 from console.model.component import Role, natural_sort_key
 from console.model.election_settings import read_pd_settings, read_raft_settings
 from console.model.health.membership import list_components, list_plain_servers
@@ -230,7 +230,7 @@ def _add_timeline(lines: _Lines, incident: Incident, cluster: Cluster) -> None:
     )
     lines.add_heading("TIMELINE")
     for finding in sorted(incident.findings, key=lambda finding: finding.seen)[:MAX_FINDINGS]:
-        source = name_vantage(finding.vantage.value, cluster)
+        source = format_source(finding.source.value, cluster)
         end_text = "" if finding.cleared is None else f", gone at {finding.cleared - began:+.1f}"
         lines.add_evidence(f"{finding.seen - began:+.1f} {source}: {finding.text}{end_text}")
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from console.impact.sql_words import describe_database_time, find_waits
+from console.impact.sql_text import describe_database_time, find_waits
 from console.model.cluster import Cluster
 from console.model.database_time import choose_baseline
 from console.model.error_codes import describe_code, describe_error_codes, sum_error_codes

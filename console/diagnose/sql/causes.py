@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from console.detect.sql_rules import MIN_HARMFUL_EXTRA, MIN_OUTAGE_SHARE
-from console.impact.sql_words import describe_database_time, describe_lead_statement, find_waits
+from console.impact.sql_text import describe_database_time, describe_lead_statement, find_waits
 from console.model.cluster import Cluster
 from console.model.component import format_names
 from console.model.cpu_saturation import find_saturated_servers

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.detect.sql_rules import MIN_HARMFUL_EXTRA
 from console.diagnose.severity import MIN_CERTAIN_CONFIDENCE
-from console.impact.words import list_impact_sentences
+from console.impact.impact_text import list_impact_sentences
 from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis
 from console.model.impact_summary import ImpactSummary

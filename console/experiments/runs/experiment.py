@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console.detect.crashes import OrderedEnd
+from console.detect.crashes import ExpectedExit
 from console.experiments import chaoslib_runner
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
@@ -108,7 +108,7 @@ class SessionContext:
     def list_incidents(self) -> Sequence[Incident]:
         return self._session.view().incidents
 
-    async def list_crashes(self, expected_exits: Sequence[OrderedEnd], *, allows_kills: bool) -> tuple[Crash, ...]:
+    async def list_crashes(self, expected_exits: Sequence[ExpectedExit], *, allows_kills: bool) -> tuple[Crash, ...]:
         return await self._session.list_crashes(self._watched_since, expected_exits, allows_kills=allows_kills)
 
     def find_diagnosis(self, incident: str) -> DiagnosisSummary | None:

@@ -56,16 +56,16 @@ class HiddenEvents:
     began: float | None = None  # when the event to diagnose occurred, in drill seconds
     hit: frozenset[str] = frozenset()  # the services that it affected
     _reverts: list[Undo] = field(default_factory=list)
-    _played: int = 0
+    _executed: int = 0
 
     def play_due(self, now: float) -> None:
         """Apply the events that are due at `now`, in seconds since the drill started."""
         events = sorted((e for e in self.drill.event if not e.injected), key=lambda e: e.at)
-        for event in events[self._played :]:
+        for event in events[self._executed :]:
             if event.at > now:
                 return
-            self._played += 1
-            chance = Random(f"drill/{self.seed}/{self.drill.name}/{self._played}")
+            self._executed += 1
+            chance = Random(f"drill/{self.seed}/{self.drill.name}/{self._executed}")
 
             def play_event(world: World, event: Any = event, chance: Random = chance) -> frozenset[str]:
                 chosen_targets = choose_targets(world, event.target, chance)

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from console.model.experiment import Status
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.run_facts import RunFacts
 from console.storage.runs import StoredRun
 from console.util.formatting import compact_units
 
 from .claim import Claim, Contradiction
 
-_VANTAGE_NAMES: dict[str, str] = {
-    Vantage.DOCKER: "the engine",
-    Vantage.PROBE: "the console's probes",
-    Vantage.WORKLOAD: "the client",
+_SOURCE_NAMES: dict[str, str] = {
+    DetectionSource.DOCKER: "the engine",
+    DetectionSource.PROBE: "the console's probes",
+    DetectionSource.WORKLOAD: "the client",
 }
 
 
@@ -68,11 +68,11 @@ def _read_title(run: StoredRun) -> str:
 def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
     """Yield a contradiction if PD missed a failure that another source detected."""
     seen_s = facts.get("seen_s")
-    if not isinstance(seen_s, Mapping) or not seen_s or Vantage.PD.value in seen_s:
+    if not isinstance(seen_s, Mapping) or not seen_s or DetectionSource.PD.value in seen_s:
         return
     first, after = min(seen_s.items(), key=lambda s: float(s[1]))
     target = ", ".join(_read_names(facts, "intended")) or "the target"
-    counted_by = _VANTAGE_NAMES.get(str(first), str(first))
+    counted_by = _SOURCE_NAMES.get(str(first), str(first))
     yield Contradiction(
         f"the health of {target}",
         Claim("PD", f"no problem with {target}", "no report from PD during the run"),

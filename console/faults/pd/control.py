@@ -165,9 +165,9 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
 class Shuffle(_ControlPlaneFault[InstanceUndo]):
     """Adds one of PD's test schedulers, which move or merge regions at random."""
 
-    def __init__(self, word: FaultType) -> None:
-        self._scheduler, *_ = SHUFFLE_SCHEDULERS[word]
-        super().__init__(FAULTS[word].with_mechanism(f"POST /schedulers {self._scheduler}"))
+    def __init__(self, fault_type: FaultType) -> None:
+        self._scheduler, *_ = SHUFFLE_SCHEDULERS[fault_type]
+        super().__init__(FAULTS[fault_type].with_mechanism(f"POST /schedulers {self._scheduler}"))
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> InstanceUndo:
         if await _is_running(lab, self._scheduler):

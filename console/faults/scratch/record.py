@@ -23,7 +23,7 @@ from console.boundary.text_file import read_file
 from console.model.lab_sizing import DEFAULT_BUDGET, MemoryBudget
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.settings import get_state_dir
 from console.util.data_folder import make_private_folder, refuse_link
 
@@ -234,7 +234,7 @@ async def use_lab(name: str, stop: Callable[[], None]) -> AsyncIterator[None]:
         if record is None:
             yield
             return
-        async with run_meanwhile("end of the scratch lab", watch()):
+        async with run_concurrently("end of the scratch lab", watch()):
             yield
 
 

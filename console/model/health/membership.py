@@ -15,7 +15,7 @@ def has_votes(store: PdStore | None) -> bool:
     return store is None or not (is_tombstone(store) or store.engine == "tiflash")
 
 
-def is_stranger(cluster: Cluster, name: str) -> bool:
+def is_in_other_cluster(cluster: Cluster, name: str) -> bool:
     """Return whether an instance looks like a store or PD member but is not registered with PD.
 
     Examples are a plain etcd, or a server of another cluster on the same host. This can be determined only if every
@@ -41,7 +41,9 @@ def is_stranger(cluster: Cluster, name: str) -> bool:
 def is_leftover(cluster: Cluster, name: str) -> bool:
     """Return whether an instance is unregistered and stopped, such as one left by `docker run ... --version`."""
     instance = cluster.instances.get(name)
-    return instance is not None and instance.state in ("created", "exited", "dead") and is_stranger(cluster, name)
+    return (
+        instance is not None and instance.state in ("created", "exited", "dead") and is_in_other_cluster(cluster, name)
+    )
 
 
 def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[str]:
@@ -59,7 +61,7 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
             if instance.state != "running" and is_leftover(cluster, name):
                 names.discard(name)
     elif role is Role.PD:
-        names = {name for name in names | set(cluster.members) if not is_stranger(cluster, name)}
+        names = {name for name in names | set(cluster.members) if not is_in_other_cluster(cluster, name)}
     elif role is Role.TIDB:
         names |= {name for name, server in cluster.sql_servers.items() if server.address and not server.is_scaled_in}
     return list(_sort_names(frozenset(names)))

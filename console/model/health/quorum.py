@@ -25,7 +25,7 @@ from console.model.placement import PlacedStore, Placement, RegionPeers, VoterLa
 from console.util.structs import replace
 
 from .component_health import Condition, evaluate_component
-from .membership import has_votes, is_stranger, list_components
+from .membership import has_votes, is_in_other_cluster, list_components
 from .worst_placement import AllowedPlacements
 
 # Reasons why a voter is unavailable, phrased to follow "is" or "are".
@@ -316,7 +316,7 @@ def _build_roster(cluster: Cluster, role: Role, placement: Placement, servers: S
 
 
 def _may_vote(cluster: Cluster, name: str) -> bool:
-    if name in cluster.learners or is_stranger(cluster, name):
+    if name in cluster.learners or is_in_other_cluster(cluster, name):
         return False
     return name not in cluster.stores or has_votes(cluster.stores[name].pd)
 

@@ -176,16 +176,16 @@ class Limit(HostFault[LimitUndo]):
     slows_store: ClassVar[bool] = True
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> LimitUndo:
-        word = FaultType(self.spec.kind)
-        files = _LIMIT_FILES[word]
-        cgroup = _parse_cgroup(await _read_group(lab, target, word))
+        fault_type = FaultType(self.spec.kind)
+        files = _LIMIT_FILES[fault_type]
+        cgroup = _parse_cgroup(await _read_group(lab, target, fault_type))
         if not cgroup.process_count:
-            raise _build_no_controller_error(target, word)
+            raise _build_no_controller_error(target, fault_type)
         home = check_group(cgroup.directory)
-        _check_preconditions(target, word, cgroup)
-        _require_lower_limit(target, word, spec, cgroup)
+        _check_preconditions(target, fault_type, cgroup)
+        _require_lower_limit(target, fault_type, spec, cgroup)
 
-        text = _format_limit(word, spec, cgroup)
+        text = _format_limit(fault_type, spec, cgroup)
         plan: LimitUndo = {
             **self.plan_common_keys(target, spec),
             "home": home,
@@ -194,18 +194,18 @@ class Limit(HostFault[LimitUndo]):
             "limit": text.limit,
             "before": cgroup.current_limit or text.no_limit,
         }
-        if word is FaultType.MEMORY:  # the limit may kill the process
+        if fault_type is FaultType.MEMORY:  # the limit may kill the process
             plan = {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
 
         if cgroup.can_be_limited:
             return plan
-        if unit_plan := _plan_unit_limit(plan, word, spec, cgroup):
+        if unit_plan := _plan_unit_limit(plan, fault_type, spec, cgroup):
             _require_restorable_unit(unit_plan, cgroup)
             return unit_plan
         if cgroup.left_limit:
             limit_file = clean_line(cgroup.left_limit, 200)
             raise PlatformError(f"{target.service} would move to a new cgroup, and escape the limit in {limit_file}")
-        parent = _choose_parent(target, word, cgroup) if cgroup.is_v2 else home
+        parent = _choose_parent(target, fault_type, cgroup) if cgroup.is_v2 else home
         return {**plan, "group": f"{parent}/{NAME_PREFIX}{spec.id}"}
 
     async def apply_on(self, shell: Shell, undo: LimitUndo) -> None:
@@ -263,11 +263,11 @@ class Limit(HostFault[LimitUndo]):
         return f"{revert_text}; a fallback timer on the host does this after {undo['seconds']}s"
 
 
-async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultType) -> dict[str, str]:
-    files = _LIMIT_FILES[word]
+async def _read_group(lab: ProcessLab, target: InstanceFacts, fault_type: FaultType) -> dict[str, str]:
+    files = _LIMIT_FILES[fault_type]
     device = ""
     line_pattern = "."
-    if word is FaultType.DISK_SLOW:
+    if fault_type is FaultType.DISK_SLOW:
         device = await lab.find_data_device(lab.get_instance(target.id))
         line_pattern = '"^$disk "'  # the limit file has one line per disk
     script = _READ_GROUP.format(
@@ -283,27 +283,27 @@ async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultType) -
     return blocks[0] if blocks else {}
 
 
-def _check_preconditions(target: InstanceFacts, word: FaultType, cgroup: _Cgroup) -> None:
+def _check_preconditions(target: InstanceFacts, fault_type: FaultType, cgroup: _Cgroup) -> None:
     """Raise PlatformError if the limit cannot be applied or reverted."""
-    if word is FaultType.MEMORY and not cgroup.can_be_limited:
+    if fault_type is FaultType.MEMORY and not cgroup.can_be_limited:
         raise PlatformError(f"{target.service} shares its cgroup, and allocated memory cannot be moved to another")
-    if word is FaultType.DISK_SLOW and not DEVICE_PATTERN.fullmatch(cgroup.disk):
+    if fault_type is FaultType.DISK_SLOW and not DEVICE_PATTERN.fullmatch(cgroup.disk):
         raise PlatformError(f"{target.service}'s data is not on a block device")
     if not _LIMIT_PATTERN.fullmatch(cgroup.current_limit or ""):
         raise PlatformError(f"failed to parse {target.service}'s current limit")
 
 
-def _require_lower_limit(target: InstanceFacts, word: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> None:
+def _require_lower_limit(target: InstanceFacts, fault_type: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> None:
     """Raise PlatformError if the process's cgroup already has a limit that is at least as strict."""
     text = cgroup.current_limit or ""
-    if word is FaultType.DISK_SLOW:
+    if fault_type is FaultType.DISK_SLOW:
         require_lower_limit(target, spec.params["kilobytes"], parse_write_limit(text, cgroup.disk) / 1024, " kB/s")
         return
     amount_text, _, period_text = text.partition(" ")
     amount = parse_int(amount_text)
     if amount is None:  # "max" or -1
         return
-    if word is FaultType.MEMORY:
+    if fault_type is FaultType.MEMORY:
         require_lower_limit(target, int(spec.params["megabytes"]), amount / (1 << 20), " MB")
     else:
         period = parse_int(period_text) or cgroup.cpu_period_us or DEFAULT_PERIOD_US
@@ -324,36 +324,36 @@ def _build_drop_in_path(undo: LimitUndo) -> PurePosixPath:
     return PurePosixPath(f"/run/systemd/system.control/{undo['unit']}.d/50-{undo['property']}.conf")
 
 
-def _choose_parent(target: InstanceFacts, word: FaultType, cgroup: _Cgroup) -> str:
+def _choose_parent(target: InstanceFacts, fault_type: FaultType, cgroup: _Cgroup) -> str:
     """Return the parent for a new v2 cgroup. Raises PlatformError if no ancestor enables the controller."""
     if cgroup.enabling_ancestor is not None:
         return check_group(cgroup.enabling_ancestor)
     if not cgroup.has_controller:
-        raise _build_no_controller_error(target, word)
-    controller = _LIMIT_FILES[word].v2.controller
+        raise _build_no_controller_error(target, fault_type)
+    controller = _LIMIT_FILES[fault_type].v2.controller
     raise PlatformError(
         f"the controller {controller} is not enabled on the host of {target.service}; "
         f"`echo +{controller} >{MOUNT}/cgroup.subtree_control` enables it"
     )
 
 
-def _build_no_controller_error(target: InstanceFacts, word: FaultType) -> PlatformError:
-    return PlatformError(f"{target.service}'s host has no {_LIMIT_FILES[word].v2.controller} cgroup controller")
+def _build_no_controller_error(target: InstanceFacts, fault_type: FaultType) -> PlatformError:
+    return PlatformError(f"{target.service}'s host has no {_LIMIT_FILES[fault_type].v2.controller} cgroup controller")
 
 
-def _plan_unit_limit(plan: LimitUndo, word: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> LimitUndo | None:
+def _plan_unit_limit(plan: LimitUndo, fault_type: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> LimitUndo | None:
     """Plan a limit through systemd if the process is alone in a system service on cgroup v2. Otherwise, return None."""
     if not cgroup.is_v2:
         return None
     unit = find_unit(cgroup.directory)
     if unit is None or unit.manager_uid is not None:  # not a system service
         return None
-    can_systemd_limit = cgroup.is_managed_by_systemd and cgroup.has_controller and word in _UNIT_PROPERTIES
+    can_systemd_limit = cgroup.is_managed_by_systemd and cgroup.has_controller and fault_type in _UNIT_PROPERTIES
     is_alone_in_unit = cgroup.process_count == 1 and cgroup.directory.endswith(f"/{unit.name}")
     if not can_systemd_limit or not is_alone_in_unit:
         return None
 
-    if word is FaultType.CPU:
+    if fault_type is FaultType.CPU:
         percent = max(1, round(spec.params["percent"]))  # older systemd versions only accept integers
         setting = f"{percent}%"
         limit = f"{percent * DEFAULT_PERIOD_US // 100} {DEFAULT_PERIOD_US}"
@@ -365,7 +365,7 @@ def _plan_unit_limit(plan: LimitUndo, word: FaultType, spec: InjectionSpec, cgro
         **plan,
         "unit": unit.name,
         "group": cgroup.directory,
-        "property": _UNIT_PROPERTIES[word],
+        "property": _UNIT_PROPERTIES[fault_type],
         "setting": setting,
         "limit": limit,
     }
@@ -379,13 +379,13 @@ def _quote_file(undo: LimitUndo) -> str:
     return quote(f"{undo['group']}/{undo['file']}")
 
 
-def _format_limit(word: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> _LimitText:
-    if word is FaultType.CPU:
+def _format_limit(fault_type: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> _LimitText:
+    if fault_type is FaultType.CPU:
         own_period = cgroup.cpu_period_us if cgroup.can_be_limited else None  # a new cgroup has the default
         period = own_period or DEFAULT_PERIOD_US
         quota = int(period * spec.params["percent"] / 100)
         return _LimitText(f"{quota} {period}" if cgroup.is_v2 else str(quota))
-    if word is FaultType.MEMORY:
+    if fault_type is FaultType.MEMORY:
         return _LimitText(str(int(spec.params["megabytes"]) << 20))
     disk = cgroup.disk
     rate = int(spec.params["kilobytes"] * 1024)

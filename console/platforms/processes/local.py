@@ -25,7 +25,7 @@ from console.model.platform import LOCAL_SCHEME, PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.observe.instance_source import ListPublisher, SourceSink
 from console.observe.pace import Poll
-from console.observe.supervised_source import run_meanwhile, supervise
+from console.observe.supervised_source import run_concurrently, supervise
 from console.tikv.tls import TlsAccess
 from console.util.formatting import join_words
 from console.util.own_process import BEAT_S, calculate_beat_delay
@@ -209,7 +209,7 @@ class LocalLab(lab.ProcessLab):
         publisher = ListPublisher(PLATFORM, sink, sink.pace.get_period(Poll.INSTANCES))
         await self._inventory.drop_departed(self._servers_before_fault, check_running=True)
         with contextlib.closing(ProcessWatch()) as watch:
-            async with run_meanwhile("departures", self._follow_departures(sink)):
+            async with run_concurrently("departures", self._follow_departures(sink)):
                 await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, sink))
 
     async def _follow_departures(self, sink: SourceSink) -> None:

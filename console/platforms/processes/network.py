@@ -149,13 +149,13 @@ class NetworkUndo(HostUndo):
 class NetworkFault(HostFault[NetworkUndo]):
     """A partition, flapping, packet loss or latency fault that affects only one process's connections."""
 
-    def __init__(self, word: FaultType, mechanism: str, about: str = "") -> None:
-        super().__init__(FAULTS[word].with_mechanism(mechanism, about=about))
-        self.needs = ("root", "nftables", "queue") if word is FaultType.LATENCY else ("root", "nftables")
+    def __init__(self, fault_type: FaultType, mechanism: str, about: str = "") -> None:
+        super().__init__(FAULTS[fault_type].with_mechanism(mechanism, about=about))
+        self.needs = ("root", "nftables", "queue") if fault_type is FaultType.LATENCY else ("root", "nftables")
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> NetworkUndo:
-        word = self.spec.kind
-        senders = await _plan_senders(lab, word, target, spec)
+        fault_type = self.spec.kind
+        senders = await _plan_senders(lab, fault_type, target, spec)
         hosts = sorted({str(sender["host"]) for sender in senders})
         plan: NetworkUndo = {
             **self.plan_common_keys(target, spec),
@@ -163,11 +163,11 @@ class NetworkFault(HostFault[NetworkUndo]):
             "senders": senders,
             "params": dict(spec.params),
         }
-        if word == FaultType.PARTITION:
+        if fault_type == FaultType.PARTITION:
             inside, _ = spec.split_by_domain()
             if len(inside) > 1:
                 plan["internal"] = _plan_internal_traffic(lab, target, spec)
-        if word == FaultType.LATENCY:
+        if fault_type == FaultType.LATENCY:
             plan["new_tables"] = (await lab.get_shell(target.host).run(_LIST_NEW_TABLES, as_root=True)).split()
         return plan
 
@@ -272,17 +272,17 @@ def _choose_queue(undo: NetworkUndo) -> int:
     return int(undo["id"], 16) % (1 << 16)
 
 
-async def _plan_senders(lab: ProcessLab, word: str, target: InstanceFacts, spec: InjectionSpec) -> list[Sender]:
+async def _plan_senders(lab: ProcessLab, fault_type: str, target: InstanceFacts, spec: InjectionSpec) -> list[Sender]:
     """Return the processes whose connections must be matched. Raises PlatformError.
 
     Only the host that opens a connection knows which process it belongs to, so the rules go on that host.
     """
-    is_cut = word in _CUT_FAULTS
-    others = list_cut_off(word, target, spec) if is_cut else spec.others
+    is_cut = fault_type in _CUT_FAULTS
+    others = list_cut_off(fault_type, target, spec) if is_cut else spec.others
     if not others:
         raise PlatformError(f"no server to partition {target.service} from")
 
-    if word == FaultType.ONE_WAY:
+    if fault_type == FaultType.ONE_WAY:
         matches_inbound = spec.params.get("direction") == Direction.INBOUND
         matches_outbound = not matches_inbound
     else:

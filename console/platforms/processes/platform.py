@@ -84,9 +84,9 @@ def _as_process_lab(lab: Lab) -> ProcessLab:
 
 
 def _build_signal_kind(
-    word: FaultType, base: type[process.ProcessKind], mechanism: str, **texts: str
+    fault_type: FaultType, base: type[process.ProcessKind], mechanism: str, **texts: str
 ) -> process.ProcessKind:
-    return base(FAULTS[word].with_mechanism(mechanism, **texts), ProcessLab.platform, _ProcessHooks())
+    return base(FAULTS[fault_type].with_mechanism(mechanism, **texts), ProcessLab.platform, _ProcessHooks())
 
 
 _STOP_MECHANISM = "SIGTERM, then SIGKILL after a timeout"

@@ -10,13 +10,13 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from console.impact.fault_outcome import name_side_effect
+from console.impact.impact_text import format_length
 from console.impact.thresholds import RECOVERED_SHARE
-from console.impact.words import format_length
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState
 from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.incident import Finding, Vantage
+from console.model.incident import DetectionSource, Finding
 from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultType, Symptom
 from console.util.formatting import format_duration, join_words, pluralize
@@ -102,7 +102,7 @@ def _list_detection_events(record: FaultRecord, platform_events: Sequence[Timeli
     is_reported_by_platform = any(abs(event.t - detected_at) <= SAME_EVENT_S for event in platform_events)
     if findings and not is_reported_by_platform and detected_at != record.pd_noticed:
         first = _find_nearest(findings, detected_at)
-        is_client_impact = first.vantage is Vantage.WORKLOAD and bool(record.impact.periods)
+        is_client_impact = first.source is DetectionSource.WORKLOAD and bool(record.impact.periods)
         text = "client impact detected" if is_client_impact else first.text
         yield TimelineEvent(detected_at, FINDING_SOURCE, text, "bad")
     if pd_findings and record.pd_noticed is not None:
@@ -149,7 +149,7 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
 
 def _describe_detection_delay(period: ImpactPeriod, record: FaultRecord) -> str:
     """Return a suffix for the first impact if it was detected well after its onset, which the timeline shows."""
-    detected_at = dict(record.lanes).get(Vantage.WORKLOAD)
+    detected_at = dict(record.lanes).get(DetectionSource.WORKLOAD)
     if detected_at is None or period is not record.impact.periods[0]:
         return ""
     delay_s = detected_at - period.began

@@ -24,7 +24,7 @@ from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.health.membership import list_components
 from console.model.impact_periods import ImpactType, Source
 from console.model.impact_summary import ImpactSummary
-from console.model.incident import Incident, Vantage
+from console.model.incident import DetectionSource, Incident
 from console.util.structs import replace
 
 from .attribution import ONSET_TOLERANCE_S
@@ -118,9 +118,9 @@ def _merge_client_lane(
     if record.detected is None:
         return record.lanes
     lanes = dict(record.lanes)
-    previous_time = None if previous is None else dict(previous.lanes).get(Vantage.WORKLOAD)
-    times = (lanes[Vantage.WORKLOAD], previous_time, impact_shown_at)
-    lanes[Vantage.WORKLOAD] = min((t for t in times if t is not None), default=None)
+    previous_time = None if previous is None else dict(previous.lanes).get(DetectionSource.WORKLOAD)
+    times = (lanes[DetectionSource.WORKLOAD], previous_time, impact_shown_at)
+    lanes[DetectionSource.WORKLOAD] = min((t for t in times if t is not None), default=None)
     return tuple(lanes.items())
 
 

@@ -13,7 +13,7 @@ from console.model.correct_diagnosis import find_answer_word, is_correct_diagnos
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import HIDDEN_NAME
 from console.model.fault_record import FaultRecord, RecordedIncident
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.vocabulary import FaultType
 from console.session.diagnosis_policy import SETTLE_S
 from console.tikv.names import find_role
@@ -109,7 +109,7 @@ def _add_detection_times(record: FaultRecord, own: Sequence[DiagnosedIncident]) 
             pd_notices.append(max(notice, earliest))
     return replace(
         record,
-        lanes=tuple((vantage.value, detected_at_by_source.get(vantage)) for vantage in Vantage),
+        lanes=tuple((source.value, detected_at_by_source.get(source)) for source in DetectionSource),
         pd_noticed=min(pd_notices, default=None),
     )
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import SIMULATED_SQL_SERVERS, Options
@@ -36,7 +36,7 @@ async def run_sql_outage(
         lab = session.actor.lab
         assert isinstance(lab, WorldLab)
         client = OutsideClient(lab.world, lab.run_in_world)
-        async with run_meanwhile("client", client.run()):
+        async with run_concurrently("client", client.run()):
             await asyncio.sleep(BASELINE_S)
             began = session.now()
             await SQL_OUTAGES[name].begin(client)

@@ -15,7 +15,7 @@ class TimeFigures(TypedDict):
     missed: int  # faults that were never detected
 
 
-class VantageFigures(TimeFigures):
+class SourceFigures(TimeFigures):
     saw: float | None  # fraction of faults that this source detected
 
 
@@ -52,7 +52,7 @@ class ModeFigures(TypedDict):
     both_while_it_lasts: float | None  # like `both_top1`, but measured while the fault was active
     both_top1_interval_95: tuple[float, float] | None  # Wilson interval
     time_to_detect_s: dict[str, TimeFigures]  # keyed by fault family, plus `all`
-    per_vantage_s: dict[str, VantageFigures]
+    per_vantage_s: dict[str, SourceFigures]
     onset_error_s: TimeFigures  # absolute error of the estimated start time
     brier: float | None  # mean squared error of the confidences; lower is better
     calibration: Calibration | None

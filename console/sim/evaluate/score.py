@@ -11,10 +11,10 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from statistics import median
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 
 from .calibration import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
 from .eval_case import EvalCase
@@ -23,8 +23,8 @@ from .figures import (
     Calibration,
     ModeFigures,
     ReliabilityBin,
+    SourceFigures,
     TimeFigures,
-    VantageFigures,
 )
 from .flight import DATA_PLANE_MODE, MAX_EARLY_S, FlightIncident, FlightResult, Ranking
 
@@ -49,7 +49,7 @@ class FlightScore(Struct, frozen=True):
     wanted: tuple[str, ...]  # fault types that count as correct
     component: str  # the expected component
     detected: float | None  # time to detect; None if the fault was missed
-    per_vantage: dict[str, float]  # time to detect, by source
+    per_source: dict[str, float] = field(name="per_vantage")  # time to detect, by source
     onset_error: float | None  # estimated start minus actual start
     said: str  # the diagnosed fault type; empty if none
     said_component: str  # the diagnosed component
@@ -100,7 +100,7 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
         wanted=accepted_faults,
         component=flight.target,
         detected=incident.opened if incident else None,
-        per_vantage=_select_detection_times(incident, case.lasts_s) if incident else {},
+        per_source=_select_detection_times(incident, case.lasts_s) if incident else {},
         onset_error=incident.began if incident else None,
         said=fault,
         said_component=component,
@@ -223,10 +223,10 @@ def _summarize_times(scores: Sequence[FlightScore]) -> dict[str, TimeFigures]:
     return summaries
 
 
-def _summarize_sources(scores: Sequence[FlightScore]) -> dict[str, VantageFigures]:
-    summaries: dict[str, VantageFigures] = {}
-    for source in Vantage:
-        times = [score.per_vantage[source] for score in scores if source in score.per_vantage]
+def _summarize_sources(scores: Sequence[FlightScore]) -> dict[str, SourceFigures]:
+    summaries: dict[str, SourceFigures] = {}
+    for source in DetectionSource:
+        times = [score.per_source[source] for score in scores if source in score.per_source]
         summaries[source.value] = {**_summarize_values(times), "saw": _calculate_share(len(times), len(scores))}
     return summaries
 

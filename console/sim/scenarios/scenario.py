@@ -9,12 +9,12 @@ from typing import Any
 from msgspec import Struct
 
 from console.boundary import caps, text_file, toml_text
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.vocabulary import FaultType
 
 SCENARIO_FOLDER = Path(__file__).parent
 STAGING_PLACES = ("live", "simulated", "neither")
-VANTAGE_NAMES = (*Vantage, "metrics")
+SOURCE_NAMES = (*DetectionSource, "metrics")
 TARGET_NAMES = (
     "store",
     "two-stores",
@@ -193,7 +193,7 @@ def _build_scenario(file: _Table) -> Scenario:
             elsewhere=answer.read_words("elsewhere", ()),
             not_checkable=answer.read_text("not_checkable", ""),
         ),
-        signature=file.read_table("signature").read_texts(choices=VANTAGE_NAMES),
+        signature=file.read_table("signature").read_texts(choices=SOURCE_NAMES),
         look_alikes=file.read_table("look_alikes").read_texts(),
     )
     if scenario.where != "live" and not scenario.reason:

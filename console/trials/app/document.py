@@ -38,7 +38,7 @@ _TIMED_VERDICTS = (Survival.SURVIVED, Survival.LATE, Survival.AFTER_REVERT, Surv
 
 
 def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -> ChecklistRow:
-    status = None if trial.verdict is Survival.NOT_PLAYED else trial.verdict.status
+    status = None if trial.verdict is Survival.SKIPPED else trial.verdict.status
     verdict = "SKIP" if status is None else status.label
     if trial.rollback is not Outcome.COMPLETE:
         verdict = f"REVERT {trial.rollback.value}"
@@ -155,7 +155,7 @@ def add_result(checklist: Checklist, result: ApplicationResult, shell: ShellOpti
         advice=_list_advice(result, shell.format_command("app test")),
         next_steps=tuple(_list_next_steps(result)),
     )
-    skip_reasons = dict.fromkeys(trial.reason for trial in result.trials if trial.verdict is Survival.NOT_PLAYED)
+    skip_reasons = dict.fromkeys(trial.reason for trial in result.trials if trial.verdict is Survival.SKIPPED)
     crashes = list_seen_crashes(result.view.cluster, result.view.incidents)
     facts = [("Crash", crash.summary) for crash in crashes]
     if checklist.earlier_figures and application.is_simulated and application == _fix_sample_app(application):
@@ -192,7 +192,7 @@ def _list_advice(result: ApplicationResult, rerun_command: str) -> tuple[Advice,
     advice_by_fault = []
     for trial in sorted(result.trials, key=lambda trial: not trial.verdict.is_failure):
         advice = build_advice(trial)
-        if advice.fix or trial.verdict not in (Survival.SURVIVED, Survival.NOT_PLAYED):
+        if advice.fix or trial.verdict not in (Survival.SURVIVED, Survival.SKIPPED):
             advice_by_fault.append((trial.fault, advice))
     merged = merge_advice(advice_by_fault)
     if result.exit_code == ExitCode.OK:

@@ -83,6 +83,6 @@ def format_result(trial: FaultTrial) -> str:
     """Return the result label: FAIL for a failing verdict, SKIP if nothing was injected, else PASS or ERROR."""
     if trial.verdict.is_failure:
         return "FAIL"
-    if trial.verdict is Survival.NOT_PLAYED:
+    if trial.verdict is Survival.SKIPPED:
         return "SKIP"
     return _RESULT_BY_CODE.get(trial.exit_code, "ERROR")

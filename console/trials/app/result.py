@@ -26,11 +26,11 @@ class Survival(LabeledEnum):
     VERIFY_FAILED = "verify failed"
     SERVER_CRASHED = "server crashed"  # A cluster server exited unexpectedly.
     NOT_JUDGED = "not judged", "inconclusive"  # The cluster did not recover, or the fault ended early.
-    NOT_PLAYED = "not played", "skipped"  # The fault was not injected.
+    SKIPPED = "not played", "skipped"  # The fault was not injected.
 
     @property
     def is_failure(self) -> bool:
-        return self not in (Survival.SURVIVED, Survival.NOT_JUDGED, Survival.NOT_PLAYED)
+        return self not in (Survival.SURVIVED, Survival.NOT_JUDGED, Survival.SKIPPED)
 
     @property
     def status(self) -> CheckStatus:
@@ -87,7 +87,7 @@ class FaultTrial(Struct, frozen=True):
     @property
     def exit_code(self) -> ExitCode:
         """The exit code if this were the only fault tested."""
-        if self.verdict is Survival.NOT_PLAYED:
+        if self.verdict is Survival.SKIPPED:
             return ExitCode.REFUSED if self.refused else ExitCode.OK
         return checks.choose_exit_code(self.verdict.status, [self.rollback])
 

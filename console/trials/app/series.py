@@ -153,7 +153,7 @@ class ApplicationTest(Series[ApplicationFault]):
             faults = [fault for fault in faults if not fault.needs_sql]
         self._is_chosen = is_chosen
         for fault in faults:
-            self._results[fault.name] = FaultTrial(fault.name, Survival.NOT_PLAYED, "the test ended before this fault")
+            self._results[fault.name] = FaultTrial(fault.name, Survival.SKIPPED, "the test ended before this fault")
         self._unreached = list(self._results)
         self.progress.update_rows(ChecklistRow(name=fault.name, estimate_s=FAULT_ESTIMATE_S) for fault in faults)
         await self._harness.actor.record_action("app-test", faults=list(self._results))
@@ -172,7 +172,7 @@ class ApplicationTest(Series[ApplicationFault]):
             self._results[name] = FaultTrial(name, Survival.NOT_JUDGED, reason, probe_uses_cluster=False)
             self.stop_reason = "the probe touches no table"
         elif requirement := await self._find_unmet_requirement(step):
-            self._results[name] = FaultTrial(name, Survival.NOT_PLAYED, requirement, refused=RefusalCode.UNAVAILABLE)
+            self._results[name] = FaultTrial(name, Survival.SKIPPED, requirement, refused=RefusalCode.UNAVAILABLE)
         else:
             async with self._session.application.control_verification():
                 await self._test_fault(step)
@@ -190,7 +190,7 @@ class ApplicationTest(Series[ApplicationFault]):
 
     async def finish(self) -> None:
         if not self.has_aborted:
-            self._results |= {name: FaultTrial(name, Survival.NOT_PLAYED, self.stop_reason) for name in self._unreached}
+            self._results |= {name: FaultTrial(name, Survival.SKIPPED, self.stop_reason) for name in self._unreached}
         self._update_rows(self._results)
 
     def _update_rows(self, names: Iterable[str]) -> None:

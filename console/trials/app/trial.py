@@ -14,7 +14,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.run_values import RunEvent
 from console.model.vocabulary import FaultType
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.session.application_controller import UNREADY_LOGS_FOLDER, NotReadyError
 from console.trials.progress import Progress
 from console.trials.runner import InconclusiveError, Trial
@@ -74,11 +74,11 @@ class ApplicationTrial(Trial):
             raise InconclusiveError(f"nothing was injected: {error}") from error
 
         self.record.begin()
-        await self._observers.enter_async_context(run_meanwhile("samples", self.record.keep_sampling()))
+        await self._observers.enter_async_context(run_concurrently("samples", self.record.keep_sampling()))
         if fault.needs_sql:
             await self._observers.enter_async_context(self.session.application.watch_hangs())
         if fault.kind is FaultType.ROLLING_RESTART:
-            await self._observers.enter_async_context(run_meanwhile("restarts", self._report_restarts()))
+            await self._observers.enter_async_context(run_concurrently("restarts", self._report_restarts()))
         request = InjectionRequest(
             fault.kind,
             selector,
@@ -127,7 +127,7 @@ class ApplicationTrial(Trial):
         """Return the result, based on the evidence so far."""
         refusal = self.evidence.refusal
         if refusal is not None and not (self.evidence.injections or self.evidence.crashes):
-            return FaultTrial(self.name, Survival.NOT_PLAYED, refusal.reason, refused=refusal.code)
+            return FaultTrial(self.name, Survival.SKIPPED, refusal.reason, refused=refusal.code)
         measured = replace(self._measured or self._measure_unfinished(), data=self._find_verification())
         # A real app cannot reach the simulator's stores.
         are_stores_idle = self._watch.baseline.are_stores_idle and not self.harness.is_embedded

@@ -7,8 +7,8 @@ from statistics import median
 
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.impact.baseline import measure_deviation
+from console.impact.impact_text import round_rate
 from console.impact.thresholds import BASELINE_S, DEGRADED_SHARE, MIN_STEADY_OPS
-from console.impact.words import round_rate
 from console.model.cluster import TrafficSample
 
 from .results import RunConditions, ScenarioResult

@@ -44,7 +44,7 @@ async def wait_for_check(harness: RunHarness, servers: Collection[str]) -> None:
         if state is None or not state.is_running:
             return True
         is_warm = len(state.ticks) >= WARM_UP_TICKS and is_check_in_baseline(harness.session.cluster)
-        return is_warm and set(state.unled).isdisjoint(servers)
+        return is_warm and set(state.uncovered).isdisjoint(servers)
 
     await harness.wait_until(is_ready, READY_TIMEOUT_S * harness.clock.speed)
     state = check.state

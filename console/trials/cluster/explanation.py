@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.diagnose.election_words import describe_pd_wait, describe_raft_wait
+from console.diagnose.election_text import describe_pd_wait, describe_raft_wait
 from console.faults.scratch.evidence import format_place, format_up_command
 from console.impact.thresholds import MIN_HUNG_S
 from console.model.result_summary import Advice
@@ -107,9 +107,9 @@ def _describe_impact(evidence: ScenarioEvidence) -> str:
         effects.append(f"waited up to {format_duration(evidence.longest_wait_s)} on some connections")
     if measurement.errors:
         effects.append(f"got {pluralize(measurement.errors, 'error')}")
-    is_unaffected = not effects and not measurement.is_felt
+    is_unaffected = not effects and not measurement.has_impact
     if not effects:
-        effects.append("were briefly slower" if measurement.is_felt else "were unaffected")
+        effects.append("were briefly slower" if measurement.has_impact else "were unaffected")
     clients = f"Clients {join_words(effects)}"
 
     if evidence.command is not None:

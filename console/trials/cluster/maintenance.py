@@ -8,14 +8,14 @@ import subprocess
 from collections import deque
 from typing import NamedTuple
 
-from console.detect.crashes import ALL_SERVERS, OrderedEnd
+from console.detect.crashes import ALL_SERVERS, ExpectedExit
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.impact.recovery import list_client_periods
 from console.model.application import Period
 from console.model.component import SERVER_ROLES, natural_sort_key
 from console.model.health.component_health import evaluate_components
 from console.model.impact_periods import ImpactType, measure_slow_tail
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.trials.progress import Phase, Progress
 from console.trials.runner import InconclusiveError
 from console.util.formatting import format_duration
@@ -74,7 +74,10 @@ class MaintenanceTrial(ScenarioTrial):
         began = self.session.now()
         evidence.fault = Period(began, began)
         try:
-            async with run_meanwhile("servers", self._track_servers()), run_meanwhile("hangs", self._hangs.run(began)):
+            async with (
+                run_concurrently("servers", self._track_servers()),
+                run_concurrently("hangs", self._hangs.run(began)),
+            ):
                 await self._wait_for_exit(process, began)
                 self.progress.enter_phase(self.name, Phase.RECOVER)
                 await self.harness.clock.sleep(MIN_REJOIN_S)
@@ -182,5 +185,5 @@ class MaintenanceTrial(ScenarioTrial):
         unhealthy = {name for each in samples for name in each.unhealthy}
         return tuple(sorted(restarting or unhealthy, key=natural_sort_key))
 
-    def list_expected_exits(self, fault: Period) -> list[OrderedEnd]:
-        return [OrderedEnd(ALL_SERVERS, fault.began, self._exited_at + MIN_REJOIN_S, allows_failures=False)]
+    def list_expected_exits(self, fault: Period) -> list[ExpectedExit]:
+        return [ExpectedExit(ALL_SERVERS, fault.began, self._exited_at + MIN_REJOIN_S, allows_failures=False)]

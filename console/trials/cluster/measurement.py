@@ -6,6 +6,7 @@ import statistics
 from collections.abc import Sequence
 
 from console.impact.attribution import summarize_span
+from console.impact.impact_text import summarize_impact
 from console.impact.measurement import ClientImpact
 from console.impact.recovery import (
     Bounds,
@@ -17,7 +18,6 @@ from console.impact.recovery import (
 )
 from console.impact.reference_rates import select_baseline
 from console.impact.thresholds import BASELINE_S, MIN_MISSED_S, RECOVERED_SHARE, UNEXPLAINED_SHARE
-from console.impact.words import summarize_impact
 from console.model.application import Period
 from console.model.cluster import TrafficSample
 from console.model.error_codes import sum_error_codes
@@ -54,7 +54,7 @@ def measure_fault(
     stalls = [period for period in periods if period.type is ImpactType.STALLED]
     longest_stall = max(stalls, key=lambda period: period.seconds, default=None)
     return ScenarioMeasurement(
-        is_felt=any(period.type not in _UNMEASURED_TYPES for period in periods),
+        has_impact=any(period.type not in _UNMEASURED_TYPES for period in periods),
         outage=service.outage if fault_samples else Bounds(0.0, fault.seconds),
         slow_tail_s=measure_slow_tail(longest_stall, periods, until=fault.ended),
         failover=service.interruption if is_series else service.recovery,
@@ -149,7 +149,7 @@ def add_restart(series: ScenarioMeasurement, restart: ScenarioMeasurement) -> Sc
     lowest_rates = [each.lowest_ops for each in (series, restart) if each.lowest_ops is not None]
     return replace(
         keep_longest(restart, series),
-        is_felt=series.is_felt or restart.is_felt,
+        has_impact=series.has_impact or restart.has_impact,
         unmeasured_s=series.unmeasured_s + restart.unmeasured_s,
         reverted_s=series.reverted_s + restart.reverted_s,
         lowest_ops=min(lowest_rates, default=None),

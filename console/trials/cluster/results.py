@@ -68,7 +68,7 @@ class DataResult(Struct, frozen=True):
 class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     """The client impact of one run. Times are seconds since the injection."""
 
-    is_felt: bool  # the workload showed any impact
+    has_impact: bool = field(name="is_felt")  # the workload showed any impact
     outage: Bounds  # the longest stall during the fault
     failover: Bounds  # the time that is compared with the RTO
     recovery_s: float | None  # None if service did not return during the fault

@@ -167,7 +167,7 @@ def _list_effects(measurement: ScenarioMeasurement) -> list[str]:
         effects.append(f"no TSO {measurement.blocked_s:.0f}s")
     if measurement.errors:
         effects.append(("≥" if measurement.tool_down_s else "") + pluralize(measurement.errors, "error"))
-    return effects or ["slowed" if measurement.is_felt or measurement.failover.at_least_s else "no impact"]
+    return effects or ["slowed" if measurement.has_impact or measurement.failover.at_least_s else "no impact"]
 
 
 def _describe_impact(measurement: ScenarioMeasurement | None) -> str:

@@ -18,7 +18,7 @@ from console.model.health.membership import has_votes, list_components
 from console.model.platform import PlatformError, load_traits
 from console.model.session_api import RefusedError
 from console.model.view import ChartMark
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.tikv.names import find_role
 from console.trials.checklist import capture_chart
 from console.trials.progress import WARNING_STEP, Progress
@@ -80,7 +80,7 @@ class ScenarioTrial(Trial):
 
     async def run(self) -> None:
         try:
-            async with run_meanwhile("host load", self._host.run()):
+            async with run_concurrently("host load", self._host.run()):
                 await super().run()
         finally:  # A second interrupt skips `collect`, but must not hide a violation that is already known.
             self.evidence.conditions = replace(self.evidence.conditions, overload=self._host.describe_overload())
@@ -224,7 +224,7 @@ class ScenarioTrial(Trial):
             return self._watch.has_failed_over(began, self._baseline_ops, self._capacity)
 
         try:
-            async with run_meanwhile("hung requests", self._hangs.run(began)):
+            async with run_concurrently("hung requests", self._hangs.run(began)):
                 await self.harness.wait_until(is_decided, began + evidence.rto_s + OVERTIME_S - self.session.now())
         finally:
             evidence.waits = self._hangs.waits
@@ -268,7 +268,7 @@ class ScenarioTrial(Trial):
         assert evidence.fault is not None
         since = evidence.fault.began if self._measured is None else self._measured.ended
         try:
-            async with run_meanwhile("hung requests", self._hangs.run(since)):
+            async with run_concurrently("hung requests", self._hangs.run(since)):
                 await self.harness.clock.sleep(min_wait_s)
                 problem = await self._watch.wait_for_steady_state(stable_s, reported_after=self.session.now())
                 await self.harness.wait_until(lambda: not self._hangs.waits.hung_count, evidence.rto_s)

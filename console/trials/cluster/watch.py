@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 
 from console.experiments.runs.harness import RunHarness
+from console.impact.impact_text import label_period
 from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
 from console.impact.recovery import list_client_samples, list_unmeasured
 from console.impact.sources import convert_tso_probe
 from console.impact.thresholds import FAILOVER_S, MAX_RECURRENCE_GAP_S
-from console.impact.words import label_period
 from console.model.application import Period
 from console.model.component import SERVER_ROLES
 from console.model.fault_record import list_injected_spans

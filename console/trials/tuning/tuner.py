@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
 from console.cluster.builtin_load import has_client
-from console.detect.crashes import OrderedEnd, list_ordered_ends
+from console.detect.crashes import ExpectedExit, list_expected_exits
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.run_load import start_builtin_load
@@ -212,7 +212,7 @@ class Tuner(Series[str]):
 
     @contextlib.asynccontextmanager
     async def _record_crashes(
-        self, harness: RunHarness, side: str, since: float, expected_exits: Sequence[OrderedEnd] = ()
+        self, harness: RunHarness, side: str, since: float, expected_exits: Sequence[ExpectedExit] = ()
     ) -> AsyncIterator[None]:
         """When the block exits, add the server crashes since `since` to the side's latest `TuningCost`.
 
@@ -233,7 +233,7 @@ class Tuner(Series[str]):
             self._violating_side = side
         expected_exits = []
         for injection in harness.actor.injections:
-            expected_exits += list_ordered_ends(injection, since)
+            expected_exits += list_expected_exits(injection, since)
         async with self._record_crashes(harness, side, since, expected_exits):
             if harness.actor.live:
                 self._rollback = Outcome.PARTIAL  # Until it is verified.

@@ -20,9 +20,9 @@ from console.model.locations import map_zones
 from console.model.view import View
 from console.model.vocabulary import FaultType
 from console.ui.formatting import format_count, round_to_two_digits
-from console.ui.status_words import IMPACT_TONES, LoadState, find_load_state
+from console.ui.source_labels import choose_status_glyph, choose_status_tone
+from console.ui.status_labels import IMPACT_TONES, LoadState, find_load_state
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line
-from console.ui.vantage_words import choose_status_glyph, choose_status_tone
 from console.util.formatting import pluralize
 
 from .endpoint import describe_endpoint

@@ -167,7 +167,7 @@ class PreviewForm(Overlay):
         targets = self._describe_targets(preview)
         limit = "exceeded for this fault; recorded in the audit log" if self._is_limit_exceeded else ""
         offer = f"o sets {preview.effect.offer_text} for an effect" if preview.effect.offer_text else ""
-        effect_style = "t" if preview.effect.is_felt else "warn"
+        effect_style = "t" if preview.effect.has_impact else "warn"
         expiry = f"automatically after {format_value(preview.expires_s)}s"
         sections = (
             ("targets", targets, "t"),

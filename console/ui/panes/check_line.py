@@ -68,7 +68,7 @@ def describe_check(check: CheckState, columns: int) -> list[Line]:
         verdict = line(("starting the check", "dim"))
     caveat = check.error
     if not caveat and check.is_running:
-        caveat = check.describe_unled()
+        caveat = check.describe_uncovered()
     stale = "stale reads" if check.stale_reads and check.is_running else ""
     keys = line(("C", "key"), (" details", "dim"))
     return [verdict, line((caveat, "warn")), line((stale, "warn")), draw_check_legend(check), keys]

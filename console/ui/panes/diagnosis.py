@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import NamedTuple, cast
 
 from console.impact.cluster_status import Impact, build_cluster_status
-from console.impact.sql_words import describe_sql_activity
+from console.impact.sql_text import describe_sql_activity
 from console.model.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
@@ -23,7 +23,7 @@ from console.ui.base_app import BaseApp
 from console.ui.formatting import format_count, format_seconds
 from console.ui.keys import Where, apply_keymap, build_bindings, find_key
 from console.ui.messages import DecidingTestRequested, Notice
-from console.ui.status_words import choose_impact_tone
+from console.ui.status_labels import choose_impact_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap_after
 from console.ui.widgets.listing import Row, dim_line
 from console.util.formatting import format_sentence

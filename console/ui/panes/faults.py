@@ -8,7 +8,7 @@ from console.model.fault_record import FaultRecord
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultType, Symptom
 from console.ui.keys import Where, build_bindings
-from console.ui.status_words import measure_time_left
+from console.ui.status_labels import measure_time_left
 from console.ui.styled_text import (
     EMPTY_LINE,
     Line,

@@ -24,6 +24,7 @@ from console.ui.formatting import format_age, format_count
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.faults import list_shown_injections, name_injection
+from console.ui.source_labels import choose_glyph, describe_pd_state
 from console.ui.styled_text import (
     EMPTY_LINE,
     Line,
@@ -36,7 +37,6 @@ from console.ui.styled_text import (
     wrap_after,
 )
 from console.ui.table import Cell, Column, fit_column, fit_grid
-from console.ui.vantage_words import choose_glyph, describe_pd_state
 from console.ui.widgets.listing import Listing, Row, ViewListing, is_match
 from console.util.formatting import pluralize
 

@@ -9,7 +9,7 @@ from textual.reactive import reactive
 from console.model.view import SIMULATED_SOURCE, TimelineEvent, View
 from console.ui.formatting import format_clock
 from console.ui.host import BLANK_VIEW
-from console.ui.status_words import TONE_GLYPHS
+from console.ui.status_labels import TONE_GLYPHS
 from console.ui.styled_text import Line, clean_text, clip, line, measure_width, pad, wrap_after
 from console.ui.widgets.listing import Listing, Row, is_match
 

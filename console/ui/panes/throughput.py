@@ -6,10 +6,10 @@ from collections import deque
 
 from console.impact.cluster_status import build_cluster_status
 from console.impact.history import extend_history
+from console.impact.impact_text import round_rate
 from console.impact.lag import is_serving
 from console.impact.measurement import ClientImpact
 from console.impact.thresholds import CATCH_UP_S
-from console.impact.words import round_rate
 from console.model.cluster import Cluster, TrafficSample
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.fault_record import align_periods
@@ -24,7 +24,7 @@ from console.ui.formatting import (
     format_milliseconds,
     round_to_two_digits,
 )
-from console.ui.status_words import (
+from console.ui.status_labels import (
     IMPACT_TONES,
     UNIT_BY_STATE,
     LoadState,

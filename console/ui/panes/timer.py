@@ -19,13 +19,13 @@ from typing import NamedTuple
 
 from console.impact.cluster_status import build_cluster_status
 from console.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
-from console.model.cluster import name_vantage
+from console.model.cluster import format_source
 from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactType, Source
-from console.model.incident import Vantage
+from console.model.incident import DetectionSource
 from console.model.view import View
 from console.ui.formatting import SteadyFigures, format_seconds
-from console.ui.status_words import choose_impact_tone
+from console.ui.status_labels import choose_impact_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, cut, join_parts, line, measure_width, pad
 from console.ui.widgets.large_digits import DIGIT_ROWS, draw_large_digits
 from console.ui.widgets.listing import Row
@@ -138,15 +138,19 @@ def list_timings(record: FaultRecord, view: View) -> list[Timing]:
     """Return the time until each source detected the fault, until it was diagnosed, and until PD noticed it."""
     detected_at_by_source = dict(record.lanes)
     timings = []
-    for source in Vantage:
-        if source is Vantage.PD:
+    for source in DetectionSource:
+        if source is DetectionSource.PD:
             continue  # PD has its own rows at the end.
-        if source is Vantage.DOCKER and not view.cluster.instances and detected_at_by_source.get(source) is None:
+        if (
+            source is DetectionSource.DOCKER
+            and not view.cluster.instances
+            and detected_at_by_source.get(source) is None
+        ):
             continue  # With `--pd`, there is no platform to wait for.
-        name = "clients" if source is Vantage.WORKLOAD else name_vantage(source.value, view.cluster)
+        name = "clients" if source is DetectionSource.WORKLOAD else format_source(source.value, view.cluster)
         timings.append(_build_timing(record, name, detected_at_by_source.get(source)))
     timings.append(_build_timing(record, DIAGNOSED, record.diagnosed))
-    pd_metrics_at = detected_at_by_source.get(Vantage.PD)
+    pd_metrics_at = detected_at_by_source.get(DetectionSource.PD)
     if pd_metrics_at is not None and _is_before_pd_noticed(record, pd_metrics_at):
         timings.append(_build_timing(record, PD_METRICS, pd_metrics_at))
     timings.append(_build_timing(record, PD_NOTICED, record.pd_noticed))
@@ -201,7 +205,7 @@ def compare_with_pd(record: FaultRecord) -> Span:
         if record.pd_noticed - detected_at < SAME_TIME_S or not lead_s:
             return ("PD noticed at the same time", "dim")
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
-    if dict(record.lanes).get(Vantage.PD) is not None:  # PD's metrics show symptoms, but it reports no failure.
+    if dict(record.lanes).get(DetectionSource.PD) is not None:  # PD's metrics show symptoms, but it reports no failure.
         return ("PD status still Up" if record.ended is None else "PD status stayed Up", "dim")
     if not record.pd_sees:
         return ("not visible to PD", "dim")

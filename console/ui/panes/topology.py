@@ -29,8 +29,8 @@ from console.ui.cluster_map.nodes import (
 )
 from console.ui.cluster_map.stack import LABEL_ROWS, draw_stack
 from console.ui.messages import Notice
+from console.ui.source_labels import choose_status_glyph
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line, measure_width
-from console.ui.vantage_words import choose_status_glyph
 from console.ui.widgets.listing import Row
 from console.util.formatting import pluralize
 

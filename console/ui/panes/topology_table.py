@@ -7,9 +7,9 @@ from functools import lru_cache, partial
 from typing import NamedTuple
 
 from console.impact.cluster_status import build_cluster_status
-from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Store, name_vantage
+from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Store, format_source
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
-from console.model.failure_words import describe_failure
+from console.model.error_text import describe_failure
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components
 from console.model.locations import map_platform_zones
@@ -29,10 +29,7 @@ from console.ui.formatting import (
     format_optional,
 )
 from console.ui.keys import Where, build_bindings
-from console.ui.status_words import find_stalest_source, is_source_stale
-from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line, measure_width
-from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
-from console.ui.vantage_words import (
+from console.ui.source_labels import (
     choose_glyph,
     count_healthy_votes,
     describe_heartbeat,
@@ -43,6 +40,9 @@ from console.ui.vantage_words import (
     is_confirmed_healthy,
     list_injected_kinds,
 )
+from console.ui.status_labels import find_stalest_source, is_source_stale
+from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line, measure_width
+from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.widgets.listing import Row, is_match
 from console.util.structs import replace
 
@@ -277,7 +277,7 @@ class TopologyTable(Pane):
 
     def _retitle_platform_column(self, columns: Iterable[Column]) -> Iterator[Column]:
         """Title the `docker` column after the platform in use."""
-        title = name_vantage("docker", self.view.cluster).upper()
+        title = format_source("docker", self.view.cluster).upper()
         return (replace(column, title=title) if column.key == "docker" else column for column in columns)
 
     def _choose_store_columns(self) -> tuple[Column, ...]:

@@ -9,17 +9,14 @@ from textual import on
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model.cluster import Instance, PdStore, Probe, name_vantage
+from console.model.cluster import Instance, PdStore, Probe, format_source
 from console.model.health.membership import list_plain_servers
 from console.model.view import ComponentDetails, UsageSeries, View
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice
-from console.ui.styled_text import EMPTY_LINE, Line, Span, fit_words, line, pad, wrap, wrap_after
-from console.ui.table import Column, fit_grid
-from console.ui.themes import BORDERS_BY_THEME, find_style_sheets
-from console.ui.vantage_words import (
+from console.ui.source_labels import (
     count_healthy_votes,
     describe_heartbeat,
     describe_instance,
@@ -27,6 +24,9 @@ from console.ui.vantage_words import (
     describe_probe,
     list_injected_kinds,
 )
+from console.ui.styled_text import EMPTY_LINE, Line, Span, fit_words, line, pad, wrap, wrap_after
+from console.ui.table import Column, fit_grid
+from console.ui.themes import BORDERS_BY_THEME, find_style_sheets
 from console.ui.widgets.board import Board
 from console.ui.widgets.chart import draw_sparkline
 from console.ui.widgets.listing import draw_frame, is_match
@@ -40,32 +40,32 @@ SPARKLINE_WIDTH = 24
 MIN_DETAILS_WIDTH = 12
 MAX_LABEL_WIDTH = 24
 _LOG_PREFIX_PATTERN = re.compile(r"(\[\d{4}/[^]]{1,40}\] )(\[[A-Z]{4,5}\])( \[[^] ]{1,60}:\d+\])?")
-VANTAGE_COLUMNS = (
+SOURCE_COLUMNS = (
     Column("who", "SOURCE", width=16, keep=100),
     Column("says", "STATE", width=16, keep=95),
     Column("since", "AGE", width=5, keep=80, right=True),
 )
 
 
-class VantageReport(Struct, frozen=True):
+class SourceReport(Struct, frozen=True):
     """A component's state as reported by one source, with its age and details."""
 
-    vantage: str
+    source: str
     state: Span
     since_s: float | None = None
     details: str = ""
 
 
-def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
+def list_source_reports(view: View, component: str) -> list[SourceReport]:
     """Return a report from each source that has data on the component."""
     cluster = view.cluster
     now = view.now
-    reports: list[VantageReport] = []
+    reports: list[SourceReport] = []
     instance = cluster.instances.get(component)
     if instance is not None:
         reports.append(
-            VantageReport(
-                name_vantage("docker", cluster),
+            SourceReport(
+                format_source("docker", cluster),
                 describe_instance(instance),
                 now - instance.since,
                 _describe_instance(instance),
@@ -84,25 +84,25 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
         for name, probe in sorted(cluster.get_probes(component).items()):
             reports.append(_report_probe(f"pd {name}", probe, now))
         details = f"leader {member.leader or '—'} · term {format_optional(member.term)}"
-        reports.append(VantageReport("other members", count_healthy_votes(component, cluster), None, details))
+        reports.append(SourceReport("other members", count_healthy_votes(component, cluster), None, details))
 
     kind = list_injected_kinds(view).get(component)
     if kind:
-        reports.append(VantageReport("this console", (f"◆ {kind}", "act")))
+        reports.append(SourceReport("this console", (f"◆ {kind}", "act")))
     return reports
 
 
-def build_vantage_rows(view: View, component: str, columns: int) -> list[Line]:
+def build_source_rows(view: View, component: str, columns: int) -> list[Line]:
     """Return the source reports as a table, with the details wrapped on the right."""
-    reports = list_vantage_reports(view, component)
+    reports = list_source_reports(view, component)
     if not reports:
         return [line(("no data for this component", "dim"))]
-    table = fit_grid(VANTAGE_COLUMNS, columns, 2)
+    table = fit_grid(SOURCE_COLUMNS, columns, 2)
     room = columns - table.width - 2
     rows = [table.build_header()]
     for report in reports:
         since = "" if report.since_s is None else format_age(report.since_s)
-        head = table.build_row({"who": (report.vantage, "dim"), "says": report.state, "since": (since, "dim")})
+        head = table.build_row({"who": (report.source, "dim"), "says": report.state, "since": (since, "dim")})
         details = report.details if room >= MIN_DETAILS_WIDTH else ""
         rows += wrap_after(line(*head, "  "), details, room, "dim")
     return rows
@@ -132,12 +132,12 @@ def _format_latest(usage: UsageSeries) -> str:
     return format_bytes(int(latest)) + usage.unit.removeprefix("bytes")
 
 
-def _report_probe(vantage: str, probe: Probe, now: float) -> VantageReport:
+def _report_probe(source: str, probe: Probe, now: float) -> SourceReport:
     baseline = f"baseline {format_milliseconds(probe.baseline_rtt_ms)}" if probe.baseline_rtt_ms is not None else ""
-    return VantageReport(vantage, describe_probe(probe, now), now - probe.since, probe.detail or baseline)
+    return SourceReport(source, describe_probe(probe, now), now - probe.since, probe.detail or baseline)
 
 
-def _report_pd_state(pd: PdStore, now: float) -> VantageReport:
+def _report_pd_state(pd: PdStore, now: float) -> SourceReport:
     heartbeat_age, _ = describe_heartbeat(pd, now)
     details = [
         f"heartbeat {heartbeat_age} ago",
@@ -147,7 +147,7 @@ def _report_pd_state(pd: PdStore, now: float) -> VantageReport:
         pd.address,
         f"id {pd.id}",
     ]
-    return VantageReport("pd", describe_pd_state(pd), now - pd.state_since, " · ".join(details))
+    return SourceReport("pd", describe_pd_state(pd), now - pd.state_since, " · ".join(details))
 
 
 def _describe_instance(instance: Instance) -> str:
@@ -177,7 +177,7 @@ class Facts(Board):
         self.rebuild()
 
     def build_lines(self, columns: int) -> list[Line]:
-        rows = build_vantage_rows(self.view, self.component, columns)
+        rows = build_source_rows(self.view, self.component, columns)
         if self.details is not None and self.details.usage:
             rows += [EMPTY_LINE, *build_usage_rows(self.details.usage, columns)]
         if self.details is not None and self.details.inspected:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from console.impact.words import label_period
-from console.model.cluster import Cluster, name_vantage
+from console.impact.impact_text import label_period
+from console.model.cluster import Cluster, format_source
 from console.model.fault_record import FaultRecord
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.ticket import Ticket, TicketEntry
 from console.model.view import View
 from console.model.vocabulary import Symptom
@@ -105,7 +105,7 @@ class Findings(Listing):
             rows += _describe_first_impact(self._record, findings)
         lines = []
         for row in sorted(rows, key=lambda row: row.seen):
-            lines += _build_finding(row, name_vantage(row.vantage.value, self._cluster), columns)
+            lines += _build_finding(row, format_source(row.source.value, self._cluster), columns)
         if self.ticket is not None:
             has_findings = bool(lines)
             if has_findings:
@@ -116,14 +116,14 @@ class Findings(Listing):
 
 class _FindingRow(NamedTuple):
     seen: float
-    vantage: Vantage
+    source: DetectionSource
     symptom: str
     text: str
 
 
 def _describe_finding(finding: Finding, incident_ended: float | None) -> _FindingRow:
     timing = describe_timing(finding, incident_ended)
-    return _FindingRow(finding.seen, finding.vantage, finding.symptom.value, f"{finding.text} ({timing})")
+    return _FindingRow(finding.seen, finding.source, finding.symptom.value, f"{finding.text} ({timing})")
 
 
 def describe_timing(finding: Finding, incident_ended: float | None) -> str:
@@ -145,18 +145,18 @@ def describe_timing(finding: Finding, incident_ended: float | None) -> str:
 
 def _describe_first_impact(record: FaultRecord, findings: Sequence[Finding]) -> list[_FindingRow]:
     """Return a row for when client impact was first measured, unless a workload finding was reported by then."""
-    detected = dict(record.lanes).get(Vantage.WORKLOAD)
+    detected = dict(record.lanes).get(DetectionSource.WORKLOAD)
     if detected is None or not record.impact.periods:
         return []
-    if any(finding.vantage is Vantage.WORKLOAD and finding.seen <= detected for finding in findings):
+    if any(finding.source is DetectionSource.WORKLOAD and finding.seen <= detected for finding in findings):
         return []
-    return [_FindingRow(detected, Vantage.WORKLOAD, "client-impact", label_period(record.impact.periods[0]))]
+    return [_FindingRow(detected, DetectionSource.WORKLOAD, "client-impact", label_period(record.impact.periods[0]))]
 
 
-def _build_finding(row: _FindingRow, vantage: str, columns: int) -> list[Line]:
+def _build_finding(row: _FindingRow, source: str, columns: int) -> list[Line]:
     head = line(
         (f"{format_clock_tenths(row.seen)} ", "dim"),
-        (f"{vantage:<9}", "info"),
+        (f"{source:<9}", "info"),
         (f"{row.symptom:<{_SYMPTOM_WIDTH}} ", "strong"),
     )
     return wrap_after(head, row.text, columns - measure_width(head))

@@ -12,10 +12,10 @@ from textual import on
 from textual.app import ComposeResult
 from textual.message import Message
 
-from console.model.cluster import Cluster, name_vantage
+from console.model.cluster import Cluster, format_source
 from console.model.diagnosis import Diagnosis
 from console.model.fault_record import FaultRecord
-from console.model.incident import Incident, Vantage
+from console.model.incident import DetectionSource, Incident
 from console.model.ticket import Ticket, TicketAct, TicketState
 from console.model.view import View
 from console.ui.formatting import format_clock, format_seconds
@@ -121,9 +121,9 @@ def _fit_incident_table(cluster: Cluster, rows: Sequence[dict[str, Cell]], room:
         fit("ended", "ENDED", keep=MINOR_COLUMN - 2, right=True),
     ]
     source_columns = []
-    for vantage in Vantage:
-        title = "PD NOTICED" if vantage is Vantage.PD else name_vantage(vantage.value, cluster).upper()
-        source_columns.append(fit(vantage.value, title, keep=MINOR_COLUMN - 1, right=True))
+    for source in DetectionSource:
+        title = "PD NOTICED" if source is DetectionSource.PD else format_source(source.value, cluster).upper()
+        source_columns.append(fit(source.value, title, keep=MINOR_COLUMN - 1, right=True))
     table = fit_grid([*main_columns, *source_columns], room)
     if all(column in table.columns for column in source_columns):
         return table
@@ -145,12 +145,12 @@ def build_incident_cells(
     ended_at = incident.ended
     detection_times: dict[str, float | None] = dict(incident.find_detection_times())
     # As on the dashboard, PD has noticed a fault when it reports it. Its metrics may show symptoms earlier.
-    detection_times[Vantage.PD] = incident.filter_to_pd_reports().find_detection_times().get(Vantage.PD)
+    detection_times[DetectionSource.PD] = incident.filter_to_pd_reports().find_detection_times().get(DetectionSource.PD)
     if record is not None and record.injection and record.incident == incident.id:
         began = record.began
         if not is_open and len(record.incidents) == 1:
             ended_at = record.healthy or ended_at  # The ticket and the diagnosis use this time too.
-        detection_times = {**dict(record.lanes), Vantage.PD: record.pd_noticed}
+        detection_times = {**dict(record.lanes), DetectionSource.PD: record.pd_noticed}
 
     state = ("● open", "bad") if is_open else ("○ ended", "dim")
     component = incident.component if incident.domain is None else incident.domain.selector
@@ -165,9 +165,9 @@ def build_incident_cells(
         "began": (format_clock(began), "t"),
         "ended": (ended, "dim"),
     }
-    for vantage in Vantage:
-        t = detection_times.get(vantage.value)
-        values[vantage.value] = ("—", "dim") if t is None else (format_seconds(t - began), "t")
+    for source in DetectionSource:
+        t = detection_times.get(source.value)
+        values[source.value] = ("—", "dim") if t is None else (format_seconds(t - began), "t")
     return values
 
 
@@ -239,7 +239,7 @@ class IncidentList(ViewListing):
         if transients := [i for i in newest_first if i.is_transient]:
             cells_by_key[TRANSIENT_KEY] = build_transient_cells(transients)
         table = _fit_incident_table(self.view.cluster, list(cells_by_key.values()), columns)
-        self._shows_detection_times = any(column.key == Vantage.PD for column in table.columns)
+        self._shows_detection_times = any(column.key == DetectionSource.PD for column in table.columns)
         shown_rows = [Row(table.build_row(cells), key) for key, cells in cells_by_key.items()]
         return [Row(table.build_header()), *filter_rows(shown_rows, self.filter_text)]
 

@@ -13,7 +13,7 @@ from console.ui.formatting import format_clock_tenths
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Key
 from console.ui.layout import WIDE_SCREEN
-from console.ui.status_words import choose_console_word
+from console.ui.status_labels import choose_console_word
 from console.ui.styled_text import (
     EMPTY_LINE,
     Line,
@@ -166,7 +166,7 @@ def _find_check_message(check: CheckState) -> str:
     has_verdict = check.analysis.checked or not check.is_running
     if has_verdict and check.analysis.reason:
         return check.analysis.reason
-    return check.describe_unled() if check.is_running else ""
+    return check.describe_uncovered() if check.is_running else ""
 
 
 def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from console.impact.words import label_period
+from console.impact.impact_text import label_period
 from console.model.impact_periods import ImpactPeriod, ImpactType
 from console.ui.styled_text import Span
 

@@ -17,7 +17,7 @@ from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
-from console.sim.scenarios.scenario import SCENARIO_FOLDER, VANTAGE_NAMES, read_scenario
+from console.sim.scenarios.scenario import SCENARIO_FOLDER, SOURCE_NAMES, read_scenario
 
 ALL_SCENARIOS = load_scenarios()
 EXAMPLE_TEXT = (SCENARIO_FOLDER / "01-store-crash.toml").read_text(encoding="utf-8")
@@ -29,7 +29,7 @@ def test_scenarios_are_numbered_without_gaps() -> None:
 
 @pytest.mark.parametrize("scenario", ALL_SCENARIOS.values(), ids=lambda s: s.id)
 def test_scenario_has_all_required_fields(scenario: Scenario) -> None:
-    assert set(scenario.signature) == set(VANTAGE_NAMES)
+    assert set(scenario.signature) == set(SOURCE_NAMES)
     assert scenario.look_alikes
     assert scenario.action
     assert all(kind in FAULTS for kind in scenario.kinds)

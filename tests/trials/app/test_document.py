@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.impact.words import label_period
+from console.impact.impact_text import label_period
 from console.model.application import ProbeErrorKind
 from console.model.checklist import ScenarioChart
 from console.model.impact_periods import Source

@@ -17,8 +17,8 @@ from random import Random
 import pytest
 
 from console.cluster.fold import fold, fold_all
+from console.impact.impact_text import summarize_impact
 from console.impact.lag import describe_lag, measure_lag
-from console.impact.words import summarize_impact
 from console.model.application import (
     APPLICATION,
     REPORT_KIND,
@@ -217,7 +217,7 @@ def test_panic_is_reported_even_if_app_survives() -> None:
 
 
 SURVIVED = FaultTrial("a", Survival.SURVIVED)
-SKIPPED = FaultTrial("a", Survival.NOT_PLAYED)
+SKIPPED = FaultTrial("a", Survival.SKIPPED)
 INCONCLUSIVE = FaultTrial("a", Survival.NOT_JUDGED)
 LATE = FaultTrial("a", Survival.LATE)
 PARTLY_REVERTED = FaultTrial("a", Survival.NOT_JUDGED, rollback=Outcome.PARTIAL)

@@ -86,7 +86,7 @@ def test_checked_keys_get_a_leader_on_every_store_of_every_zone() -> None:
             await asyncio.sleep(15)
             await session.consistency.start(CheckRequest(rate=8))
             await asyncio.sleep(15)
-            return session.consistency.state.unled  # the stores that lead none of the consistency check's keys
+            return session.consistency.state.uncovered  # the stores that lead none of the consistency check's keys
 
     assert run_in_virtual_time(list_stores_without_keys()) == ()
 

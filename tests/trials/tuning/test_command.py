@@ -28,7 +28,7 @@ from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Step
 from console.model.session_api import RefusedError
-from console.observe.supervised_source import run_meanwhile
+from console.observe.supervised_source import run_concurrently
 from console.session.live import Session
 from console.session.options import Options
 from console.sim.physics.kernel.kernel import ClusterSpec
@@ -186,7 +186,7 @@ def test_interrupt_keeps_findings(
     async def run_until_interrupted(harness, *args, **options):
         check = harness.session.consistency
         try:
-            async with run_meanwhile("interrupt", interrupt(harness.session, asyncio.current_task())):
+            async with run_concurrently("interrupt", interrupt(harness.session, asyncio.current_task())):
                 return await run_experiment(harness, *args, **options)
         finally:
             if finding == "violation":  # Falsify the check's result before the tuner reads it.

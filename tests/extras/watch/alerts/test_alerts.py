@@ -23,7 +23,7 @@ from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
 from console.extras.watch.alerts.router import AlertRouter
 from console.model.diagnosis import Diagnosis
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
 from console.settings import AlertRoute
 from console.util.structs import replace
@@ -33,7 +33,7 @@ def build_diagnosed_incident(
     severity: str = "critical", fault: str = "kill", ended_at: float | None = None, *, is_confirmed: bool = True
 ) -> DiagnosedIncident:
     """Return an incident on tikv1 that begins at 10s."""
-    finding = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", onset=10.0, seen=10.2, text="refused")
+    finding = Finding(DetectionSource.PROBE, Symptom.REFUSED, "tikv1", onset=10.0, seen=10.2, text="refused")
     incident = Incident(
         "i1",
         began=10.0,

@@ -6,7 +6,7 @@ from console.extras.watch.alerts.alert import Alert
 from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister
 from console.model.cluster import Cluster, Store
-from console.model.incident import Finding, Incident, Vantage
+from console.model.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
 from tests.support.builders import build_pd_store
 
@@ -35,7 +35,7 @@ def test_persistent_problem_alerts_once_and_resolves() -> None:
 
 def test_open_incident_suppresses_problem_alert() -> None:
     """The problem is due after 60s, but waits while an incident on the same store covers it."""
-    finding = Finding(Vantage.PD, Symptom.NO_SPACE, "tikv0", onset=1.0, seen=1.0, text="no space left")
+    finding = Finding(DetectionSource.PD, Symptom.NO_SPACE, "tikv0", onset=1.0, seen=1.0, text="no space left")
     incident = Incident("i1", began=1.0, opened=1.0, findings=(finding,), components=("tikv0",))
     alerts = ProblemAlerts("lab", AlertRegister())
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
-from console.diagnose.election_words import explain_outage
+from console.diagnose.election_text import explain_outage
 from console.diagnose.llm.bundle import build_bundle
 from console.impact.lag import find_lease, list_cluster_outages
 from console.model.component import Role

@@ -14,7 +14,7 @@ from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.fault import InjectionState
 from console.model.health.cluster_level import Level
 from console.model.view import DrillSheet, Mode
-from console.ui.status_words import (
+from console.ui.status_labels import (
     choose_console_word,
     find_stalest_source,
     has_active_faults,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.ui.vantage_words import describe_heartbeat
+from console.ui.source_labels import describe_heartbeat
 from tests.support.builders import build_pd_store
 
 
