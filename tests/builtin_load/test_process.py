@@ -25,7 +25,7 @@ from tests.cli.console_process import NO_ENGINE, ROOT, run_console
 from tests.consistency.stored_state import count_keys, list_journal
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.sim.wires import wait_until
-from tests.support.unhurried import relax_deadlines
+from tests.support.relaxed_timeouts import relax_deadlines
 
 from .labs import remove_generator
 

@@ -11,7 +11,7 @@ import pytest
 
 from console.cli.main import run as run_command
 from console.model.fault import DURATION_OVER
-from tests.support.unhurried import relax_deadlines
+from tests.support.relaxed_timeouts import relax_deadlines
 
 
 @pytest.mark.thorough

@@ -65,7 +65,7 @@ def register_tidb(world: World) -> None:
 
 
 def run_console(*arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "tests.support.unhurried", *arguments]
+    command = [sys.executable, "-m", "tests.support.relaxed_timeouts", *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
 
 

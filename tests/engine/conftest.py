@@ -14,14 +14,14 @@ import pytest_asyncio
 from console.platforms.docker.engine import find_endpoint
 from console.platforms.docker.engine.compose import ComposeError, find_compose_command
 from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
-from tests.faults.bed import DOCKER
 from tests.faults.cases import CASES
 from tests.faults.engine_outage import relayed  # noqa: F401 - a fixture
+from tests.faults.environment import DOCKER
 from tests.faults.fixtures import injector, lab, open_injector, sessions, shell  # noqa: F401 - fixtures of every test here
 from tests.faults.shell import ENGINE_DEADLINE_S
 
 from . import images
-from .realbed import TEST_LABEL, RealBed
+from .docker_environment import TEST_LABEL, DockerEnv
 from .shipped import Shipped
 from .syncing_store import store  # noqa: F401 - a fixture
 from .two_engine_session import session  # noqa: F401 - a fixture
@@ -73,41 +73,41 @@ def explain_no_lab() -> str:
 
 
 @pytest.fixture(scope="session")
-def engine_bed() -> Iterator[RealBed]:
+def engine_env() -> Iterator[DockerEnv]:
     """The shared mock cluster. Fails the session if any containers remain after teardown."""
     if why := explain_no_standins():
         pytest.skip(why)
-    bed = RealBed(ENGINE_URL)
+    lab_env = DockerEnv(ENGINE_URL)
     try:
-        bed.prepare()
-        asyncio.run(bed.start_cluster())
+        lab_env.prepare()
+        asyncio.run(lab_env.start_cluster())
         time.sleep(1)
-        ended = bed.run_docker_now(
+        ended = lab_env.run_docker_now(
             "ps",
             "-a",
             "--filter",
-            f"label={TEST_LABEL}={bed.token}",
+            f"label={TEST_LABEL}={lab_env.token}",
             "--filter",
             "status=exited",
             "--format",
             "{{.Names}}",
         ).split()
         if ended:
-            said = bed.run_docker_now("logs", ended[0], code=None)
+            said = lab_env.run_docker_now("logs", ended[0], code=None)
             pytest.skip(f"this machine's python does not run in a container here: {said.strip()[-300:]}")
-        asyncio.run(bed.wait_until_well())
-        yield bed
+        asyncio.run(lab_env.wait_until_well())
+        yield lab_env
     finally:
-        bed.close()
-    assert not bed.list_leftovers(), f"left behind on the engine: {sorted(bed.list_leftovers())}"
+        lab_env.close()
+    assert not lab_env.list_leftovers(), f"left behind on the engine: {sorted(lab_env.list_leftovers())}"
 
 
 @pytest_asyncio.fixture
-async def bed(engine_bed: RealBed, request: pytest.FixtureRequest) -> AsyncIterator[RealBed]:
+async def lab_env(engine_env: DockerEnv, request: pytest.FixtureRequest) -> AsyncIterator[DockerEnv]:
     """The mock cluster, restored to health. Leftover helper containers are removed with a warning."""
-    await engine_bed.heal()
-    yield engine_bed
-    for left in await engine_bed.remove_helpers():
+    await engine_env.heal()
+    yield engine_env
+    for left in await engine_env.remove_helpers():
         warnings.warn(f"{request.node.name} left {left}", stacklevel=1)
 
 

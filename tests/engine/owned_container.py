@@ -10,7 +10,7 @@ from typing import Any
 from console.platforms.docker.faults.helper import HELPER_IMAGE
 from tests.faults.owned_cluster import OWN_WRITE_RATE, TARGET
 
-from .realbed import MEMORY_LIMIT, TEST_LABEL, RealBed
+from .docker_environment import MEMORY_LIMIT, TEST_LABEL, DockerEnv
 
 # A new process has a new network namespace and new dynamic ports, as after any crash.
 RESTARTING_KINDS = ("kill", "stop", "restart", "crash-loop", "long-absence", "rolling-restart", "memory")
@@ -34,23 +34,24 @@ sed -n 's,^DEVNAME=,/dev/,p' $block/uevent"""
 class OwnedContainer:
     """The store `TARGET`, with its own limits, restart policy, label, ports, firewall rule, route and qdisc."""
 
-    def __init__(self, bed: RealBed) -> None:
-        self.bed = bed
+    def __init__(self, lab_env: DockerEnv) -> None:
+        self.lab_env = lab_env
 
     async def run_script(self, script: str) -> str:
         """Run a script in the target's network namespace, with its volume at /data and all cgroups at /cgroup."""
-        bed = self.bed
-        return await bed.run_docker(
-            "run", "--rm", "--memory", MEMORY_LIMIT, "--label", f"{TEST_LABEL}={bed.token}", "--cap-add", "NET_ADMIN",
-            "--network", f"container:{bed.name(TARGET)}", "--volume", "/sys/fs/cgroup:/cgroup:ro",
-            "--volume", f"{bed.name_volume(TARGET)}:/data:ro", "--entrypoint", "sh", HELPER_IMAGE,
+        lab_env = self.lab_env
+        return await lab_env.run_docker(
+            "run", "--rm", "--memory", MEMORY_LIMIT, "--label", f"{TEST_LABEL}={lab_env.token}",
+            "--cap-add", "NET_ADMIN",
+            "--network", f"container:{lab_env.name(TARGET)}", "--volume", "/sys/fs/cgroup:/cgroup:ro",
+            "--volume", f"{lab_env.name_volume(TARGET)}:/data:ro", "--entrypoint", "sh", HELPER_IMAGE,
             "-c", _DEFINE_TC + script,
         )  # fmt: skip
 
     async def recreate(self, *options: str) -> None:
         """Recreate the target with these `docker run` options, until the next test."""
-        await self.bed.recreate_with(TARGET, "STANDIN_OWN_SETTINGS=1", options=options)
-        await self.bed.wait_until_well()
+        await self.lab_env.recreate_with(TARGET, "STANDIN_OWN_SETTINGS=1", options=options)
+        await self.lab_env.wait_until_well()
 
     async def configure(self, kind: str) -> None:
         disk = (await self.run_script(_SHOW_DISK)).strip()
@@ -67,7 +68,7 @@ class OwnedContainer:
         await self.run_script(" && ".join(commands))
 
     async def capture(self) -> dict[str, Any]:
-        raw = await self.bed.inspect(TARGET)
+        raw = await self.lab_env.inspect(TARGET)
         (endpoint,) = raw["NetworkSettings"]["Networks"].values()
         kernel = await self.run_script(f"{_SHOW_NETWORK}; {_SHOW_LIMITS.format(id=raw['Id'])}")
         return {

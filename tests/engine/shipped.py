@@ -13,7 +13,7 @@ from tests.faults.shell import CommandResult, Shell
 from tests.support.ports import reserve_port
 
 from . import images
-from .realbed import RealBed
+from .docker_environment import DockerEnv
 
 PORT_VARIABLES = (
     "PD0_PORT",
@@ -32,7 +32,7 @@ PROJECT_FILTER = "label=com.docker.compose.project="
 CLIENT_RATE = "150"  # operations per second; low enough for the Python mocks on a small machine
 
 
-class Shipped(RealBed):
+class Shipped(DockerEnv):
     """The lab created by `chaos-console up`, with mock servers instead of the real binaries."""
 
     def prepare(self) -> None:

@@ -9,8 +9,8 @@ import pytest
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.lab import DockerLab
 
+from .docker_environment import DockerEnv
 from .images import find_interpreter
-from .realbed import RealBed
 
 STORE = "tikv9"
 # Each start appends one byte, so "after start 2" proves that the file survived the restart.
@@ -27,9 +27,9 @@ with open("/wal", "a") as wal:
 
 
 @pytest.fixture
-async def store(bed: RealBed, lab: DockerLab) -> AsyncIterator[InstanceFacts]:
-    bed.run_container(STORE, [find_interpreter(), "-S", "-c", SYNC_LOOP])
+async def store(lab_env: DockerEnv, lab: DockerLab) -> AsyncIterator[InstanceFacts]:
+    lab_env.run_container(STORE, [find_interpreter(), "-S", "-c", SYNC_LOOP])
     try:
         yield next(instance for instance in await lab.list_instances() if instance.service == STORE)
     finally:
-        await bed.run_docker("rm", "-f", bed.name(STORE))
+        await lab_env.run_docker("rm", "-f", lab_env.name(STORE))

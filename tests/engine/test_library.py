@@ -23,7 +23,7 @@ from console.session.options import Options
 from console.settings import SafetySettings, Settings
 from tests.experiments.stored_runs import has_run_files, load_experiment
 from tests.faults.journal_file import kill_watchdog
-from tests.support.unhurried import relax_deadlines
+from tests.support.relaxed_timeouts import relax_deadlines
 
 from .shipped import Shipped
 

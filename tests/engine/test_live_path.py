@@ -1,6 +1,6 @@
 """Test a full session on a real engine while external Docker commands change the cluster.
 
-`bed` is a cluster of mock servers on a real Docker engine. `sessions()` opens a console on it. With `blind`, the
+`lab_env` is a cluster of mock servers on a real Docker engine. `sessions()` opens a console on it. With `blind`, the
 console ignores the engine's command events and paused states.
 """
 
@@ -16,11 +16,11 @@ from console.model.cluster import Cluster
 from console.model.incident import Incident
 from console.model.ticket import Ticket, TicketState
 from console.session.live import Session
-from tests.faults.bed import DEADLINE_S
+from tests.faults.environment import DEADLINE_S
 from tests.faults.fixtures import Sessions
 from tests.faults.injecting import wait_until_observed
 
-from .realbed import RealBed
+from .docker_environment import DockerEnv
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]
 UNSAFE_CHARACTERS = {chr(c) for c in (*range(0x20), *range(0x7F, 0xA0))} - {"\n", "\t"}
@@ -32,10 +32,10 @@ def list_open_incidents(session: Session) -> list[Incident]:
 
 
 async def open_steady_session(
-    bed: RealBed, sessions: Sessions, *, blind: bool = False, record: bool = False
+    lab_env: DockerEnv, sessions: Sessions, *, blind: bool = False, record: bool = False
 ) -> Session:
     """Open a session, and wait until it sees a healthy cluster under load with no open incident."""
-    await bed.recreate_with("ycsb")  # a new client: its log must not hold messages of earlier tests
+    await lab_env.recreate_with("ycsb")  # a new client: its log must not hold messages of earlier tests
     session = await sessions(blind=blind, record=record)
     await wait_until_observed(session)
 
@@ -60,12 +60,12 @@ async def open_steady_session(
     ],
 )
 async def test_external_docker_command_is_an_incident(
-    bed: RealBed, sessions: Sessions, command: str, undo_command: str, target: str, blind: bool
+    lab_env: DockerEnv, sessions: Sessions, command: str, undo_command: str, target: str, blind: bool
 ) -> None:
     """`docker kill` or `pause` in another terminal opens an incident on its target, which ends with the fault."""
-    session = await open_steady_session(bed, sessions, blind=blind)
+    session = await open_steady_session(lab_env, sessions, blind=blind)
     earlier = {incident.id for incident in session.view().incidents}
-    await bed.run_docker(command, bed.name(target))
+    await lab_env.run_docker(command, lab_env.name(target))
 
     def is_found() -> bool:
         return any(incident.component == target and incident.id not in earlier for incident in session.view().incidents)
@@ -73,17 +73,17 @@ async def test_external_docker_command_is_an_incident(
     assert await session.wait_until(is_found, DEADLINE_S), session.view().incidents
     assert session.view().injections == ()
 
-    await bed.run_docker(undo_command, bed.name(target))
+    await lab_env.run_docker(undo_command, lab_env.name(target))
 
     assert await session.wait_until(lambda: not list_open_incidents(session), seconds=90), list_open_incidents(session)
 
 
-async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) -> None:
+async def test_two_consoles_keep_one_ticket(lab_env: DockerEnv, sessions: Sessions) -> None:
     """Both consoles see a store die and return; there is one ticket, which counts it once."""
-    first_console = await open_steady_session(bed, sessions, record=True)
+    first_console = await open_steady_session(lab_env, sessions, record=True)
     second_console = await sessions()
     await wait_until_observed(second_console)
-    await bed.run_docker("kill", bed.name("tikv1"))
+    await lab_env.run_docker("kill", lab_env.name("tikv1"))
 
     async def find_ticket(session: Session) -> Ticket | None:
         """Return the ticket for tikv1's exit, once this session has linked its own incident to it."""
@@ -91,15 +91,15 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
         return next((t for t in entries if (t.component, t.symptom) == ("tikv1", "exited") and t.incidents), None)
 
     for session in (first_console, second_console):
-        await bed.wait_until(lambda s=session: find_ticket(s), "the ticket in both consoles")  # type: ignore[misc]
-    await bed.run_docker("start", bed.name("tikv1"))
+        await lab_env.wait_until(lambda s=session: find_ticket(s), "the ticket in both consoles")  # type: ignore[misc]
+    await lab_env.run_docker("start", lab_env.name("tikv1"))
 
     async def is_resolved(session: Session) -> bool:
         ticket = await find_ticket(session)
         return ticket is not None and ticket.state is TicketState.RESOLVED and not list_open_incidents(session)
 
     for session in (first_console, second_console):
-        await bed.wait_until(lambda s=session: is_resolved(s), "its end in both consoles", seconds=90)  # type: ignore[misc]
+        await lab_env.wait_until(lambda s=session: is_resolved(s), "its end in both consoles", seconds=90)  # type: ignore[misc]
     for session in (first_console, second_console):
         ticket = await find_ticket(session)
         assert ticket is not None
@@ -108,18 +108,18 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
         assert [entry.what for entry in await session.lookups.tickets.read_history(ticket.id)] == ["opened", "over"]
 
 
-async def test_session_survives_hostile_responses(bed: RealBed, sessions: Sessions, tmp_path: Path) -> None:
+async def test_session_survives_hostile_responses(lab_env: DockerEnv, sessions: Sessions, tmp_path: Path) -> None:
     """With hostile labels, log lines and PD responses, the session sanitizes its output and still detects a kill."""
     name = "\x1b]0;owned\x07[bold]tikv9[/bold]\u202e"
-    await bed.add_guest("tikv9", {"com.docker.compose.service": name, "[red]evil[/]": "\x1b[2J"})
-    await bed.recreate_with("pd2", "STANDIN_HOSTILE=1")
-    await bed.recreate_with("ycsb", "STANDIN_HOSTILE=1")
+    await lab_env.add_guest("tikv9", {"com.docker.compose.service": name, "[red]evil[/]": "\x1b[2J"})
+    await lab_env.recreate_with("pd2", "STANDIN_HOSTILE=1")
+    await lab_env.recreate_with("ycsb", "STANDIN_HOSTILE=1")
     session = await sessions()
     await wait_until_observed(session)
     await asyncio.sleep(6)  # time for every answer and every line to arrive
     assert session.view().cluster.sources["docker"].ok
 
-    await bed.run_docker("kill", bed.name("tikv1"))
+    await lab_env.run_docker("kill", lab_env.name("tikv1"))
 
     def is_found() -> bool:
         return any("tikv1" in incident.component for incident in session.view().incidents)

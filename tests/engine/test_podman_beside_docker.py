@@ -17,7 +17,7 @@ from console.model.fault import Outcome
 from console.platforms.docker.engine import Engine, find_endpoints
 from console.platforms.docker.lab import DockerLab
 from console.session.live import Session
-from tests.faults.bed import LOAD
+from tests.faults.environment import LOAD
 from tests.faults.test_every_kind import test_fault_takes_effect_and_is_reverted  # noqa: F401  (every target runs on Podman)
 
 from .conftest import ENGINE_URL, explain_no_standins
@@ -26,30 +26,30 @@ from .test_two_engines import (  # noqa: F401 - the same tests with Podman as th
     test_frozen_engine_leaves_its_containers_unobserved,
 )
 from .two_engine_session import inject
-from .two_engines import SECOND_HOST, JoinedBed, PodmanEngine, TwoEngineBed, explain_no_second_engine
+from .two_engines import SECOND_HOST, JoinedEnv, PodmanEngine, TwoEngineEnv, explain_no_second_engine
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("two engines"), pytest.mark.longest]
 
 
 @pytest.fixture(scope="module")
-def two() -> Iterator[TwoEngineBed]:
+def two() -> Iterator[TwoEngineEnv]:
     why = explain_no_standins() or explain_no_second_engine()
     why = why or next((f"no {name} on this machine" for name in ("podman", "runc") if not shutil.which(name)), "")
     if why:
         pytest.skip(why)
     with tempfile.TemporaryDirectory(prefix="ccp-", ignore_cleanup_errors=True) as folder:  # a short path for sockets
-        bed = TwoEngineBed(ENGINE_URL, Path(folder), PodmanEngine, (*SECOND_HOST, LOAD))
+        lab_env = TwoEngineEnv(ENGINE_URL, Path(folder), PodmanEngine, (*SECOND_HOST, LOAD))
         try:
-            bed.start()
-            yield bed
+            lab_env.start()
+            yield lab_env
         finally:
-            bed.close()
+            lab_env.close()
 
 
 @pytest_asyncio.fixture
-async def bed(two: TwoEngineBed) -> JoinedBed:
+async def lab_env(two: TwoEngineEnv) -> JoinedEnv:
     """Override the fixture of the imported fault test, adjusting its expectations to Podman."""
-    joined = JoinedBed(two)
+    joined = JoinedEnv(two)
     joined.cannot = {**joined.cannot, **dict.fromkeys(("cpu", "memory"), "Podman updates no container")}  # skipped
     joined.lost_port = (*joined.lost_port, "silent")  # Podman keeps a disconnected container's port open.
     joined.events_wait_s = 5.0  # Podman lists no events if the query's end time has already passed.
@@ -58,14 +58,14 @@ async def bed(two: TwoEngineBed) -> JoinedBed:
 
 
 @pytest_asyncio.fixture
-async def lab(two: TwoEngineBed) -> AsyncIterator[DockerLab]:
+async def lab(two: TwoEngineEnv) -> AsyncIterator[DockerLab]:
     opened = await DockerLab.create(map(Engine, find_endpoints(two.address)), two.project)
     yield opened
     await opened.disconnect()
 
 
 @pytest.mark.parametrize("kind", ["partition", "stop", "loss", "disk-full"])
-async def test_faults_work_on_docker_and_podman(two: TwoEngineBed, session: Session, kind: str) -> None:
+async def test_faults_work_on_docker_and_podman(two: TwoEngineEnv, session: Session, kind: str) -> None:
     for target in ("tikv0", "tikv1"):
         await inject(session, kind, target)
     results = await session.operations.revert_all("enough", disarm=False)

@@ -14,8 +14,8 @@ from tests.faults.fixtures import KINDS, Injector
 from tests.faults.owned_cluster import TARGET, FaultRunner, list_cases, runner  # noqa: F401 - a fixture
 from tests.faults.prior_state import DOCKER_KINDS, PD_KINDS, check_state_is_restored
 
+from .docker_environment import DockerEnv
 from .owned_container import OWN_QDISC, OWN_ROUTE, OWN_RULE, OwnedContainer
-from .realbed import RealBed
 
 pytestmark = pytest.mark.engine
 STORE_KINDS = [kind for kind in DOCKER_KINDS if Role.STORE in KINDS[kind].spec.targets and kind not in PD_KINDS]
@@ -23,10 +23,10 @@ IN_CI = [("disk-slow", "crash"), ("cpu", "revert"), ("partition", "revert")]
 
 
 @pytest.fixture
-def container(bed: RealBed) -> OwnedContainer:
-    if reason := bed.cannot.get("loss"):  # the helper image is missing
+def container(lab_env: DockerEnv) -> OwnedContainer:
+    if reason := lab_env.cannot.get("loss"):  # the helper image is missing
         pytest.skip(reason)
-    return OwnedContainer(bed)
+    return OwnedContainer(lab_env)
 
 
 @pytest.mark.parametrize(("kind", "ending"), list_cases(STORE_KINDS, IN_CI))
@@ -43,7 +43,7 @@ async def test_own_settings_are_restored(
 async def test_helper_restores_the_write_limit_without_a_console(container: OwnedContainer, injector: Injector) -> None:
     async def wait_for_helper() -> None:
         injection = await injector.inject_or_fail("disk-slow", TARGET, duration_s=1)
-        await container.bed.run_docker("wait", build_helper_name(injection.id))
+        await container.lab_env.run_docker("wait", build_helper_name(injection.id))
 
     await check_state_is_restored(container, "disk-slow", wait_for_helper)
 
@@ -66,8 +66,8 @@ async def test_partition_keeps_the_interface_of_a_fragile_setting(
     before = await container.capture()
 
     await injector.inject_or_fail("partition", TARGET)
-    assert await container.bed.probe_port(TARGET) in ("silent", "refused")
-    assert (await container.bed.inspect(TARGET))["NetworkSettings"]["Networks"]
+    assert await container.lab_env.probe_port(TARGET) in ("silent", "refused")
+    assert (await container.lab_env.inspect(TARGET))["NetworkSettings"]["Networks"]
     await injector.actor.revert_all("done", disarm=False)
 
     assert await container.capture() == before
@@ -89,7 +89,7 @@ async def test_latency_does_not_bypass_the_firewall(container: OwnedContainer, i
     await container.run_script("iptables -A OUTPUT -p tcp --sport 20180 -j REJECT --reject-with tcp-reset")
     injection = await injector.inject_or_fail("latency", TARGET, delay=1, jitter=0)
     try:
-        assert await container.bed.probe_port(TARGET) != 200
+        assert await container.lab_env.probe_port(TARGET) != 200
     finally:
         await container.run_script("iptables -D OUTPUT -p tcp --sport 20180 -j REJECT --reject-with tcp-reset")
         await injector.actor.revert_injections([injection.id])
@@ -99,15 +99,15 @@ async def test_latency_does_not_bypass_the_firewall(container: OwnedContainer, i
 async def test_container_that_would_be_removed_is_not_ended(container: OwnedContainer, injector: Injector) -> None:
     await container.recreate("--rm")
     for kind in ("kill", "stop", "crash-loop"):
-        await check_refusal(container.bed, injector, kind, TARGET, "NOT_HERE", "removed when it exits")
+        await check_refusal(container.lab_env, injector, kind, TARGET, "NOT_HERE", "removed when it exits")
     refusal = await injector.inject("memory", TARGET, megabytes=48)
     assert "removed when it exits" in refusal.reason
 
 
 @pytest.mark.longest
-async def test_data_on_tmpfs_is_not_discarded(bed: RealBed, injector: Injector) -> None:
-    await bed.run_docker("rm", "-f", bed.name(TARGET))
+async def test_data_on_tmpfs_is_not_discarded(lab_env: DockerEnv, injector: Injector) -> None:
+    await lab_env.run_docker("rm", "-f", lab_env.name(TARGET))
     command = ["/tikv-server", f"--advertise-addr={TARGET}:20160", "--pd-endpoints=pd0:2379", "--data-dir=/tmp/kv"]
-    bed.run_container(TARGET, command, [20180], ["STANDIN_OWN_SETTINGS=1"], options=("--tmpfs", "/tmp"))
+    lab_env.run_container(TARGET, command, [20180], ["STANDIN_OWN_SETTINGS=1"], options=("--tmpfs", "/tmp"))
     for kind in ("kill", "restart"):
-        await check_refusal(bed, injector, kind, TARGET, "NOT_HERE", "on tmpfs")
+        await check_refusal(lab_env, injector, kind, TARGET, "NOT_HERE", "on tmpfs")

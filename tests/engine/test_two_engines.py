@@ -19,7 +19,7 @@ from console.session.live import Session
 
 from .conftest import ENGINE_URL, explain_no_standins
 from .two_engine_session import TIMEOUT_S, inject
-from .two_engines import SECOND_HOST, TwoEngineBed, explain_no_second_engine
+from .two_engines import SECOND_HOST, TwoEngineEnv, explain_no_second_engine
 
 pytestmark = [
     pytest.mark.engine,
@@ -30,21 +30,21 @@ pytestmark = [
 
 
 @pytest.fixture(scope="module")
-def two() -> Iterator[TwoEngineBed]:
+def two() -> Iterator[TwoEngineEnv]:
     """Yield a cluster with tikv0 on the first engine and tikv1 on the second, which is named `b`."""
     if why := explain_no_standins() or explain_no_second_engine():
         pytest.skip(why)
     with tempfile.TemporaryDirectory(prefix="cc2-", ignore_cleanup_errors=True) as folder:  # a short path for sockets
-        bed = TwoEngineBed(ENGINE_URL, Path(folder))
+        lab_env = TwoEngineEnv(ENGINE_URL, Path(folder))
         try:
-            bed.start()
-            yield bed
+            lab_env.start()
+            yield lab_env
         finally:
-            bed.close()
+            lab_env.close()
 
 
 @pytest.mark.parametrize("kind", ["kill", "partition", "loss", "cpu", "disk-full"])
-async def test_kill_switch_reverts_faults_on_both_engines(two: TwoEngineBed, session: Session, kind: str) -> None:
+async def test_kill_switch_reverts_faults_on_both_engines(two: TwoEngineEnv, session: Session, kind: str) -> None:
     """Both faults are active at the same time."""
     for target in ("tikv0", "tikv1"):
         await inject(session, kind, target)
@@ -56,7 +56,7 @@ async def test_kill_switch_reverts_faults_on_both_engines(two: TwoEngineBed, ses
     assert {two.read_status("tikv0"), two.read_status("tikv1")} == {"running"}
 
 
-async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineBed, session: Session) -> None:
+async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineEnv, session: Session) -> None:
     """The fault on the other host is reverted immediately, without waiting for the killed engine."""
     for target in ("tikv0", "tikv1"):
         await inject(session, "pause", target)
@@ -73,7 +73,7 @@ async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineBe
     assert two.read_status("tikv1") == "running"
 
 
-async def test_frozen_engine_leaves_its_containers_unobserved(session: Session, two: TwoEngineBed) -> None:
+async def test_frozen_engine_leaves_its_containers_unobserved(session: Session, two: TwoEngineEnv) -> None:
     """No incident reports the unobserved containers as down."""
     before = {incident.id for incident in session.view().incidents}
 

@@ -16,15 +16,15 @@ from console.session.live import Session
 from console.session.options import Options
 from console.util.structs import replace
 from tests.faults.journal_file import kill_watchdog
-from tests.support.unhurried import relax_deadlines
+from tests.support.relaxed_timeouts import relax_deadlines
 
-from .two_engines import TwoEngineBed
+from .two_engines import TwoEngineEnv
 
 TIMEOUT_S = 120
 
 
 @pytest_asyncio.fixture
-async def session(two: TwoEngineBed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Session]:
+async def session(two: TwoEngineEnv, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Session]:
     relax_deadlines(monkeypatch.setattr)
     opened = await open_session(Options(address=two.address, project=two.project, home=tmp_path))
     await opened.start()

@@ -15,9 +15,9 @@ from typing import Any
 
 from console.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker.faults.helper import LAB_LABEL
-from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES
+from tests.faults.environment import LOAD, MEMBERS, SERVICES, STORES
 
-from .realbed import RealBed
+from .docker_environment import DockerEnv
 
 START_S = 60
 BRIDGE_ADDRESS = "198.18.255.1/24"  # the second engine's default bridge, which the tests do not use
@@ -101,7 +101,7 @@ class PodmanEngine(SecondEngine):
         return ["env", f"CONTAINERS_CONF={settings}", "podman", *places, "system", "service", "--time=0", self.url]
 
 
-class _HostBed(RealBed):
+class _HostEnv(DockerEnv):
     """The part of the cluster on one engine. Containers have static IP addresses and hosts entries for each other."""
 
     def __init__(self, docker_host: str, token: str, subnet: str, addresses: dict[str, str]) -> None:
@@ -120,7 +120,7 @@ class _HostBed(RealBed):
         return super().run_docker_now(*words, code=code, stdin=stdin)
 
 
-class TwoEngineBed:
+class TwoEngineEnv:
     """Three PD members, three stores and a load generator, split across the system engine `a` and a second, `b`."""
 
     def __init__(
@@ -136,21 +136,21 @@ class TwoEngineBed:
         numbers = {s: (20 if s not in second_host else 140) + n for n, s in enumerate(SERVICES)}
         addresses = {s: f"{net}.{n}" for s, n in numbers.items()}
         self._subnets = (f"{net}.0/25", f"{net}.128/25")
-        self.beds = tuple(
-            _HostBed(url, token, subnet, addresses)
+        self.lab_envs = tuple(
+            _HostEnv(url, token, subnet, addresses)
             for url, subnet in zip((first_url, self.second.url), self._subnets, strict=True)
         )
-        self.beds[1].has_fixed_ports = self.second.has_fixed_ports
-        self.project = self.beds[0].project
+        self.lab_envs[1].has_fixed_ports = self.second.has_fixed_ports
+        self.project = self.lab_envs[0].project
         self.address = f"a={first_url} b={self.second.url}"
 
     def start(self) -> None:
         """Start the second engine and the cluster."""
         self.second.start()
         self._set_forwarding("-I")
-        for bed, services in zip(self.beds, self._list_services(), strict=True):
-            bed.prepare()
-            asyncio.run(bed.start_cluster(services))
+        for lab_env, services in zip(self.lab_envs, self._list_services(), strict=True):
+            lab_env.prepare()
+            asyncio.run(lab_env.start_cluster(services))
 
     def _list_services(self) -> tuple[Sequence[str], Sequence[str]]:
         return [s for s in (*MEMBERS, *STORES, LOAD) if s not in self.second_host], self.second_host
@@ -164,30 +164,30 @@ class TwoEngineBed:
 
     def read_status(self, service: str) -> str:
         """Return a container's status according to `docker inspect` on its engine."""
-        bed = self.beds[service in self.second_host]
-        return bed.run_docker_now("inspect", "--format", "{{.State.Status}}", bed.name(service)).strip()
+        lab_env = self.lab_envs[service in self.second_host]
+        return lab_env.run_docker_now("inspect", "--format", "{{.State.Status}}", lab_env.name(service)).strip()
 
     def close(self) -> None:
         """Remove the cluster and stop the second engine."""
         try:
-            for bed in self.beds:
+            for lab_env in self.lab_envs:
                 with contextlib.suppress(AssertionError, subprocess.TimeoutExpired):
-                    bed.close()
+                    lab_env.close()
         finally:
             self._set_forwarding("-D")
             self.second.close()
 
 
-class JoinedBed(RealBed):
-    """Presents both engines as one test bed for faults on the second, routing commands to each container's engine."""
+class JoinedEnv(DockerEnv):
+    """Presents both engines as one lab for faults on the second, routing commands to each container's engine."""
 
-    def __init__(self, two: TwoEngineBed) -> None:
+    def __init__(self, two: TwoEngineEnv) -> None:
         super().__init__(two.second.url)
-        self._two, self.project, self.cannot = two, two.project, two.beds[1].cannot
+        self._two, self.project, self.cannot = two, two.project, two.lab_envs[1].cannot
 
     def run_docker_now(self, *words: str, code: int | None = 0, stdin: Any = None) -> str:
         is_first = any(self.name(s) in words for s in SERVICES if s not in self._two.second_host)
-        return self._two.beds[not is_first].run_docker_now(*words, code=code, stdin=stdin)
+        return self._two.lab_envs[not is_first].run_docker_now(*words, code=code, stdin=stdin)
 
     async def inspect_all(self) -> dict[str, dict[str, Any]]:
         return dict(zip(SERVICES, await asyncio.gather(*map(self.inspect, SERVICES)), strict=True))

@@ -47,7 +47,7 @@ from console.settings import Settings
 from console.storage import runs
 from console.util.structs import replace
 from tests.reports.archives import read_archive
-from tests.support.unhurried import relax_deadlines
+from tests.support.relaxed_timeouts import relax_deadlines
 
 from .fake_world import FakeWorld, build_experiment, run_experiment
 from .stored_runs import load_experiment

@@ -21,7 +21,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings
 from console.storage import runs
-from tests.support.unhurried import relax_deadlines
+from tests.support.relaxed_timeouts import relax_deadlines
 
 from .stored_runs import has_run_files, load_experiment
 

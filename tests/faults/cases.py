@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.component import Role
 from console.model.fault import Refusal
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import KINDS, Injector
 from .journal_file import map_states
 
@@ -19,12 +19,12 @@ CASES = [
 ]
 
 
-async def check_refusal(bed: Bed, injector: Injector, kind: str, target: str, code: str, why: str) -> None:
+async def check_refusal(lab_env: LabEnv, injector: Injector, kind: str, target: str, code: str, why: str) -> None:
     """Check that a fault which cannot work here is refused with this reason, and never begun."""
-    began = await bed.read_time()
+    began = await lab_env.read_time()
     said = await injector.inject(kind, target)
     assert isinstance(said, Refusal)
     assert said.code == code
     assert why in said.reason
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
     assert map_states(injector.database) == {}

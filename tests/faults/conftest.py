@@ -6,14 +6,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from .bed import SimBed
 from .engine_outage import relayed  # noqa: F401 - a fixture
+from .environment import SimEnv
 from .fixtures import injector, lab, open_injector, sessions, shell  # noqa: F401 - fixtures of every test here
 
 
 @pytest.fixture
-def bed() -> Iterator[SimBed]:
+def lab_env() -> Iterator[SimEnv]:
     """A simulated cluster running at 10x speed."""
-    bed = SimBed()
-    yield bed
-    bed.close()
+    lab_env = SimEnv()
+    yield lab_env
+    lab_env.close()

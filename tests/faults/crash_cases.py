@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from . import crashing
-from .bed import LOAD, MEMBERS, STORES, Bed
+from .environment import LOAD, MEMBERS, STORES, LabEnv
 from .fixtures import KINDS
 from .journal_file import map_states
 from .shell import Shell
@@ -23,25 +23,25 @@ ENDED_STATES = {
 Case = tuple[str, str, str]
 
 
-async def crash_console(bed: Bed, shell: Shell, case: Case, watched: bool) -> str:
+async def crash_console(lab_env: LabEnv, shell: Shell, case: Case, watched: bool) -> str:
     """Let a console inject and die at a step; return the target."""
     kind, role, step = case
-    if kind in bed.cannot:
-        pytest.skip(f"{kind}: {bed.cannot[kind]}")
-    target = (await bed.read_pd_state())["leader"] if kind == "leader-transfer" else TARGET_BY_ROLE[role]
+    if kind in lab_env.cannot:
+        pytest.skip(f"{kind}: {lab_env.cannot[kind]}")
+    target = (await lab_env.read_pd_state())["leader"] if kind == "leader-transfer" else TARGET_BY_ROLE[role]
     if KINDS[kind].spec.majority:
         target = "majority"
-    if kind == "memory" and not (await bed.inspect(target))["HostConfig"]["Memory"]:
+    if kind == "memory" and not (await lab_env.inspect(target))["HostConfig"]["Memory"]:
         target = STORES[1]
-    params = json.dumps(dict(bed.params.get(kind, {})))
-    given = [str(shell.database), bed.docker_host, bed.project, kind, target, step, params]
+    params = json.dumps(dict(lab_env.params.get(kind, {})))
+    given = [str(shell.database), lab_env.docker_host, lab_env.project, kind, target, step, params]
     process = await shell.start("-m", crashing.__name__, *given, "watched" if watched else "alone")
     _, err = await process.communicate()
     assert process.returncode == -signal.SIGKILL, (case, err.decode())
     return target
 
 
-async def wait_until_reverted(bed: Bed, shell: Shell) -> None:
+async def wait_until_reverted(lab_env: LabEnv, shell: Shell) -> None:
     """Wait until every injection in the journal is reverted."""
 
     async def look() -> bool:
@@ -49,25 +49,25 @@ async def wait_until_reverted(bed: Bed, shell: Shell) -> None:
         return bool(found) and set(found.values()) <= ENDED_STATES
 
     try:
-        await bed.wait_until(look, "the end of every injection", 60)
+        await lab_env.wait_until(look, "the end of every injection", 60)
     except AssertionError as late:
         raise AssertionError(f"{late}: {map_states(shell.database)}") from late
 
 
-async def snapshot_cluster(bed: Bed, kind: str) -> tuple[Any, ...]:
+async def snapshot_cluster(lab_env: LabEnv, kind: str) -> tuple[Any, ...]:
     """Return everything that must be the same after a crash."""
-    reported = await bed.read_pd_state() if KINDS[kind].spec.family == "control plane" else None
-    return await bed.snapshot_all(), reported, await bed.list_helpers()
+    reported = await lab_env.read_pd_state() if KINDS[kind].spec.family == "control plane" else None
+    return await lab_env.snapshot_all(), reported, await lab_env.list_helpers()
 
 
-async def wait_until_restored(bed: Bed, kind: str, was: tuple[Any, ...]) -> None:
+async def wait_until_restored(lab_env: LabEnv, kind: str, was: tuple[Any, ...]) -> None:
     """Wait until the original state is restored. The engine may still be removing a helper that has exited."""
 
     async def look() -> bool:
-        return await snapshot_cluster(bed, kind) == was
+        return await snapshot_cluster(lab_env, kind) == was
 
     try:
-        await bed.wait_until(look, "everything as before", 15)
+        await lab_env.wait_until(look, "everything as before", 15)
     except AssertionError:
-        assert await snapshot_cluster(bed, kind) == was
+        assert await snapshot_cluster(lab_env, kind) == was
         raise

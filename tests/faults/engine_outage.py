@@ -17,8 +17,8 @@ from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 from console.util.structs import replace
 
-from .bed import Bed
 from .engine_proxy import EngineProxy
+from .environment import LabEnv
 from .fixtures import Injector
 
 UNDO_S = 4  # how long a revert tries to reach its engine
@@ -35,14 +35,14 @@ class ActorBehindRelay:
 
 
 @pytest_asyncio.fixture
-async def relayed(bed: Bed, tmp_path: Path) -> AsyncIterator[ActorBehindRelay]:
+async def relayed(lab_env: LabEnv, tmp_path: Path) -> AsyncIterator[ActorBehindRelay]:
     """The actor with an open relay."""
-    proxy = EngineProxy(bed.docker_host, tmp_path)
+    proxy = EngineProxy(lab_env.docker_host, tmp_path)
     await proxy.open()
     engine = Engine(find_endpoint(proxy.url))
-    lab, path = await DockerLab.create(engine, bed.project), tmp_path / "console.db"
+    lab, path = await DockerLab.create(engine, lab_env.project), tmp_path / "console.db"
     db = await Database.open(path)
-    pace = replace(bed.pace, undo_s=UNDO_S)
+    pace = replace(lab_env.pace, undo_s=UNDO_S)
     actor = Actor(lab, db, Policy("tester", f"console {uuid.uuid4().hex[:8]}"), clock=time.monotonic, pace=pace)
     yield ActorBehindRelay(Injector(actor, path), lab, db, proxy)
     await lab.close()

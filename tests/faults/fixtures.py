@@ -1,4 +1,4 @@
-"""Lab, actor, session and shell fixtures for fault tests. Each test directory provides its own `bed` fixture."""
+"""Lab, actor, session and shell fixtures for fault tests. Each test directory provides its own `lab_env` fixture."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from console.session.live import Session
 from console.session.options import Options
 from console.storage import Database
 
-from .bed import Bed
+from .environment import LabEnv
 from .journal_file import kill_watchdog
 from .shell import Shell, open_shell
 
@@ -72,17 +72,17 @@ Sessions = Callable[..., Awaitable[Session]]
 
 
 @pytest_asyncio.fixture
-async def lab(bed: Bed) -> AsyncIterator[DockerLab]:
-    """A DockerLab connected to the test bed."""
-    engine = Engine(find_endpoint(bed.docker_host))
-    opened = await DockerLab.create(engine, bed.project)
+async def lab(lab_env: LabEnv) -> AsyncIterator[DockerLab]:
+    """A DockerLab connected to the test environment."""
+    engine = Engine(find_endpoint(lab_env.docker_host))
+    opened = await DockerLab.create(engine, lab_env.project)
     yield opened
     await opened.close()
     await engine.close()
 
 
 @pytest_asyncio.fixture
-async def open_injector(bed: Bed, lab: DockerLab, tmp_path: Path) -> AsyncIterator[InjectorFactory]:
+async def open_injector(lab_env: LabEnv, lab: DockerLab, tmp_path: Path) -> AsyncIterator[InjectorFactory]:
     """A factory for actors with separate connections to one database. Active faults are reverted at teardown."""
     made: list[tuple[Injector, Database]] = []
 
@@ -90,7 +90,7 @@ async def open_injector(bed: Bed, lab: DockerLab, tmp_path: Path) -> AsyncIterat
         path = tmp_path / "console.db"
         db = await Database.open(path)
         given = {"who": "tester", "owner": f"console {uuid.uuid4().hex[:8]}", **policy}
-        injector = Injector(Actor(lab, db, Policy(**given), clock=time.monotonic, pace=pace or bed.pace), path)
+        injector = Injector(Actor(lab, db, Policy(**given), clock=time.monotonic, pace=pace or lab_env.pace), path)
         made.append((injector, db))
         return injector
 
@@ -107,12 +107,12 @@ async def injector(open_injector: InjectorFactory) -> Injector:
 
 
 @pytest_asyncio.fixture
-async def sessions(bed: Bed, tmp_path: Path) -> AsyncIterator[Sessions]:
-    """A factory for started sessions on the test bed. The sessions are closed at teardown."""
+async def sessions(lab_env: LabEnv, tmp_path: Path) -> AsyncIterator[Sessions]:
+    """A factory for started sessions on the test environment. The sessions are closed at teardown."""
     opened: list[Session] = []
 
     async def make(**more: Any) -> Session:
-        given = {"project": bed.project, "address": bed.docker_host, "home": tmp_path / "state", **more}
+        given = {"project": lab_env.project, "address": lab_env.docker_host, "home": tmp_path / "state", **more}
         session = await open_session(Options(**given))
         opened.append(session)
         await session.start()
@@ -125,7 +125,7 @@ async def sessions(bed: Bed, tmp_path: Path) -> AsyncIterator[Sessions]:
 
 
 @pytest_asyncio.fixture
-async def shell(bed: Bed, tmp_path: Path) -> AsyncIterator[Shell]:
+async def shell(lab_env: LabEnv, tmp_path: Path) -> AsyncIterator[Shell]:
     """A shell for running console commands with a temporary state directory."""
-    async with open_shell(bed, tmp_path / "state") as shell:
+    async with open_shell(lab_env, tmp_path / "state") as shell:
         yield shell

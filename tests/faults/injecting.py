@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.fault import Injection, InjectionRequest, Refusal
 from console.session.live import Session
 
-from .bed import DEADLINE_S
+from .environment import DEADLINE_S
 
 
 async def wait_until_observed(session: Session) -> None:

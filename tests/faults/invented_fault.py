@@ -9,11 +9,11 @@ from console.cli.observation import wait_until_observed
 from console.model.correct_diagnosis import find_answer_word
 from console.model.fault import InjectionRequest, Outcome
 
-from .bed import DEADLINE_S, Bed
+from .environment import DEADLINE_S, LabEnv
 from .fixtures import Sessions
 
 
-async def test_hangup_stops_store_gracefully_and_is_diagnosed_as_stop(bed: Bed, sessions: Sessions) -> None:
+async def test_hangup_stops_store_gracefully_and_is_diagnosed_as_stop(lab_env: LabEnv, sessions: Sessions) -> None:
     session = await sessions(record=False)
 
     def list_diagnosed() -> list[str]:
@@ -22,7 +22,7 @@ async def test_hangup_stops_store_gracefully_and_is_diagnosed_as_stop(bed: Bed, 
     assert await wait_until_observed(session, DEADLINE_S)
     injected = await session.operations.inject(InjectionRequest("hangup", "tikv1"))
     assert isinstance(injected, tuple), injected
-    state = (await bed.inspect("tikv1"))["State"]
+    state = (await lab_env.inspect("tikv1"))["State"]
     assert (state["Status"], state["ExitCode"]) == ("exited", 0)
 
     assert await session.wait_until(list_diagnosed, DEADLINE_S)
@@ -30,4 +30,4 @@ async def test_hangup_stops_store_gracefully_and_is_diagnosed_as_stop(bed: Bed, 
 
     result = await session.operations.revert(injected[0].id)
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert (await bed.inspect("tikv1"))["State"]["Running"]
+    assert (await lab_env.inspect("tikv1"))["State"]["Running"]

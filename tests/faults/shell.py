@@ -15,7 +15,7 @@ from typing import Any
 from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
 from tests.cli.console_process import NO_ENGINE
 
-from .bed import Bed
+from .environment import LabEnv
 from .journal_file import kill_watchdog
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -41,7 +41,7 @@ class CommandResult:
 class Shell:
     """Runs console commands with `home` as their state directory."""
 
-    bed: Bed
+    lab_env: LabEnv
     home: Path
 
     @property
@@ -58,7 +58,7 @@ class Shell:
     @property
     def cluster_options(self) -> list[str]:
         """The command-line options that select the test cluster."""
-        return ["--project", self.bed.project, "--docker-host", self.bed.docker_host]
+        return ["--project", self.lab_env.project, "--docker-host", self.lab_env.docker_host]
 
     async def start(self, *words: str) -> asyncio.subprocess.Process:
         """Start a Python process in the repository root, with separate stdout and stderr pipes."""
@@ -79,9 +79,9 @@ class Shell:
 
 
 @asynccontextmanager
-async def open_shell(bed: Bed, home: Path) -> AsyncIterator[Shell]:
+async def open_shell(lab_env: LabEnv, home: Path) -> AsyncIterator[Shell]:
     """Yield a shell, and on exit kill any watchdog that its commands started."""
     try:
-        yield Shell(bed, home)
+        yield Shell(lab_env, home)
     finally:
         kill_watchdog(home / "console.db")

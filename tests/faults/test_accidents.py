@@ -1,6 +1,6 @@
 """Test host failures: a full journal disk, a clock change, a corrupt database and a reboot.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session. `sessions()` starts a console.
 """
 
@@ -14,7 +14,7 @@ import pytest
 from console.model.fault import InjectionState, Outcome, Refusal
 from console.storage import Database
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Injector, InjectorFactory, Sessions
 from .journal_file import map_states
 
@@ -30,25 +30,25 @@ async def fill_disk(injector: Injector) -> None:
 
 
 @pytest.mark.thorough
-async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, open_injector: InjectorFactory) -> None:
+async def test_full_journal_prevents_injection_but_not_revert(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
     """A fault that cannot be journaled is refused. An active fault is still reverted, with a note."""
     injector = await open_injector(limit=2)  # The target limit must not be what refuses the second fault.
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
     injection = await injector.inject_or_fail("pause", "tikv1")
     await fill_disk(injector)
 
-    began = await bed.read_time()
+    began = await lab_env.read_time()
     refused = await injector.inject("cpu", "tikv2")
     assert isinstance(refused, Refusal)
     assert refused.code == "NO_JOURNAL"
     assert "full" in refused.reason
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
 
     (result,) = await injector.actor.revert_all("full", disarm=False)
     assert result.injection == injection.id
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert "the journal could not be written" in result.detail
-    assert await bed.snapshot_service("tikv1") == before
+    assert await lab_env.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
@@ -56,7 +56,7 @@ async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, open_inj
     "clock_jump_s", [DAY_S, -DAY_S, 10 * 365 * DAY_S], ids=["a day ahead", "a day back", "ten years ahead"]
 )
 async def test_wall_clock_change_does_not_affect_expiry(
-    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch, clock_jump_s: float
+    lab_env: LabEnv, injector: Injector, monkeypatch: pytest.MonkeyPatch, clock_jump_s: float
 ) -> None:
     """Expiry uses the boot clock, so setting the wall clock neither ends nor extends a fault."""
     real_time = time.time
@@ -67,12 +67,12 @@ async def test_wall_clock_change_does_not_affect_expiry(
     async def is_due() -> bool:
         return [injection.id for injection in injector.actor.list_due()] == [short.id]
 
-    await bed.wait_until(is_due, "the expiry", seconds=10)
+    await lab_env.wait_until(is_due, "the expiry", seconds=10)
     (result,) = await injector.actor.revert_injections([short.id])
     assert result.outcome is Outcome.COMPLETE
 
 
-async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
+async def test_damaged_database_is_set_aside_and_reported(lab_env: LabEnv, sessions: Sessions, tmp_path: Path) -> None:
     """The console starts a new database, keeps the old one, reports it, and waits for the operator to arm it."""
     home = tmp_path / "state"  # the data directory of `sessions()`
     home.mkdir()
@@ -87,7 +87,7 @@ async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Se
 
 
 @pytest.mark.thorough
-async def test_reboot_makes_all_injections_due(bed: Bed, open_injector: InjectorFactory) -> None:
+async def test_reboot_makes_all_injections_due(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
     """After a reboot, no process owns the earlier injections, so they are due for a revert before they expire."""
     before_reboot = await open_injector()
     injection = await before_reboot.inject_or_fail("pause", "tikv1", duration_s=300)

@@ -1,6 +1,6 @@
 """Test the fault commands as a script uses them: exit codes, JSON output and watchdog reverts.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 `shell` runs `chaos-console` commands.
 """
 
@@ -15,26 +15,26 @@ import pytest
 from console.model.exit_codes import ExitCode
 from console.platforms.docker.platform import DockerPlatform
 from console.session import game_master
-from tests.support import unhurried
+from tests.support import relaxed_timeouts
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import ALL_KINDS, Sessions
 from .journal_file import find_watchdog, list_steps, map_states, read_revert_reason
 from .shell import Shell
 
 
 @pytest.mark.thorough
-async def test_watchdog_reverts_the_fault_of_an_inject_command(bed: Bed, shell: Shell) -> None:
+async def test_watchdog_reverts_the_fault_of_an_inject_command(lab_env: LabEnv, shell: Shell) -> None:
     """`inject` exits immediately. The watchdog reverts the fault later, with no console running."""
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
 
     injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "20", "--json")
     assert injected.code == ExitCode.OK, injected.err
     assert injected.data["kind"] == "pause"
     assert injected.data["target"] == "tikv1"
     assert injected.data["state"] == "verified"
-    assert injected.data["containers"] == [bed.name("tikv1")]
-    assert (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert injected.data["containers"] == [lab_env.name("tikv1")]
+    assert (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
     listed = await shell.run("injections", "--json")
     assert listed.code == ExitCode.OK
@@ -44,8 +44,8 @@ async def test_watchdog_reverts_the_fault_of_an_inject_command(bed: Bed, shell: 
     async def is_reverted() -> bool:
         return map_states(shell.database)[injected.data["id"]] == "reverted"
 
-    await bed.wait_until(is_reverted, "the watchdog", seconds=60)
-    assert await bed.snapshot_service("tikv1") == before
+    await lab_env.wait_until(is_reverted, "the watchdog", seconds=60)
+    assert await lab_env.snapshot_service("tikv1") == before
     assert list_steps(shell.database, injected.data["id"])[-2:] == ["reverting", "reverted"]
     reason = read_revert_reason(shell.database, injected.data["id"])
     assert reason == "duration expired, so the watchdog reverts it"
@@ -68,7 +68,7 @@ async def test_one_shot_fault_does_not_announce_auto_revert(shell: Shell) -> Non
 
 @pytest.mark.thorough
 async def test_watch_with_open_console_reverts_and_writes_no_recording(
-    bed: Bed, shell: Shell, sessions: Sessions
+    lab_env: LabEnv, shell: Shell, sessions: Sessions
 ) -> None:
     """`inject --watch` stays in the foreground, and reverts the fault when it is terminated."""
     open_console = await sessions()
@@ -77,25 +77,25 @@ async def test_watch_with_open_console_reverts_and_writes_no_recording(
     async with asyncio.timeout(90):
         # The timeline is printed once the fault is in place.
         assert await watching.stdout.readline(), (await watching.stderr.read()).decode()
-        assert (await bed.inspect("tikv1"))["State"]["Paused"]
+        assert (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
         watching.terminate()
         _, stderr = await watching.communicate()
 
     assert "pause on tikv1: COMPLETE" in stderr.decode()
-    assert not (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert not (await lab_env.inspect("tikv1"))["State"]["Paused"]
     assert list(console_recording.parent.glob("*.jsonl")) == [console_recording]
 
 
 @pytest.mark.thorough
-async def test_interrupted_watch_reports_its_revert(bed: Bed, shell: Shell) -> None:
+async def test_interrupted_watch_reports_its_revert(lab_env: LabEnv, shell: Shell) -> None:
     """ctrl+c reverts the fault, and the command reports that before it ends."""
     watching = await shell.start("-m", "console", "inject", "pause", "tikv1", "--watch", *shell.cluster_options)
 
     async def is_paused() -> bool:
-        return bool((await bed.inspect("tikv1"))["State"]["Paused"])
+        return bool((await lab_env.inspect("tikv1"))["State"]["Paused"])
 
-    await bed.wait_until(is_paused, "the pause", seconds=60)
+    await lab_env.wait_until(is_paused, "the pause", seconds=60)
     watching.send_signal(signal.SIGINT)
     _, stderr = await asyncio.wait_for(watching.communicate(), timeout=60)
     assert watching.returncode == ExitCode.INTERRUPTED, stderr.decode()
@@ -104,7 +104,7 @@ async def test_interrupted_watch_reports_its_revert(bed: Bed, shell: Shell) -> N
 
 
 @pytest.mark.thorough
-async def test_dry_run_and_refusal_keep_existing_fault(bed: Bed, shell: Shell) -> None:
+async def test_dry_run_and_refusal_keep_existing_fault(lab_env: LabEnv, shell: Shell) -> None:
     existing = await shell.run("inject", "pause", "tikv0", *shell.cluster_options, "--duration", "300", "--json")
     assert existing.code == ExitCode.OK, existing.err
 
@@ -116,18 +116,18 @@ async def test_dry_run_and_refusal_keep_existing_fault(bed: Bed, shell: Shell) -
     ):
         result = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, *args)
         assert result.code == code, result
-        assert (await bed.inspect("tikv0"))["State"]["Paused"]
+        assert (await lab_env.inspect("tikv0"))["State"]["Paused"]
     assert map_states(shell.database) == {existing.data["id"]: "verified"}
     assert (await shell.run("revert", "--keep-armed")).code == ExitCode.OK
 
 
 @pytest.mark.thorough
-async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Shell) -> None:
+async def test_revert_disarms_and_arm_allows_injection_again(lab_env: LabEnv, shell: Shell) -> None:
     """`revert` reverts and disarms, `arm` with a reason allows `inject` again, and each has its exit code."""
-    before = await bed.snapshot_service("pd1")
+    before = await lab_env.snapshot_service("pd1")
     injected = await shell.run("inject", "stop", "pd1", *shell.cluster_options, "--param", "grace=5", "--json")
     assert injected.code == ExitCode.OK, injected.err
-    assert (await bed.inspect("pd1"))["State"]["Status"] == "exited"
+    assert (await lab_env.inspect("pd1"))["State"]["Status"] == "exited"
 
     # The active fault fails `status` and blocks a second fault.
     status = await shell.run("status", *shell.cluster_options, "--json")
@@ -141,7 +141,7 @@ async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Sh
     revert = await shell.run("revert", "--json")
     assert revert.code == ExitCode.OK
     assert [result["outcome"] for result in revert.data] == ["COMPLETE"]
-    assert await bed.snapshot_service("pd1") == before
+    assert await lab_env.snapshot_service("pd1") == before
     refused = await shell.run("inject", "pause", "tikv1", *shell.cluster_options)
     assert refused.code == ExitCode.REFUSED
     assert "DISARMED" in refused.err
@@ -155,7 +155,7 @@ async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Sh
     dry_run = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--dry-run", "--json")
     assert dry_run.code == ExitCode.OK
     assert dry_run.data["refused"] is None
-    assert dry_run.data["targets"] == [bed.name("tikv1")]
+    assert dry_run.data["targets"] == [lab_env.name("tikv1")]
     assert "no active faults" not in (await shell.run("revert")).out, "the default engine could not be checked"
     idle_revert = await shell.run("revert", *shell.cluster_options)
     assert idle_revert.code == ExitCode.OK
@@ -163,7 +163,7 @@ async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Sh
 
 
 @pytest.mark.thorough
-async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: Shell) -> None:
+async def test_faults_and_status_describe_a_healthy_cluster(lab_env: LabEnv, shell: Shell) -> None:
     faults = await shell.run("faults", *shell.cluster_options, "--json")
     assert faults.code == ExitCode.OK, faults.err
     assert {fault["kind"] for fault in faults.data} == {
@@ -173,8 +173,10 @@ async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: She
     }
     assert all(fault["available"] or fault["reason"] for fault in faults.data)
 
-    # `unhurried` is the console with relaxed timeouts, so that a busy test host does not affect the level.
-    status = await shell.run("status", *shell.cluster_options, "--wait", "30", "--json", module=unhurried.MODULE_NAME)
+    # `relaxed_timeouts` is the console with relaxed timeouts, so that a busy test host does not affect the level.
+    status = await shell.run(
+        "status", *shell.cluster_options, "--wait", "30", "--json", module=relaxed_timeouts.MODULE_NAME
+    )
     assert status.code == ExitCode.OK, status.out
     assert status.data["level"] == "GREEN", status.out
     assert sorted(status.data["stores"]) == ["tikv0", "tikv1", "tikv2"]
@@ -186,7 +188,7 @@ async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: She
 
 
 @pytest.mark.thorough
-async def test_exit_codes_for_bad_usage_refusal_and_missing_cluster(bed: Bed, shell: Shell) -> None:
+async def test_exit_codes_for_bad_usage_refusal_and_missing_cluster(lab_env: LabEnv, shell: Shell) -> None:
     """The exit code is 2 for a usage error, 3 for a refusal, and 5 for a missing engine or project."""
     # The maximums are 60s for `grace` and 600s for the duration. `client-paused` applies only to go-ycsb.
     cases = [
@@ -198,26 +200,26 @@ async def test_exit_codes_for_bad_usage_refusal_and_missing_cluster(bed: Bed, sh
         (ExitCode.REFUSED, "WRONG_TARGET", ["inject", "client-paused", "tikv1", *shell.cluster_options]),
         (ExitCode.USAGE, "NO_TARGET", ["inject", "kill", "tikv9", *shell.cluster_options]),
         (ExitCode.UNREACHABLE, "is unavailable", ["inject", "kill", "tikv1", "--docker-host", "unix:///nowhere.sock"]),
-        (ExitCode.UNREACHABLE, "no project", ["status", "--project", "nobody", "--docker-host", bed.docker_host]),
+        (ExitCode.UNREACHABLE, "no project", ["status", "--project", "nobody", "--docker-host", lab_env.docker_host]),
     ]
-    began = await bed.read_time()
+    began = await lab_env.read_time()
     for code, message, args in cases:
         result = await shell.run(*args)
         assert result.code == code, (args, result)
         assert message in result.err, (args, result)
         assert result.err.strip().count("\n") == 0
 
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
 
 
 @pytest.mark.thorough
-async def test_failed_revert_exits_with_4_and_stays_listed(bed: Bed, shell: Shell) -> None:
+async def test_failed_revert_exits_with_4_and_stays_listed(lab_env: LabEnv, shell: Shell) -> None:
     """If a network was removed during the fault, the exit code is 4 and the injection stays listed."""
-    second = await bed.add_network()
-    await bed.run_docker("network", "connect", second, bed.name("tikv1"))
+    second = await lab_env.add_network()
+    await lab_env.run_docker("network", "connect", second, lab_env.name("tikv1"))
     assert (await shell.run("inject", "partition", "tikv1", *shell.cluster_options)).code == ExitCode.OK
 
-    await bed.remove_network(second)
+    await lab_env.remove_network(second)
     revert = await shell.run("revert", "--json")
     assert revert.code == ExitCode.ROLLBACK
     assert [result["outcome"] for result in revert.data] == ["FAILED"]

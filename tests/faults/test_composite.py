@@ -1,6 +1,6 @@
 """Test composite faults: rolling restart, quorum loss and game master.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session. `sessions()` starts a console.
 """
 
@@ -12,18 +12,18 @@ from console.faults import process
 from console.faults.load_generator import Summary
 from console.model.fault import InjectionRequest, Outcome, Refusal
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Injector, InjectorFactory, Sessions, read_monitored_cluster
 from .journal_file import map_states
 
 
 @pytest.mark.thorough
-async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, open_injector: InjectorFactory) -> None:
+async def test_rolling_restart_takes_one_store_at_a_time(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
     """The stores restart in order, and at most one is down at a time."""
     injector = await open_injector()
     services = ("tikv0", "tikv1", "tikv2")
-    before = {service: (await bed.inspect(service))["State"]["StartedAt"] for service in services}
-    began = await bed.read_time()
+    before = {service: (await lab_env.inspect(service))["State"]["StartedAt"] for service in services}
+    began = await lab_env.read_time()
 
     injections = await injector.actor.inject(
         InjectionRequest("rolling-restart", "all-stores", {"grace": 1}), read_monitored_cluster
@@ -31,11 +31,11 @@ async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, open_injector
 
     assert not isinstance(injections, Refusal), injections
     assert [injection.component for injection in injections] == [*services]
-    after = {service: (await bed.inspect(service))["State"]["StartedAt"] for service in services}
+    after = {service: (await lab_env.inspect(service))["State"]["StartedAt"] for service in services}
     assert all(after[service] > before[service] for service in services)
 
     # Replay the engine events to count the stores that are down at each moment.
-    steps = [change for change in await bed.list_changes(began) if change.split()[0] in ("die", "start")]
+    steps = [change for change in await lab_env.list_changes(began) if change.split()[0] in ("die", "start")]
     down: set[str] = set()
     for step in steps:
         action, name = step.split()
@@ -46,11 +46,11 @@ async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, open_injector
 
 @pytest.mark.thorough
 async def test_rolling_restart_stops_while_the_clients_stall(
-    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If clients stall after the first restart, the remaining stores are skipped and the result reports it."""
 
-    timeout_s = 30.0 if bed.kind == "real" else 5.0  # the store itself has to recover within it
+    timeout_s = 30.0 if lab_env.kind == "real" else 5.0  # the store itself has to recover within it
 
     async def read_stuck_client(_: object) -> list[Summary]:
         """Report a baseline of 100 ops/s. No newer summary ever follows, which counts as 0 ops/s."""
@@ -58,9 +58,9 @@ async def test_rolling_restart_stops_while_the_clients_stall(
 
     monkeypatch.setattr(process, "read_summaries", read_stuck_client)
     monkeypatch.setattr(process, "RECOVERY_TIMEOUT_S", timeout_s)
-    skipped = {service: await bed.snapshot_service(service) for service in ("tikv1", "tikv2")}
-    before = {service: (await bed.inspect(service))["State"]["StartedAt"] for service in ("tikv0", *skipped)}
-    began = await bed.read_time()
+    skipped = {service: await lab_env.snapshot_service(service) for service in ("tikv1", "tikv2")}
+    before = {service: (await lab_env.inspect(service))["State"]["StartedAt"] for service in ("tikv0", *skipped)}
+    began = await lab_env.read_time()
 
     refused = await injector.inject("rolling-restart", "all-stores", grace=1)
 
@@ -69,20 +69,20 @@ async def test_rolling_restart_stops_while_the_clients_stall(
     assert f"tikv0 has not recovered within {timeout_s:g}s: {reason}" in refused.reason
     assert "tikv1, tikv2: skipped" in refused.reason
 
-    assert {service: await bed.snapshot_service(service) for service in skipped} == skipped
-    after = {service: (await bed.inspect(service))["State"]["StartedAt"] for service in before}
+    assert {service: await lab_env.snapshot_service(service) for service in skipped} == skipped
+    after = {service: (await lab_env.inspect(service))["State"]["StartedAt"] for service in before}
     assert [service for service in before if after[service] != before[service]] == ["tikv0"]
-    if bed.kind != "real":  # a real engine remembers its last 256 events only
-        died = [change for change in await bed.list_changes(began) if change.startswith("die ")]
-        assert died == [f"die {bed.name('tikv0')}"]
+    if lab_env.kind != "real":  # a real engine remembers its last 256 events only
+        died = [change for change in await lab_env.list_changes(began) if change.startswith("die ")]
+        assert died == [f"die {lab_env.name('tikv0')}"]
 
 
 @pytest.mark.thorough
 async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
-    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def read_start(service: str) -> str:
-        return str((await bed.inspect(service))["State"]["StartedAt"])
+        return str((await lab_env.inspect(service))["State"]["StartedAt"])
 
     before = {each: await read_start(each) for each in ("tikv0", "tikv1", "ycsb")}
     summaries = [Summary(seconds=0.0, operations=0)]
@@ -107,7 +107,7 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
 
 
 @pytest.mark.thorough
-async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, open_injector: InjectorFactory) -> None:
+async def test_quorum_loss_needs_permission_and_a_wide_limit(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
     """Quorum loss must be requested, allowed and within the blast radius. All targets are reverted."""
     narrow, wide = await open_injector(limit=1), await open_injector(limit=2)
 
@@ -124,20 +124,20 @@ async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, open_inje
     assert over_limit.code == "BLAST_RADIUS"
     assert single_member.code == "WRONG_TARGET"
 
-    snapshots = {service: await bed.snapshot_service(service) for service in ("pd0", "pd1", "pd2")}
+    snapshots = {service: await lab_env.snapshot_service(service) for service in ("pd0", "pd1", "pd2")}
     injections = await inject_quorum_loss(wide, "majority", allow=True)
     assert not isinstance(injections, Refusal), injections
 
-    states = [(await bed.inspect(service))["State"]["Status"] for service in ("pd0", "pd1", "pd2")]
+    states = [(await lab_env.inspect(service))["State"]["Status"] for service in ("pd0", "pd1", "pd2")]
     assert sorted(states) == ["paused", "paused", "running"]
 
     results = await wide.actor.revert_all("enough", disarm=False)
     assert [result.outcome for result in results] == [Outcome.COMPLETE] * 2, results
-    assert {service: await bed.snapshot_service(service) for service in snapshots} == snapshots
+    assert {service: await lab_env.snapshot_service(service) for service in snapshots} == snapshots
 
 
 @pytest.mark.thorough
-async def test_game_master_hides_the_fault_until_its_revert(bed: Bed, sessions: Sessions) -> None:
+async def test_game_master_hides_the_fault_until_its_revert(lab_env: LabEnv, sessions: Sessions) -> None:
     """No view, event or response reveals the fault until it is reverted."""
     session = await sessions(seed=7)
     assert await session.wait_until(

@@ -1,6 +1,6 @@
 """Test the console lifecycle: fault expiry, the lab lease, revert on exit and the shared kill switch.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 `shell` runs `chaos-console` commands.
 """
 
@@ -19,7 +19,7 @@ from console.model.fault import InjectionRequest, Refusal
 from console.session.live import Session
 from console.storage.leases import CONSOLE_LEASE, find_holder
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Sessions
 from .injecting import inject_or_fail, wait_until_observed
 from .journal_file import map_states, read_revert_reason
@@ -33,19 +33,19 @@ def get_journal_path(session: Session) -> Path:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("partition", "tikv2")])
-async def test_fault_expires_automatically(bed: Bed, sessions: Sessions, kind: str, target: str) -> None:
+async def test_fault_expires_automatically(lab_env: LabEnv, sessions: Sessions, kind: str, target: str) -> None:
     """At the end of its duration the fault is reverted without an operator."""
     session = await sessions()
     await wait_until_observed(session)
-    before = await bed.snapshot_service(target)
-    injection = await inject_or_fail(session, kind, target, seconds=bed.lasting_s)
-    assert await bed.snapshot_service(target) != before
+    before = await lab_env.snapshot_service(target)
+    injection = await inject_or_fail(session, kind, target, seconds=lab_env.lasting_s)
+    assert await lab_env.snapshot_service(target) != before
 
     async def is_reverted() -> bool:
         return map_states(get_journal_path(session))[injection.id] == "reverted"
 
-    await bed.wait_until(is_reverted, "the end of the injection")
-    assert await bed.snapshot_service(target) == before
+    await lab_env.wait_until(is_reverted, "the end of the injection")
+    assert await lab_env.snapshot_service(target) == before
     texts = [event.text for event in session.view().timeline]
     assert f"{injection.kind} on {injection.component} expired" in texts
     assert any(": COMPLETE, reverted" in text for text in texts)
@@ -68,7 +68,11 @@ REASONS: list[tuple[str, dict[str, Any], Callable[[Session], Awaitable[object]]]
 @pytest.mark.thorough
 @pytest.mark.parametrize(("reason", "options", "end"), REASONS, ids=[r[0] for r in REASONS])
 async def test_journal_records_the_revert_reason(
-    bed: Bed, sessions: Sessions, reason: str, options: dict[str, Any], end: Callable[[Session], Awaitable[object]]
+    lab_env: LabEnv,
+    sessions: Sessions,
+    reason: str,
+    options: dict[str, Any],
+    end: Callable[[Session], Awaitable[object]],
 ) -> None:
     session = await sessions()
     await wait_until_observed(session)
@@ -81,12 +85,12 @@ async def test_journal_records_the_revert_reason(
     async def is_reverted() -> bool:
         return map_states(database)[injections[0].id] == "reverted"
 
-    await bed.wait_until(is_reverted, "the revert")
+    await lab_env.wait_until(is_reverted, "the revert")
     assert read_revert_reason(database, injections[0].id).startswith(reason)
 
 
 @pytest.mark.thorough
-async def test_second_console_is_read_only(bed: Bed, sessions: Sessions) -> None:
+async def test_second_console_is_read_only(lab_env: LabEnv, sessions: Sessions) -> None:
     """One console per lab may inject; the next is read-only, names the first, and may take over later."""
     first = await sessions()
     second = await sessions(record=False)
@@ -97,11 +101,11 @@ async def test_second_console_is_read_only(bed: Bed, sessions: Sessions) -> None
 
     # The second console cannot inject.
     await asyncio.gather(wait_until_observed(first), wait_until_observed(second))
-    began = await bed.read_time()
+    began = await lab_env.read_time()
     refused = await second.operations.inject(InjectionRequest("pause", "tikv1"))
     assert isinstance(refused, Refusal)
     assert refused.code == "READ_ONLY"
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
 
     # It sees the first console's fault, and does not revert it on exit.
     injection = await inject_or_fail(first, "pause", "tikv1")
@@ -109,9 +113,9 @@ async def test_second_console_is_read_only(bed: Bed, sessions: Sessions) -> None
     async def is_known() -> bool:
         return injection.id in {each.id for each in second.view().active}
 
-    await bed.wait_until(is_known, "the first console's injection on the second")
+    await lab_env.wait_until(is_known, "the first console's injection on the second")
     await second.close("only looking")
-    assert (await bed.inspect("tikv1"))["State"]["Paused"], "a read-only console reverted another console's fault"
+    assert (await lab_env.inspect("tikv1"))["State"]["Paused"], "a read-only console reverted another console's fault"
 
     # Closing the first console releases the lab.
     await first.close("done")
@@ -120,7 +124,7 @@ async def test_second_console_is_read_only(bed: Bed, sessions: Sessions) -> None
 
 
 @pytest.mark.thorough
-async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Sessions) -> None:
+async def test_fault_outlives_a_console_only_if_detached(lab_env: LabEnv, sessions: Sessions) -> None:
     """After `:detach` the next console finds the fault and can revert it."""
     first = await sessions()
     await wait_until_observed(first)
@@ -129,17 +133,17 @@ async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Ses
     assert is_detached
     assert message.startswith("still active: pause on tikv1; auto-revert within ")
     assert await first.close("quit") == (), "nothing is reverted"
-    assert (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
     second = await sessions(record=False)
     assert [each.id for each in second.view().active] == [injection.id]
 
     await second.operations.revert_all("enough")
-    assert not (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert not (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
 
 @pytest.mark.thorough
-async def test_refusal_names_the_owner_of_the_lab(bed: Bed, sessions: Sessions, shell: Shell) -> None:
+async def test_refusal_names_the_owner_of_the_lab(lab_env: LabEnv, sessions: Sessions, shell: Shell) -> None:
     """The message gives the process that holds the lease, its owner and the next step."""
     await sessions(record=False)
     # That console runs in this process and holds the lease, which a rehearsal also needs.
@@ -154,43 +158,43 @@ async def test_refusal_names_the_owner_of_the_lab(bed: Bed, sessions: Sessions, 
 
 
 @pytest.mark.thorough
-async def test_closing_the_session_reverts_its_faults(bed: Bed, sessions: Sessions) -> None:
+async def test_closing_the_session_reverts_its_faults(lab_env: LabEnv, sessions: Sessions) -> None:
     """Quitting reverts the faults, and its report agrees with docker."""
     session = await sessions()
     await wait_until_observed(session)
-    before = await bed.snapshot_service("pd1")
+    before = await lab_env.snapshot_service("pd1")
     await inject_or_fail(session, "kill", "pd1")
     results = await session.close("quit")
 
     assert [result.outcome.value for result in results] == ["COMPLETE"]
-    assert await bed.snapshot_service("pd1") == before
+    assert await lab_env.snapshot_service("pd1") == before
     assert await session.close("quit again") == results
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seconds", [0.1, 0.25, 0.4, 0.7])
-async def test_immediate_close_leaves_no_helper(bed: Bed, sessions: Sessions, seconds: float) -> None:
+async def test_immediate_close_leaves_no_helper(lab_env: LabEnv, sessions: Sessions, seconds: float) -> None:
     """Closing the session during preflight checks removes their helper containers."""
     session = await sessions(record=False)
     await asyncio.sleep(seconds)
     await session.close("a mistake")
-    assert await bed.list_helpers() == []
+    assert await lab_env.list_helpers() == []
 
 
 @pytest.mark.thorough
-async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions: Sessions) -> None:
+async def test_the_kill_switch_is_obeyed_by_the_other_console(lab_env: LabEnv, sessions: Sessions) -> None:
     """Disarming and rearming are both visible in the other console."""
     first, second = await sessions(), await sessions(record=False)
     await asyncio.gather(wait_until_observed(first), wait_until_observed(second))
     await inject_or_fail(first, "pause", "tikv0")
     await first.operations.revert_all("too loud")  # the kill switch: it reverts and disarms
-    assert (await bed.inspect("tikv0"))["State"]["Status"] == "running"
+    assert (await lab_env.inspect("tikv0"))["State"]["Status"] == "running"
 
     async def wait_for_kill_switch(engaged: bool) -> None:
         async def has_propagated() -> bool:
             return bool(second.view().disarmed) == engaged
 
-        await bed.wait_until(has_propagated, "the kill switch on the other console")
+        await lab_env.wait_until(has_propagated, "the kill switch on the other console")
 
     await wait_for_kill_switch(engaged=True)
     assert "too loud" in second.view().disarmed

@@ -3,7 +3,7 @@
 The seed in each test ID selects the steps and fault types. Set CHAOS_SEED to repeat a run, or CHAOS_CRASH=all to run
 every combination.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 `shell` runs `chaos-console` commands.
 
 The `wait_until` calls are the assertions. They fail unless the journal shows every fault as reverted, and the cluster
@@ -18,9 +18,9 @@ import pytest
 
 from tests.support.marks import parametrize_first_quick
 
-from .bed import Bed
 from .crash_cases import Case, crash_console, snapshot_cluster, wait_until_restored, wait_until_reverted
 from .crashing import CRASH_SEED, draw_crashes
+from .environment import LabEnv
 from .fixtures import Sessions
 from .shell import Shell
 
@@ -32,28 +32,28 @@ def name_case(case: Case) -> str:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("case", draw_crashes(count=6), ids=name_case)
-async def test_next_start_reverts_the_fault(bed: Bed, sessions: Sessions, tmp_path: Path, case: Case) -> None:
+async def test_next_start_reverts_the_fault(lab_env: LabEnv, sessions: Sessions, tmp_path: Path, case: Case) -> None:
     """The console is killed at one step without a watchdog; then another is started."""
-    shell = Shell(bed, tmp_path / "state")
+    shell = Shell(lab_env, tmp_path / "state")
     kind, _role, _step = case
-    before = await snapshot_cluster(bed, kind)
+    before = await snapshot_cluster(lab_env, kind)
 
-    await crash_console(bed, shell, case, watched=False)
+    await crash_console(lab_env, shell, case, watched=False)
     console = await sessions(record=False)
-    await wait_until_reverted(bed, shell)
+    await wait_until_reverted(lab_env, shell)
     await console.close("seen")  # so that helpers of the new console do not count as leftovers of the dead one
 
-    await wait_until_restored(bed, kind, before)
+    await wait_until_restored(lab_env, kind, before)
 
 
 @parametrize_first_quick("case", draw_crashes(count=2, watched=True), ids=name_case)
-async def test_watchdog_reverts_the_fault(bed: Bed, shell: Shell, case: Case) -> None:
+async def test_watchdog_reverts_the_fault(lab_env: LabEnv, shell: Shell, case: Case) -> None:
     """The console is killed at one step, and no other is started."""
     kind, _role, step = case
-    before = await snapshot_cluster(bed, kind)
+    before = await snapshot_cluster(lab_env, kind)
 
-    await crash_console(bed, shell, case, watched=True)
+    await crash_console(lab_env, shell, case, watched=True)
 
     if step != "intent":  # at that step there is neither a fault nor a watchdog yet
-        await wait_until_reverted(bed, shell)
-    await wait_until_restored(bed, kind, before)
+        await wait_until_reverted(lab_env, shell)
+    await wait_until_restored(lab_env, kind, before)

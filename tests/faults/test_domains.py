@@ -20,18 +20,18 @@ from console.sim.physics.pd import cluster as simulated_pd
 from console.sim.physics.pd.config import PdConfig
 from console.sim.physics.world import World
 
-from .bed import SimBed
+from .environment import SimEnv
 from .shell import Shell
 
 ZONE_B = {"pd1", "tikv1", "tikv4"}  # Servers are assigned to zones a, b and c in turn.
 
 
 @pytest.fixture
-def bed(request: pytest.FixtureRequest) -> Iterator[SimBed]:
+def lab_env(request: pytest.FixtureRequest) -> Iterator[SimEnv]:
     """Six stores in three zones, or in as many zones as the indirect parameter says."""
-    bed = SimBed(stores=6, zones=getattr(request, "param", 3))
-    yield bed
-    bed.close()
+    lab_env = SimEnv(stores=6, zones=getattr(request, "param", 3))
+    yield lab_env
+    lab_env.close()
 
 
 def list_broken_links(world: World) -> set[frozenset[str]]:
@@ -72,7 +72,7 @@ async def test_confirmation_does_not_apply_to_other_selectors(shell: Shell) -> N
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("bed", [2], indirect=True, ids=["two zones"])
+@pytest.mark.parametrize("lab_env", [2], indirect=True, ids=["two zones"])
 @pytest.mark.parametrize("confirmation", [(), ("--exceed-limit",)], ids=["unconfirmed", "confirmed"])
 async def test_quorum_guard_applies_to_a_zone(shell: Shell, confirmation: tuple[str, ...]) -> None:
     """With two zones, pd0 and pd2 are both in zone a."""
@@ -82,16 +82,16 @@ async def test_quorum_guard_applies_to_a_zone(shell: Shell, confirmation: tuple[
 
 
 @pytest.mark.thorough
-async def test_partitioned_zone_stays_connected_internally(bed: SimBed, shell: Shell) -> None:
+async def test_partitioned_zone_stays_connected_internally(lab_env: SimEnv, shell: Shell) -> None:
     result = await shell.run("inject", "partition", "zone:b", "--exceed-limit", *shell.cluster_options)
     assert result.code == ExitCode.OK, result.err
 
-    broken = await asyncio.to_thread(bed.server.call, list_broken_links)
+    broken = await asyncio.to_thread(lab_env.server.call, list_broken_links)
     assert len(broken) == 3 * 6  # each of zone b's servers to each of the other six
     assert all(len(link & ZONE_B) == 1 for link in broken)
 
     assert len((await shell.run("revert", "zone:b", "--json")).data) == 3
-    assert await asyncio.to_thread(bed.server.call, list_broken_links) == set()
+    assert await asyncio.to_thread(lab_env.server.call, list_broken_links) == set()
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -1,6 +1,6 @@
 """Test that faults ended externally are detected, cleaned up and reported.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
 
 `find_early_end` returns why a fault has ended, or "" while it is active. An ended fault becomes due for cleanup.
@@ -17,7 +17,7 @@ from console.faults.pd import admin as pd_admin
 from console.faults.watchdog import run_watchdog
 from console.model.fault import DETACHED_OWNER
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Injector, InjectorFactory
 
 
@@ -32,25 +32,25 @@ from .fixtures import Injector, InjectorFactory
     ],
 )
 async def test_external_docker_command_ends_fault_early(
-    bed: Bed, injector: Injector, kind: str, command: str, reason: str
+    lab_env: LabEnv, injector: Injector, kind: str, command: str, reason: str
 ) -> None:
     injection = await injector.inject_or_fail(kind, "tikv1")
     assert await revert_procedure.find_early_end(injector.actor.lab, injection) == ""
 
-    await bed.run_docker(command, bed.name("tikv1"))
+    await lab_env.run_docker(command, lab_env.name("tikv1"))
 
     async def is_due() -> bool:
         return bool(injector.actor.list_due())
 
-    await bed.wait_until(is_due, "the early end")
+    await lab_env.wait_until(is_due, "the early end")
     assert injector.actor.get_early_end(injection.id) == reason
 
 
 @pytest.mark.thorough
-async def test_restart_does_not_end_cpu_limit(bed: Bed, injector: Injector) -> None:
+async def test_restart_does_not_end_cpu_limit(lab_env: LabEnv, injector: Injector) -> None:
     """The limit is part of the container's config, so Docker applies it again."""
     injection = await injector.inject_or_fail("cpu", "tikv1")
-    await bed.run_docker("restart", bed.name("tikv1"))
+    await lab_env.run_docker("restart", lab_env.name("tikv1"))
     assert await revert_procedure.find_early_end(injector.actor.lab, injection) == ""
 
 

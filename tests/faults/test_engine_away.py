@@ -2,7 +2,7 @@
 
 The `relayed` fixture is an actor that reaches the engine through a proxy. `relayed.proxy.shut()` starts the outage.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ import pytest
 from console.faults.watchdog import run_watchdog
 from console.model.fault import InjectionRequest, Outcome, Refusal
 
-from .bed import Bed
 from .engine_outage import ActorBehindRelay
 from .engine_proxy import EngineProxy
+from .environment import LabEnv
 from .fixtures import Sessions
 from .journal_file import map_states
 
@@ -26,13 +26,13 @@ from .journal_file import map_states
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1"),
                                               ("loss", "tikv1"), ("cpu", "tikv2")])  # fmt: skip
 async def test_failed_revert_is_retried_until_the_engine_answers(
-    bed: Bed, relayed: ActorBehindRelay, kind: str, target: str
+    lab_env: LabEnv, relayed: ActorBehindRelay, kind: str, target: str
 ) -> None:
     """The revert reports FAILED, the injection stays in the journal, and the next revert succeeds."""
-    if kind in bed.cannot:
-        pytest.skip(bed.cannot[kind])
+    if kind in lab_env.cannot:
+        pytest.skip(lab_env.cannot[kind])
     actor = relayed.injector.actor
-    before = await bed.snapshot_service(target)
+    before = await lab_env.snapshot_service(target)
     injection = await relayed.injector.inject_or_fail(kind, target)
 
     await relayed.proxy.shut()
@@ -44,15 +44,15 @@ async def test_failed_revert_is_retried_until_the_engine_answers(
     await relayed.proxy.open()
     (result,) = await actor.revert_all("again", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service(target) == before
-    assert await bed.list_helpers() == []
+    assert await lab_env.snapshot_service(target) == before
+    assert await lab_env.list_helpers() == []
     assert map_states(relayed.injector.database) == {injection.id: "reverted"}
 
 
 @pytest.mark.thorough
-async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, relayed: ActorBehindRelay) -> None:
+async def test_revert_succeeds_if_the_engine_returns_in_time(lab_env: LabEnv, relayed: ActorBehindRelay) -> None:
     """A revert retries for 4s here, which outlasts the 0.5s outage."""
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
     await relayed.injector.inject_or_fail("pause", "tikv1")
     await relayed.proxy.shut()
     reverting = asyncio.create_task(relayed.injector.actor.revert_all("the kill switch", disarm=False))
@@ -61,13 +61,13 @@ async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, relayed: 
     (result,) = await reverting
 
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv1") == before
+    assert await lab_env.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
-async def test_watchdog_retries_until_engine_returns(bed: Bed, relayed: ActorBehindRelay) -> None:
+async def test_watchdog_retries_until_engine_returns(lab_env: LabEnv, relayed: ActorBehindRelay) -> None:
     """Without a console and an engine, the watchdog waits until the engine returns."""
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
     injection = await relayed.injector.inject_or_fail("pause", "tikv1")
     await relayed.proxy.shut()
     stop = asyncio.Event()
@@ -77,7 +77,7 @@ async def test_watchdog_retries_until_engine_returns(bed: Bed, relayed: ActorBeh
     async def has_begun() -> bool:
         return map_states(relayed.injector.database)[injection.id] == "reverting"
 
-    await bed.wait_until(has_begun, "the watchdog's first attempt")
+    await lab_env.wait_until(has_begun, "the watchdog's first attempt")
     await asyncio.sleep(1)
     assert not watchdog.done()
 
@@ -86,13 +86,13 @@ async def test_watchdog_retries_until_engine_returns(bed: Bed, relayed: ActorBeh
     async def is_reverted() -> bool:
         return map_states(relayed.injector.database)[injection.id] == "reverted"
 
-    await bed.wait_until(is_reverted, "the watchdog's success", seconds=60)
+    await lab_env.wait_until(is_reverted, "the watchdog's success", seconds=60)
     await asyncio.wait_for(watchdog, timeout=30)
-    assert await bed.snapshot_service("tikv1") == before
+    assert await lab_env.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
-async def test_injection_is_refused_without_an_engine(bed: Bed, relayed: ActorBehindRelay) -> None:
+async def test_injection_is_refused_without_an_engine(lab_env: LabEnv, relayed: ActorBehindRelay) -> None:
     """The injection is refused, and nothing is written to the journal."""
     await relayed.injector.actor.list_availability()  # Finish the preflight checks before the outage.
     await relayed.proxy.shut()
@@ -104,9 +104,9 @@ async def test_injection_is_refused_without_an_engine(bed: Bed, relayed: ActorBe
 
 
 @pytest.mark.thorough
-async def test_session_survives_an_engine_outage(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
+async def test_session_survives_an_engine_outage(lab_env: LabEnv, sessions: Sessions, tmp_path: Path) -> None:
     """The view reports the outage, and recovers when the engine does."""
-    proxy = EngineProxy(bed.docker_host, tmp_path)
+    proxy = EngineProxy(lab_env.docker_host, tmp_path)
     await proxy.open()
     session = await sessions(address=proxy.url, record=False)
     assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, seconds=20)
@@ -125,5 +125,5 @@ async def test_session_survives_an_engine_outage(bed: Bed, sessions: Sessions, t
     assert not isinstance(injections, Refusal)
 
     await session.close("done")
-    assert (await bed.inspect("tikv1"))["State"]["Status"] == "running"
+    assert (await lab_env.inspect("tikv1"))["State"]["Status"] == "running"
     await proxy.shut()

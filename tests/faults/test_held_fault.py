@@ -1,6 +1,6 @@
 """Test faults held by a helper container, which can revert them without a new container.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
 """
 
@@ -11,7 +11,7 @@ import pytest
 from console.model.fault import Outcome
 from console.platforms.docker.engine import Engine, EngineError
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import KINDS, Injector
 
 HELD_KINDS = ("disk-slow", "disk-full", "cpu-stress", "cpu", "memory", "one-way", "flapping", "bandwidth")
@@ -21,66 +21,66 @@ async def refuse_creation(*_: object) -> str:
     raise EngineError("no space left on device")
 
 
-async def inject_if_possible(bed: Bed, injector: Injector, kind: str, duration_s: float = 60) -> str:
+async def inject_if_possible(lab_env: LabEnv, injector: Injector, kind: str, duration_s: float = 60) -> str:
     """Inject the fault into a store and return its id; skip the test where the kind cannot work."""
     availability = (await injector.actor.list_availability())[kind]
     if not availability.ok:
         pytest.skip(f"{kind} cannot work on this engine: {availability.reason}")
-    if kind == "memory" and not (await bed.inspect("tikv1"))["HostConfig"]["Memory"]:
+    if kind == "memory" and not (await lab_env.inspect("tikv1"))["HostConfig"]["Memory"]:
         pytest.skip("the store has no memory limit")
-    # `bed.params` scales some defaults down for tests, such as the size of the disk fill.
+    # `lab_env.params` scales some defaults down for tests, such as the size of the disk fill.
     defaults = {param.name: param.default for param in KINDS[kind].spec.params}
-    return (await injector.inject_or_fail(kind, "tikv1", duration_s, **{**defaults, **bed.params.get(kind, {})})).id
+    return (await injector.inject_or_fail(kind, "tikv1", duration_s, **{**defaults, **lab_env.params.get(kind, {})})).id
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", HELD_KINDS)
 async def test_the_revert_needs_no_new_container(
-    bed: Bed, injector: Injector, kind: str, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, injector: Injector, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A slow or full disk may keep the engine from creating one."""
-    before = await bed.snapshot_service("tikv1")
-    injection = await inject_if_possible(bed, injector, kind)
+    before = await lab_env.snapshot_service("tikv1")
+    injection = await inject_if_possible(lab_env, injector, kind)
     monkeypatch.setattr(Engine, "create", refuse_creation)
     (result,) = await injector.actor.revert_injections([injection])
 
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv1") == before
-    assert await bed.list_helpers() == []
+    assert await lab_env.snapshot_service("tikv1") == before
+    assert await lab_env.list_helpers() == []
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
 async def test_revert_trusts_the_log_of_an_expired_helper(
-    bed: Bed, injector: Injector, kind: str, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, injector: Injector, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A helper reverts its fault on expiry and logs that, so the console needs no new container to verify it."""
-    before = await bed.snapshot_service("tikv1")
-    injection = await inject_if_possible(bed, injector, kind, duration_s=1)
+    before = await lab_env.snapshot_service("tikv1")
+    injection = await inject_if_possible(lab_env, injector, kind, duration_s=1)
 
     async def has_ended() -> bool:
-        (name,) = await bed.list_helpers(injection)
-        return bool((await bed.inspect_named(name))["State"]["Status"] == "exited")
+        (name,) = await lab_env.list_helpers(injection)
+        return bool((await lab_env.inspect_named(name))["State"]["Status"] == "exited")
 
-    await bed.wait_until(has_ended, "the end of the helper")
-    assert await bed.snapshot_service("tikv1") == before
+    await lab_env.wait_until(has_ended, "the end of the helper")
+    assert await lab_env.snapshot_service("tikv1") == before
 
     monkeypatch.setattr(Engine, "create", refuse_creation)
     (result,) = await injector.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.list_helpers() == []
+    assert await lab_env.list_helpers() == []
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
-async def test_new_helper_reverts_the_fault_of_a_killed_one(bed: Bed, injector: Injector, kind: str) -> None:
+async def test_new_helper_reverts_the_fault_of_a_killed_one(lab_env: LabEnv, injector: Injector, kind: str) -> None:
     """SIGKILL gives the helper no chance to revert, so the fault stays active."""
-    before = await bed.snapshot_service("tikv1")
-    injection = await inject_if_possible(bed, injector, kind)
-    await bed.run_docker("kill", *await bed.list_helpers(injection))
-    assert await bed.snapshot_service("tikv1") != before
+    before = await lab_env.snapshot_service("tikv1")
+    injection = await inject_if_possible(lab_env, injector, kind)
+    await lab_env.run_docker("kill", *await lab_env.list_helpers(injection))
+    assert await lab_env.snapshot_service("tikv1") != before
 
     (result,) = await injector.actor.revert_injections([injection])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.snapshot_service("tikv1") == before
-    assert await bed.list_helpers() == []
+    assert await lab_env.snapshot_service("tikv1") == before
+    assert await lab_env.list_helpers() == []

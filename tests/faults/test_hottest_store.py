@@ -1,6 +1,6 @@
 """Test that the hottest store is selected by PD's request counts.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
 """
 
@@ -13,17 +13,17 @@ from console.platforms.docker.lab import DockerLab
 from console.tikv.pd_client import PdResponse
 from console.tikv.pd_responses import reduce_flow
 
-from .bed import STORES, SimBed
+from .environment import STORES, SimEnv
 from .fixtures import Injector
 
 
 @pytest.mark.thorough
-async def test_hottest_store_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, injector: Injector) -> None:
+async def test_hottest_store_is_found_and_can_be_a_target(lab_env: SimEnv, lab: DockerLab, injector: Injector) -> None:
     hottest = await lab.pd_queries.find_hottest_store()
     assert hottest in STORES
     injection = await injector.inject_or_fail("pause", "hottest-store")
     assert [target.service for target in injection.targets] == [hottest]
-    assert (await bed.inspect(hottest))["State"]["Paused"]
+    assert (await lab_env.inspect(hottest))["State"]["Paused"]
 
 
 async def test_no_store_is_hottest_before_any_request(lab: DockerLab, monkeypatch: pytest.MonkeyPatch) -> None:

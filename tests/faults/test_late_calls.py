@@ -1,6 +1,6 @@
 """Test that engine calls that take effect after a timeout or console crash are still reverted.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session. `sessions()` starts a console. `shell` runs `chaos-console` commands.
 
 The journal state `watched` means that a fault is reverted, but is rechecked because a pending call may still apply it.
@@ -28,17 +28,17 @@ from console.storage import Database
 from console.util.structs import replace
 
 from . import crashing
-from .bed import Bed
 from .engine_proxy import EngineProxy
+from .environment import LabEnv
 from .fixtures import Injector, Sessions
 from .journal_file import map_states
 from .shell import Shell
 
 
 @pytest_asyncio.fixture
-async def proxy(bed: Bed, tmp_path: Path) -> AsyncIterator[EngineProxy]:
+async def proxy(lab_env: LabEnv, tmp_path: Path) -> AsyncIterator[EngineProxy]:
     """A proxy to the engine. `hold` delays matching requests until `let_go`."""
-    proxy = EngineProxy(bed.docker_host, tmp_path)
+    proxy = EngineProxy(lab_env.docker_host, tmp_path)
     await proxy.open()
     yield proxy
     proxy.let_go()
@@ -49,7 +49,16 @@ async def kill_during_call(shell: Shell, proxy: EngineProxy) -> None:
     """Start a console that pauses tikv1, and kill it while the proxy holds that call."""
     proxy.hold("/pause")
     crash_step, params, without_watchdog = "never", "{}", "alone"
-    args = [str(shell.database), proxy.url, shell.bed.project, "pause", "tikv1", crash_step, params, without_watchdog]
+    args = [
+        str(shell.database),
+        proxy.url,
+        shell.lab_env.project,
+        "pause",
+        "tikv1",
+        crash_step,
+        params,
+        without_watchdog,
+    ]
     process = await shell.start("-m", crashing.__name__, *args)
     async with asyncio.timeout(60):
         await proxy.holds.wait()
@@ -60,10 +69,10 @@ async def kill_during_call(shell: Shell, proxy: EngineProxy) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("reverted_by", ["revert", "console"])
 async def test_call_that_applies_after_verification_is_reverted(
-    bed: Bed, shell: Shell, proxy: EngineProxy, sessions: Sessions, reverted_by: str
+    lab_env: LabEnv, shell: Shell, proxy: EngineProxy, sessions: Sessions, reverted_by: str
 ) -> None:
     """While a call is pending, `revert` and the next console give no all-clear, and each leaves a watchdog running."""
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
     await kill_during_call(shell, proxy)
 
     if reverted_by == "revert":
@@ -77,30 +86,30 @@ async def test_call_that_applies_after_verification_is_reverted(
     assert set(map_states(shell.database).values()) == {"watched"}
 
     # The delayed call reaches the engine, and the watchdog reverts it.
-    since = await bed.read_time()
+    since = await lab_env.read_time()
     proxy.let_go()
 
     async def is_applied_and_reverted() -> bool:
-        changes = await bed.list_changes(since)
-        return {f"pause {bed.name('tikv1')}", f"unpause {bed.name('tikv1')}"} <= set(changes)
+        changes = await lab_env.list_changes(since)
+        return {f"pause {lab_env.name('tikv1')}", f"unpause {lab_env.name('tikv1')}"} <= set(changes)
 
-    await bed.wait_until(is_applied_and_reverted, "the call, and its undoing", seconds=60)
-    assert await bed.snapshot_service("tikv1") == before
+    await lab_env.wait_until(is_applied_and_reverted, "the call, and its undoing", seconds=60)
+    assert await lab_env.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "held_path"), [("pause", "/pause"), ("cpu", "/update")])
 async def test_late_engine_call_is_reverted(
-    bed: Bed, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, held_path: str
+    lab_env: LabEnv, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, held_path: str
 ) -> None:
     """The console gave up waiting and reverted the fault; then the call arrives."""
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
     engine = Engine(find_endpoint(proxy.url), deadline_s=1.5)
-    lab = await DockerLab.create(engine, bed.project)
+    lab = await DockerLab.create(engine, lab_env.project)
     path = tmp_path / "console.db"
     db = await Database.open(path)
-    injector = Injector(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), path)
+    injector = Injector(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=lab_env.pace), path)
 
     # The engine call times out, so the injection stays watched for late effects.
     proxy.hold(held_path)
@@ -109,43 +118,43 @@ async def test_late_engine_call_is_reverted(
     assert map_states(path).popitem()[1] == "watched", refused
 
     # The call reaches the engine after all.
-    since = await bed.read_time()
+    since = await lab_env.read_time()
     proxy.let_go()
 
     async def revert_due() -> bool:
         """Run the due reverts, and return whether tikv1 is restored and still watched for late calls."""
         await injector.actor.revert_injections([each.id for each in injector.actor.list_due()])
         states = [injection.state.value for injection in injector.actor.injections]
-        return states == ["watched"] and await bed.snapshot_service("tikv1") == before
+        return states == ["watched"] and await lab_env.snapshot_service("tikv1") == before
 
-    await bed.wait_until(lambda: bed.list_changes(since), "the call")
-    await bed.wait_until(revert_due, "all as before", seconds=30)
+    await lab_env.wait_until(lambda: lab_env.list_changes(since), "the call")
+    await lab_env.wait_until(revert_due, "all as before", seconds=30)
     await engine.close()
     await db.close()
 
 
 @pytest.mark.thorough
 async def test_helper_created_too_late_is_removed(
-    bed: Bed, proxy: EngineProxy, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, proxy: EngineProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The engine creates a helper container after the request has timed out. The orphan sweep removes it."""
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)  # A sweep normally spares new helpers.
     engine = Engine(find_endpoint(proxy.url), deadline_s=0.5)
-    lab = await DockerLab.create(engine, bed.project)
+    lab = await DockerLab.create(engine, lab_env.project)
     proxy.hold("create?name=chaos-console-once")
     with pytest.raises(EngineError, match="did not respond"):
         await helper.run_once(lab, "late", ("probe",), helper.HelperSpec())
     proxy.let_go()
-    (late,) = await bed.wait_until(bed.list_helpers, "the helper")
+    (late,) = await lab_env.wait_until(lab_env.list_helpers, "the helper")
 
     assert [orphan.name for orphan, _ in await orphans.sweep_helpers(lab, ())] == [late]
-    assert await bed.list_helpers() == []
+    assert await lab_env.list_helpers() == []
     await engine.close()
 
 
 @pytest.mark.thorough
 async def test_injection_closes_when_no_call_can_apply(
-    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
     injection = await injector.inject_or_fail("pause", "tikv1")
@@ -160,7 +169,7 @@ async def test_injection_closes_when_no_call_can_apply(
         assert injector.actor.list_due() == []
         return map_states(injector.database) == {injection.id: "reverted"}
 
-    await bed.wait_until(is_ended, "its end", seconds=30)
+    await lab_env.wait_until(is_ended, "its end", seconds=30)
 
 
 @pytest.mark.thorough

@@ -1,6 +1,6 @@
 """Test faults missing from the journal: marked ones are removed, and others are reported until acknowledged.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session. `shell` runs `chaos-console` commands.
 """
 
@@ -28,7 +28,7 @@ from console.storage.labs import remember_lab
 from console.storage.leases import read_boot_clock
 from console.util.structs import replace
 
-from .bed import SERVICES, Bed
+from .environment import SERVICES, LabEnv
 from .fixtures import KINDS, Injector
 from .journal_file import kill_watchdog, map_states
 from .shell import Shell
@@ -48,7 +48,7 @@ UNMARKED_KINDS = [
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target", "reported"), UNMARKED_KINDS)
 async def test_unmarked_drift_is_detected(
-    bed: Bed, lab: DockerLab, injector: Injector, kind: str, target: str, reported: str
+    lab_env: LabEnv, lab: DockerLab, injector: Injector, kind: str, target: str, reported: str
 ) -> None:
     assert await find_drift(lab) == []
     injection = await injector.inject_or_fail(kind, target)
@@ -57,7 +57,7 @@ async def test_unmarked_drift_is_detected(
 
 
 @pytest.mark.thorough
-async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: Shell) -> None:
+async def test_damaged_journal_is_reported_until_acknowledged(lab_env: LabEnv, shell: Shell) -> None:
     """Every command that reads the journal reports the corruption and any drift, until `arm` acknowledges it."""
     injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--json")
     assert injected.code == ExitCode.OK, injected.err
@@ -74,7 +74,7 @@ async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: S
         file.write(bytes(100))  # Erase the SQLite header.
 
     # Commands report the damage, and new faults are refused.
-    for args in (["injections"], ["doctor", "--docker-host", bed.docker_host]):
+    for args in (["injections"], ["doctor", "--docker-host", lab_env.docker_host]):
         result = await shell.run(*args)
         assert result.code == ExitCode.CHECK_FAILED, result
         assert "damaged" in result.err + result.out, result
@@ -88,7 +88,7 @@ async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: S
     assert "DISARMED" in refused.err
 
     # The operator reverts the fault manually and acknowledges the damage.
-    await bed.run_docker("unpause", bed.name("tikv1"))
+    await lab_env.run_docker("unpause", lab_env.name("tikv1"))
     armed = await shell.run("arm", "looked, and put it back")
     assert armed.code == ExitCode.OK, armed
     assert "acknowledged: the journal was found damaged" in armed.out, armed
@@ -96,41 +96,43 @@ async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: S
 
 
 @pytest.mark.thorough
-async def test_revert_removes_orphaned_helper(bed: Bed, lab: DockerLab, shell: Shell) -> None:
+async def test_revert_removes_orphaned_helper(lab_env: LabEnv, lab: DockerLab, shell: Shell) -> None:
     """The console and watchdog are dead, and the journal has no entry for the helper."""
     db = await Database.open_in(shell.home)
-    await remember_lab(db, lab.id, bed.docker_host, bed.project)
+    await remember_lab(db, lab.id, lab_env.docker_host, lab_env.project)
     await db.close()
     labels = ["--label", f"{HELPER_LABEL}=dead", "--label", f"{LAB_LABEL}={lab.id}"]
-    await bed.run_docker(
+    await lab_env.run_docker(
         "run", "-d", "--name", "chaos-console-hold-dead", *labels, HELPER_IMAGE, "no-such-command", code=None
     )
 
     async def has_ended() -> bool:
-        return not (await bed.inspect_named("chaos-console-hold-dead"))["State"]["Running"]
+        return not (await lab_env.inspect_named("chaos-console-hold-dead"))["State"]["Running"]
 
-    await bed.wait_until(has_ended, "its end")
+    await lab_env.wait_until(has_ended, "its end")
     result = await shell.run("revert")
     assert result.code == ExitCode.OK, result
     assert "helper container chaos-console-hold-dead" in result.out, result
-    assert await bed.list_helpers() == []
+    assert await lab_env.list_helpers() == []
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("event", [InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_FAILED])
-async def test_removed_container_does_not_block_injections(bed: Bed, injector: Injector, event: InjectionEvent) -> None:
+async def test_removed_container_does_not_block_injections(
+    lab_env: LabEnv, injector: Injector, event: InjectionEvent
+) -> None:
     """If somebody removed the container, its failed revert no longer blocks other injections."""
     injection = await injector.inject_or_fail("pause", "tikv1")
     await injector.actor.journal.transition(injection, event, "it did not come back")
-    await bed.run_docker("rm", "-f", bed.name("tikv1"))
+    await lab_env.run_docker("rm", "-f", lab_env.name("tikv1"))
     await injector.inject_or_fail("pause", "tikv2")
     assert map_states(injector.database)[injection.id] == "gone-with-target"
 
 
-async def open_default_database(bed: Bed, lab: DockerLab) -> Database:
+async def open_default_database(lab_env: LabEnv, lab: DockerLab) -> Database:
     """Open the database that `down` reads, which is temporary in tests. `injector` has a separate one."""
     db = await Database.open_in(get_state_dir())
-    await remember_lab(db, lab.id, bed.docker_host, bed.project)
+    await remember_lab(db, lab.id, lab_env.docker_host, lab_env.project)
     return db
 
 
@@ -140,23 +142,23 @@ async def fail_verification(*_: Any) -> list[Check]:
 
 @pytest.mark.thorough
 async def test_down_closes_unreverted_injections(
-    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Faults that could not be reverted end with the lab."""
-    db = await open_default_database(bed, lab)
+    db = await open_default_database(lab_env, lab)
     journal = Journal(db, lab.id)
     injection = await injector.inject_or_fail("pause", "tikv1")
     await journal.begin(injection)
 
     async def remove_containers(*_: str) -> Any:
-        await bed.run_docker("rm", "-f", *map(bed.name, SERVICES))
+        await lab_env.run_docker("rm", "-f", *map(lab_env.name, SERVICES))
         yield "removed"
 
-    monkeypatch.setenv("DOCKER_HOST", bed.docker_host)
+    monkeypatch.setenv("DOCKER_HOST", lab_env.docker_host)
     monkeypatch.setattr(type(KINDS["pause"]), "verify", fail_verification)
     monkeypatch.setattr("console.platforms.docker.commands.run_compose", remove_containers)
 
-    exit_code = await lab_commands._remove_lab(bed.project, volumes=False)
+    exit_code = await lab_commands._remove_lab(lab_env.project, volumes=False)
 
     assert exit_code == 0
     assert [each.state for each in await journal.list_recent()] == [InjectionState.GONE]
@@ -164,24 +166,24 @@ async def test_down_closes_unreverted_injections(
 
 
 @pytest.mark.thorough
-async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, injector: Injector) -> None:
+async def test_pd_eviction_outlives_its_container(lab_env: LabEnv, lab: DockerLab, injector: Injector) -> None:
     """An eviction is stored in PD's data, so it ends only if the lab is removed with its volumes."""
-    db = await open_default_database(bed, lab)
+    db = await open_default_database(lab_env, lab)
     injection = await injector.inject_or_fail("eviction", "tikv1")
     await Journal(db, lab.id).begin(injection)
     await db.close()
-    await bed.run_docker("rm", "-f", bed.name("tikv1"))
+    await lab_env.run_docker("rm", "-f", lab_env.name("tikv1"))
 
-    still_active = await close_removed_lab(bed.project, with_data=False)
+    still_active = await close_removed_lab(lab_env.project, with_data=False)
     assert [each.id for each in still_active] == [injection.id]
 
-    still_active = await close_removed_lab(bed.project, with_data=True)
+    still_active = await close_removed_lab(lab_env.project, with_data=True)
     assert still_active == []
 
 
 @pytest.mark.thorough
 async def test_injection_is_not_reverted_while_a_call_may_apply(
-    injector: Injector, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
+    injector: Injector, lab: DockerLab, lab_env: LabEnv, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The inject call may take effect for another 60s, so a partial revert stays `reverting` and is retried."""
     injection = await injector.inject_or_fail("pause", "tikv1")
@@ -189,7 +191,7 @@ async def test_injection_is_not_reverted_while_a_call_may_apply(
 
     with monkeypatch.context() as patch:
         patch.setattr(type(KINDS["pause"]), "verify", fail_verification)
-        result = await revert_procedure.revert_one(lab, injector.actor.journal, late, pace=bed.pace)
+        result = await revert_procedure.revert_one(lab, injector.actor.journal, late, pace=lab_env.pace)
     assert result.outcome == Outcome.PARTIAL
     assert map_states(injector.database)[injection.id] == "reverting"
 

@@ -1,6 +1,6 @@
 """Test that the orphan sweep removes only marked resources that have no journal entry.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session. `sessions()` starts a console. `shell` runs `chaos-console` commands.
 
 A helper is a container that holds a fault. `sweep` returns (orphan, removal error) pairs, and spares the injections in
@@ -23,8 +23,8 @@ from console.platforms.docker.faults import helper, orphans
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 
-from .bed import Bed
 from .crash_cases import crash_console
+from .environment import LabEnv
 from .fixtures import Injector, Sessions
 from .shell import Shell
 
@@ -37,10 +37,10 @@ async def skip_if_unavailable(injector: Injector, kind: str) -> None:
         pytest.skip(f"{kind} cannot work on this engine: {availability.reason}")
 
 
-async def sweep_leftovers(bed: Bed, lab: DockerLab) -> list[str]:
+async def sweep_leftovers(lab_env: LabEnv, lab: DockerLab) -> list[str]:
     """Return the remaining helpers, and whatever another sweep finds."""
     return [
-        *await bed.list_helpers(),
+        *await lab_env.list_helpers(),
         *(str(orphan) for orphan, _ in await orphans.sweep(lab, live_ids=(), skipped_container_ids=())),
     ]
 
@@ -48,29 +48,29 @@ async def sweep_leftovers(bed: Bed, lab: DockerLab) -> list[str]:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), HELPER_CASES)
 async def test_orphans_are_found_without_a_journal(
-    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch, kind: str, target: str
+    lab_env: LabEnv, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch, kind: str, target: str
 ) -> None:
     """The helper was killed before cleanup and the database is lost, so only the markers identify its leftovers."""
     await skip_if_unavailable(injector, kind)
     params = {"megabytes": 3.0} if kind == "disk-full" else {}
-    before = await bed.snapshot_service(target)
+    before = await lab_env.snapshot_service(target)
     injection = await injector.inject_or_fail(kind, target, duration_s=60, **params)
-    helper_ids = (await bed.run_docker("ps", "-q", "--filter", f"label={HELPER_LABEL}={injection.id}")).split()
+    helper_ids = (await lab_env.run_docker("ps", "-q", "--filter", f"label={HELPER_LABEL}={injection.id}")).split()
     assert helper_ids
-    await bed.run_docker("kill", *helper_ids)  # SIGKILL: the helper cannot revert its fault
-    await bed.run_docker("rm", *helper_ids)
+    await lab_env.run_docker("kill", *helper_ids)  # SIGKILL: the helper cannot revert its fault
+    await lab_env.run_docker("rm", *helper_ids)
 
     swept = await orphans.sweep(lab, live_ids=(), skipped_container_ids=())
 
     assert [orphan.injection or injection.id for orphan, _ in swept] == [injection.id], swept
     assert [error for _, error in swept] == [""]  # no removal error
-    assert await sweep_leftovers(bed, lab) == []
-    assert await bed.snapshot_service(target) == before
+    assert await sweep_leftovers(lab_env, lab) == []
+    assert await lab_env.snapshot_service(target) == before
 
 
 @pytest.mark.thorough
 async def test_sweep_leaves_live_injections_alone(
-    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Known injections keep their helpers and rules, and so does the lab of another project."""
     await skip_if_unavailable(injector, "one-way")
@@ -80,7 +80,7 @@ async def test_sweep_leaves_live_injections_alone(
 
     assert await orphans.sweep(lab, live_ids={injection.id}, skipped_container_ids={target.container_id}) == []
     assert await orphans.sweep(lab, live_ids={injection.id}, skipped_container_ids=()) == []
-    other = DockerLab("another engine/another", ComposeProject("another", [Engine(find_endpoint(bed.docker_host))]))
+    other = DockerLab("another engine/another", ComposeProject("another", [Engine(find_endpoint(lab_env.docker_host))]))
     assert await orphans.sweep(other, live_ids=(), skipped_container_ids=()) == []
     await other.engine.close()
     (found,) = await orphans.list_orphaned_helpers(lab, ())
@@ -89,51 +89,51 @@ async def test_sweep_leaves_live_injections_alone(
 
 @pytest.mark.thorough
 async def test_console_sweeps_at_its_start(
-    bed: Bed, shell: Shell, injector: Injector, sessions: Sessions, tmp_path: Path
+    lab_env: LabEnv, shell: Shell, injector: Injector, sessions: Sessions, tmp_path: Path
 ) -> None:
     """The next console has its own state directory and finds a fault that only the dead one's journal has."""
     await skip_if_unavailable(injector, "one-way")
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
     # A console without a watchdog dies once its fault on tikv1 is active.
-    await crash_console(bed, shell, ("one-way", "store", "verified"), watched=False)
-    assert len(await bed.list_helpers()) == 1
+    await crash_console(lab_env, shell, ("one-way", "store", "verified"), watched=False)
+    assert len(await lab_env.list_helpers()) == 1
 
     session = await sessions(home=tmp_path / "another", record=False)
     reported = "not used by any active injection; removed"
     assert await session.wait_until(lambda: any(reported in e.text for e in session.timeline.events), seconds=30)
 
     async def has_no_helpers() -> bool:  # the new console briefly runs helpers of its own
-        return await bed.list_helpers() == []
+        return await lab_env.list_helpers() == []
 
-    await bed.wait_until(has_no_helpers, "the end of every helper")
-    await bed.wait_until(lambda: is_restored(bed, before), "its rules gone")
+    await lab_env.wait_until(has_no_helpers, "the end of every helper")
+    await lab_env.wait_until(lambda: is_restored(lab_env, before), "its rules gone")
 
 
-async def is_restored(bed: Bed, before: object) -> bool:
-    return await bed.snapshot_service("tikv1") == before
+async def is_restored(lab_env: LabEnv, before: object) -> bool:
+    return await lab_env.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["one-way", "bandwidth"])
 async def test_sweep_leaves_faults_of_another_data_directory_alone(
-    bed: Bed, lab: DockerLab, injector: Injector, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
+    lab_env: LabEnv, lab: DockerLab, injector: Injector, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     """Two users with separate data directories share an engine. Neither removes the other's unexpired fault."""
     await skip_if_unavailable(injector, kind)
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
     injection = await injector.inject_or_fail(kind, "tikv1", duration_s=60)
-    other = DockerLab(lab.id, ComposeProject(lab.project, [Engine(find_endpoint(bed.docker_host))]))
+    other = DockerLab(lab.id, ComposeProject(lab.project, [Engine(find_endpoint(lab_env.docker_host))]))
     other.folder = tmp_path / "another"
 
     assert await orphans.sweep(other, live_ids=(), skipped_container_ids=()) == []
     assert await orphans.list_orphans(other, live_ids=(), skipped_container_ids=()) == []
-    assert (await bed.snapshot_service("tikv1"))["traces"], "the fault is still active"
+    assert (await lab_env.snapshot_service("tikv1"))["traces"], "the fault is still active"
 
     # An expired fault is removed, whoever owns it.
     monkeypatch.setattr(helper_owner, "is_expired", lambda labels: True)
     swept = await orphans.sweep(other, live_ids=(), skipped_container_ids=())
     assert {orphan.injection or injection.id for orphan, _ in swept} == {injection.id}
-    assert (await bed.snapshot_service("tikv1"))["traces"] == []
+    assert (await lab_env.snapshot_service("tikv1"))["traces"] == []
     await other.engine.close()
 
 
@@ -161,7 +161,7 @@ async def test_owner_is_known_by_its_folder_lock(tmp_path: Path, monkeypatch: py
 
 @pytest.mark.thorough
 async def test_failed_search_is_reported(
-    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A container that could not be scanned is reported as "unseen" instead of being assumed clean."""
     await skip_if_unavailable(injector, "one-way")

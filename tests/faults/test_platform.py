@@ -1,4 +1,4 @@
-"""Test that adding one file, `paper_platform.py`, is enough to add a platform.
+"""Test that adding one file, `example_platform.py`, is enough to add a platform.
 
 That platform owns `paper://` addresses, and has three in-memory stores and no PD. It supports only kill and pause. The
 only repair command that it defines is `pencil write NAME`, which starts a store.
@@ -30,10 +30,10 @@ DEADLINE_S = 60.0
 
 
 @pytest.fixture
-def paper_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def example_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     folder = tmp_path / "platforms"
     folder.mkdir()
-    shutil.copy(Path(__file__).with_name("paper_platform.py"), folder / "paper.py")
+    shutil.copy(Path(__file__).with_name("example_platform.py"), folder / "paper.py")
     monkeypatch.setattr(console.platforms, "__path__", [*console.platforms.__path__, str(folder)])
     list_platform_names.cache_clear()
     yield
@@ -43,7 +43,7 @@ def paper_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
 
 
 @pytest.fixture
-async def session(paper_platform: None, tmp_path: Path) -> AsyncIterator[Session]:
+async def session(example_platform: None, tmp_path: Path) -> AsyncIterator[Session]:
     opened = await open_session(Options(address=ADDRESS, home=tmp_path / "state"))
     await opened.start()
     assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 3, DEADLINE_S)
@@ -79,13 +79,13 @@ async def test_unsupported_fault_is_refused(session: Session) -> None:
     assert refused.code == "UNAVAILABLE"
 
 
-def test_doctor_checks_the_platform(paper_platform: None) -> None:
+def test_doctor_checks_the_platform(example_platform: None) -> None:
     checks = json.loads(CliRunner().invoke(doctor, ["--address", ADDRESS, "--json"]).output)
     assert {"check": "paper", "ok": True, "said": f"3 components at {ADDRESS}", "remedy": None} in checks
 
 
 @pytest.mark.parametrize("address", ["", "unix:///run/docker.sock", "ssh://root@a", "a=ssh://root@a b=tcp://b:2376"])
-def test_docker_addresses_resolve_to_docker_platform(paper_platform: None, address: str) -> None:
+def test_docker_addresses_resolve_to_docker_platform(example_platform: None, address: str) -> None:
     assert find_platform(address) is load_platform("docker")
 
 

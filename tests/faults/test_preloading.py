@@ -10,8 +10,8 @@ import pytest
 
 from console.util.own_process import PACKAGE_ROOT
 
-from .bed import Bed
 from .cases import CASES
+from .environment import LabEnv
 from .fixtures import KINDS, PLATFORMS, InjectorFactory
 
 PROBE = (sys.executable, "-m", "tests.faults.preload_probe")
@@ -46,11 +46,11 @@ def test_watchdog_preloads_every_lazy_import(platform: str) -> None:
     ],
 )
 async def test_watchdog_reverts_without_installed_files(
-    bed: Bed, open_injector: InjectorFactory, kinds: list[str]
+    lab_env: LabEnv, open_injector: InjectorFactory, kinds: list[str]
 ) -> None:
     """This also finds data files, codecs and the lazy imports of libraries."""
     injector = await open_injector()
-    arguments = (bed.docker_host, str(injector.database), bed.project, injector.actor.lab.id)
+    arguments = (lab_env.docker_host, str(injector.database), lab_env.project, injector.actor.lab.id)
     watchdog = await asyncio.create_subprocess_exec(
         *PROBE, *arguments, cwd=PACKAGE_ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     )
@@ -58,8 +58,8 @@ async def test_watchdog_reverts_without_installed_files(
         for kind in kinds:
             target = LASTING_FAULTS[kind]
             if kind == "leader-transfer":
-                target = (await bed.read_pd_state())["leader"]
-            injection = await injector.inject_or_fail(kind, target, **bed.params.get(kind, {}))
+                target = (await lab_env.read_pd_state())["leader"]
+            injection = await injector.inject_or_fail(kind, target, **lab_env.params.get(kind, {}))
             watchdog.stdin.write(b"\n")
             assert await watchdog.stdout.readline() == b"COMPLETE\n", kind
             injector.actor.registry.forget(injection.id)

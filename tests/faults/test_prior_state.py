@@ -13,8 +13,8 @@ from console.demo.tape.virtual_session import get_world_lab, open_virtual_sessio
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.sim.physics.kernel.kernel import ClusterSpec
 
-from .bed import SimBed
 from .cases import check_refusal
+from .environment import SimEnv
 from .fixtures import PLATFORMS, Injector
 from .owned_cluster import API, TARGET, FaultRunner, SimulatedCluster, list_cases, runner  # noqa: F401 - a fixture
 from .prior_state import DOCKER_KINDS, TESTED, WITHOUT_PRIOR_STATE, check_state_is_restored
@@ -30,19 +30,21 @@ def test_every_fault_type_is_tested_or_has_no_prior_state(platform: str) -> None
 
 
 @pytest.mark.parametrize(("kind", "ending"), list_cases(DOCKER_KINDS, IN_CI))
-async def test_own_settings_are_restored(bed: SimBed, runner: FaultRunner, kind: str, ending: str) -> None:  # noqa: F811
-    await check_state_is_restored(SimulatedCluster(bed), kind, partial(runner.run, kind, ending))
+async def test_own_settings_are_restored(lab_env: SimEnv, runner: FaultRunner, kind: str, ending: str) -> None:  # noqa: F811
+    await check_state_is_restored(SimulatedCluster(lab_env), kind, partial(runner.run, kind, ending))
 
 
 @pytest.mark.thorough
-async def test_store_killed_during_a_memory_revert_is_restarted(bed: SimBed, injector: Injector, monkeypatch) -> None:
-    await bed.run_docker("update", "--memory", "8g", "--memory-swap", "8g", bed.name(TARGET))
+async def test_store_killed_during_a_memory_revert_is_restarted(
+    lab_env: SimEnv, injector: Injector, monkeypatch
+) -> None:
+    await lab_env.run_docker("update", "--memory", "8g", "--memory-swap", "8g", lab_env.name(TARGET))
     await injector.inject_or_fail("memory", TARGET, megabytes=4096)
     engine = injector.actor.lab.engine
     update = engine.update
 
     async def kill_and_update(*arguments) -> None:
-        await bed.run_docker("kill", bed.name(TARGET))
+        await lab_env.run_docker("kill", lab_env.name(TARGET))
         await update(*arguments)
 
     monkeypatch.setattr(engine, "update", kill_and_update)
@@ -51,24 +53,24 @@ async def test_store_killed_during_a_memory_revert_is_restarted(bed: SimBed, inj
 
 
 @pytest.mark.thorough
-async def test_stricter_limits_are_not_loosened(bed: SimBed, injector: Injector) -> None:
-    store = await bed.find_store_id(TARGET)
-    await bed.run_docker("update", "--cpus", "0.05", bed.name(TARGET))
-    await SimulatedCluster(bed).limit_writes(100 << 10)
-    await bed.post("pd0", f"{API}/store/{store}/limit", {"rate": 0.05})
+async def test_stricter_limits_are_not_loosened(lab_env: SimEnv, injector: Injector) -> None:
+    store = await lab_env.find_store_id(TARGET)
+    await lab_env.run_docker("update", "--cpus", "0.05", lab_env.name(TARGET))
+    await SimulatedCluster(lab_env).limit_writes(100 << 10)
+    await lab_env.post("pd0", f"{API}/store/{store}/limit", {"rate": 0.05})
 
     for kind, limit in (("cpu", "5% of a core"), ("disk-slow", "100 kB/s"), ("store-limit", "0.05 peers/min")):
-        await check_refusal(bed, injector, kind, TARGET, "NOT_HERE", f"already limited to {limit}")
+        await check_refusal(lab_env, injector, kind, TARGET, "NOT_HERE", f"already limited to {limit}")
 
-    await bed.post("pd0", f"{API}/store/{store}/limit", {"type": "add-peer", "rate": 20})
+    await lab_env.post("pd0", f"{API}/store/{store}/limit", {"type": "add-peer", "rate": 20})
     await injector.inject_or_fail("store-limit", TARGET, rate=1)
-    assert (await bed.read_pd_state())["rates"][str(store)] == {"add-peer": 1, "remove-peer": 0.05}
+    assert (await lab_env.read_pd_state())["rates"][str(store)] == {"add-peer": 1, "remove-peer": 0.05}
 
 
 @pytest.mark.thorough
-async def test_temporary_pd_setting_is_not_overwritten(bed: SimBed, injector: Injector) -> None:
-    await bed.post("pd0", f"{API}/config?ttlSecond=36000", {"schedule.region-schedule-limit": 1})
-    await check_refusal(bed, injector, "scheduling-stopped", "pd1", "NOT_HERE", "temporary region-schedule-limit")
+async def test_temporary_pd_setting_is_not_overwritten(lab_env: SimEnv, injector: Injector) -> None:
+    await lab_env.post("pd0", f"{API}/config?ttlSecond=36000", {"schedule.region-schedule-limit": 1})
+    await check_refusal(lab_env, injector, "scheduling-stopped", "pd1", "NOT_HERE", "temporary region-schedule-limit")
 
 
 @pytest.mark.thorough

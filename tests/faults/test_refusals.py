@@ -1,6 +1,6 @@
 """Test that refused injections never reach the engine, also for disarmed and read-only consoles.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
 """
 
@@ -26,7 +26,7 @@ from console.storage import audit
 from console.util.structs import replace
 from tests.support.marks import parametrize_first_quick
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Injector, InjectorFactory, build_monitored_cluster, read_monitored_cluster
 from .journal_file import map_states
 
@@ -58,17 +58,17 @@ def read_audit(database: Path) -> list[tuple[str, dict[str, Any]]]:
     ("code", "request_", "policy"), REFUSED_REQUESTS, ids=lambda v: v if isinstance(v, str) else ""
 )
 async def test_a_refusal_touches_nothing(
-    bed: Bed, open_injector: InjectorFactory, code: str, request_: InjectionRequest, policy: dict[str, Any]
+    lab_env: LabEnv, open_injector: InjectorFactory, code: str, request_: InjectionRequest, policy: dict[str, Any]
 ) -> None:
     """A refusal is audited, but causes no engine event or journal entry."""
     injector = await open_injector(**policy)
-    began = await bed.read_time()
+    began = await lab_env.read_time()
 
     refused = await injector.actor.inject(request_, read_monitored_cluster)
 
     assert isinstance(refused, Refusal)
     assert refused.code == code
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
     assert map_states(injector.database) == {}
     ((action, data),) = read_audit(injector.database)
     assert action == "refused"
@@ -76,17 +76,17 @@ async def test_a_refusal_touches_nothing(
 
 
 @pytest.mark.thorough
-async def test_stopped_or_paused_target_is_refused(bed: Bed, injector: Injector) -> None:
+async def test_stopped_or_paused_target_is_refused(lab_env: LabEnv, injector: Injector) -> None:
     """No fault is injected into a target that is down or paused, whoever did that."""
-    await bed.run_docker("pause", bed.name("tikv1"))
+    await lab_env.run_docker("pause", lab_env.name("tikv1"))
     assert (await injector.inject("kill", "tikv1")).code == "NOT_RUNNING"
-    await bed.run_docker("unpause", bed.name("tikv1"))
-    await bed.run_docker("kill", bed.name("tikv2"))
+    await lab_env.run_docker("unpause", lab_env.name("tikv1"))
+    await lab_env.run_docker("kill", lab_env.name("tikv2"))
     assert (await injector.inject("pause", "tikv2")).code == "NOT_RUNNING"
 
 
 @pytest.mark.thorough
-async def test_conflict_and_blast_radius_are_refused(bed: Bed, open_injector: InjectorFactory) -> None:
+async def test_conflict_and_blast_radius_are_refused(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
     """Each target can have one fault, and the default blast radius is one target."""
     default_limit = await open_injector()
     await default_limit.inject_or_fail("pause", "tikv1")
@@ -98,15 +98,15 @@ async def test_conflict_and_blast_radius_are_refused(bed: Bed, open_injector: In
     await limit_of_two.inject_or_fail("pause", "pd1")
 
 
-async def test_loss_of_the_majority_is_refused(bed: Bed, injector: Injector) -> None:
+async def test_loss_of_the_majority_is_refused(lab_env: LabEnv, injector: Injector) -> None:
     """With one member down for any reason, a fault on a second would lose quorum."""
-    await bed.run_docker("kill", bed.name("pd0"))
+    await lab_env.run_docker("kill", lab_env.name("pd0"))
     for kind in ("kill", "pause", "stop", "partition", "restart"):
         refused = await injector.actor.inject(InjectionRequest(kind, "pd1", NO_PARAMS), read_monitored_cluster)
         assert isinstance(refused, Refusal)
         assert refused.code == "QUORUM"
 
-    assert (await bed.inspect("pd1"))["State"]["Status"] == "running"
+    assert (await lab_env.inspect("pd1"))["State"]["Status"] == "running"
 
 
 @pytest.mark.thorough
@@ -124,7 +124,7 @@ async def test_injection_waits_for_fresh_monitoring(injector: Injector) -> None:
 
 
 @pytest.mark.thorough
-async def test_stale_monitoring_refuses_injection(bed: Bed, injector: Injector) -> None:
+async def test_stale_monitoring_refuses_injection(lab_env: LabEnv, injector: Injector) -> None:
     """Without fresh monitoring nothing is injected."""
     now = time.monotonic()
     old = SourceHealth("docker", ok=True, since=now - 60, at=now - 60, last_ok=now - 60)
@@ -137,26 +137,26 @@ async def test_stale_monitoring_refuses_injection(bed: Bed, injector: Injector) 
         assert isinstance(refused, Refusal)
         assert refused.code == "STALE_MONITORING"
 
-    assert (await bed.inspect("tikv1"))["State"]["Status"] == "running"
+    assert (await lab_env.inspect("tikv1"))["State"]["Status"] == "running"
 
 
 @pytest.mark.thorough
-async def test_missing_or_production_label_refuses_injection(bed: Bed, injector: Injector) -> None:
+async def test_missing_or_production_label_refuses_injection(lab_env: LabEnv, injector: Injector) -> None:
     """Injection is refused if the target lacks the allow label, or another container is labeled as production."""
-    await bed.add_guest("tikv7", labels={})
-    began = await bed.read_time()
+    await lab_env.add_guest("tikv7", labels={})
+    began = await lab_env.read_time()
     assert (await injector.inject("kill", "tikv7")).code == "NOT_ALLOWED"
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
 
-    await bed.add_guest("tikv8", {ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "Production"})
-    began = await bed.read_time()
+    await lab_env.add_guest("tikv8", {ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "Production"})
+    began = await lab_env.read_time()
     for target in ("tikv8", "tikv1"):
         assert (await injector.inject("kill", target)).code == "ENV_PRODUCTION"
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
 
 
 @pytest.mark.thorough
-async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, open_injector: InjectorFactory) -> None:
+async def test_kill_switch_disarms_until_armed_with_a_reason(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
     """After the kill switch every console stays disarmed until somebody arms it with a reason."""
     first_console, second_console = await open_injector(), await open_injector()
     await first_console.inject_or_fail("pause", "tikv1")
@@ -164,12 +164,12 @@ async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, open_inje
     assert result.outcome is Outcome.COMPLETE
 
     # Both consoles are disarmed.
-    began = await bed.read_time()
+    began = await lab_env.read_time()
     for injector in (first_console, second_console):
         refused = await injector.inject("pause", "tikv1")
         assert refused.code == "DISARMED"
         assert "smoke in the room" in refused.reason
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
 
     # Arming requires a reason and a console that is not read-only.
     blank_refusal = await second_console.actor.arm("  ")
@@ -189,15 +189,15 @@ async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, open_inje
 
 
 @pytest.mark.thorough
-async def test_kill_switch_without_faults_only_disarms(bed: Bed, injector: Injector) -> None:
+async def test_kill_switch_without_faults_only_disarms(lab_env: LabEnv, injector: Injector) -> None:
     """Nothing is changed in the cluster, but the console is disarmed."""
-    began = await bed.read_time()
+    began = await lab_env.read_time()
     assert await injector.actor.revert_all("to be sure", disarm=True) == ()
-    assert await bed.list_changes(began) == []
+    assert await lab_env.list_changes(began) == []
     assert (await injector.inject("pause", "tikv1")).code == "DISARMED"
 
 
-async def test_killing_two_of_three_replicas_is_refused(bed: Bed, open_injector: InjectorFactory) -> None:
+async def test_killing_two_of_three_replicas_is_refused(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
     """Quorum is calculated per region from PD's placement rules, not from the container count."""
     injector = await open_injector(limit=3)
     assert (await injector.actor.lab.pd_queries.read_placement()).layouts == Placement.from_count(3).layouts

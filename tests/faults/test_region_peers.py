@@ -21,7 +21,7 @@ from console.sim.physics.world import World
 from console.tikv.pd_client import PdClient, use_fixed_members
 from tests.tikv.http_server import build_http_response, serve_handler
 
-from .bed import SimBed
+from .environment import SimEnv
 
 
 def build_degraded_regions(number: int) -> bytes:
@@ -162,9 +162,9 @@ async def test_missing_response_is_reported_as_unread(answer: bytes) -> None:
 @pytest.mark.thorough
 async def test_oversized_pending_peer_list_from_simulator_is_unread() -> None:
     """All stores are up, but the simulated PD reports a pending peer in each of 30,000 regions."""
-    bed = SimBed(speed=1.0, regions=30_000)
-    engine = Engine(find_endpoint(bed.docker_host))
-    lab = await DockerLab.create(engine, bed.project)
+    lab_env = SimEnv(speed=1.0, regions=30_000)
+    engine = Engine(find_endpoint(lab_env.docker_host))
+    lab = await DockerLab.create(engine, lab_env.project)
     lab.pd.deadline_s = 30.0  # a list of 30,000 regions on a busy machine
     try:
         assert await lab.pd_queries.read_region_peers() == RegionPeers()  # No region is under-replicated.
@@ -173,11 +173,11 @@ async def test_oversized_pending_peer_list_from_simulator_is_unread() -> None:
             for region in world.raft.regions.values():
                 region.reported_pending = frozenset((next(iter(region.peers)),))
 
-        await asyncio.to_thread(bed.server.call, delay_replicas)
+        await asyncio.to_thread(lab_env.server.call, delay_replicas)
         lab.forget("region peers")  # Drop the cached response.
         found = await lab.pd_queries.read_region_peers()
     finally:
         await lab.close()
         await engine.close()
-        bed.close()
+        lab_env.close()
     assert "regions are under-replicated (pending-peer)" in found.unread

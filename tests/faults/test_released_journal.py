@@ -1,6 +1,6 @@
 """Test that Docker faults can be reverted from a journal written by a released version.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
+`lab_env` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import pytest
 
 from console.platforms.docker.lab import DockerLab
 
-from .bed import Bed
 from .crash_cases import snapshot_cluster
+from .environment import LabEnv
 from .fixtures import InjectorFactory, read_monitored_cluster
 from .released_journal import build_same_request, map_rows_by_kind, revert_released, write_released_database
 
@@ -22,10 +22,10 @@ ROWS_BY_KIND = map_rows_by_kind(on_pods=False)  # from released_journal.sql, one
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ROWS_BY_KIND)
 async def test_fault_from_released_journal_is_reverted(
-    bed: Bed, lab: DockerLab, open_injector: InjectorFactory, tmp_path: Path, kind: str
+    lab_env: LabEnv, lab: DockerLab, open_injector: InjectorFactory, tmp_path: Path, kind: str
 ) -> None:
     rows = ROWS_BY_KIND[kind]
-    before = await snapshot_cluster(bed, kind)
+    before = await snapshot_cluster(lab_env, kind)
 
     # Recreate the fault that the rows describe, with the same injection IDs.
     injector = await open_injector(limit=len(rows))
@@ -37,5 +37,5 @@ async def test_fault_from_released_journal_is_reverted(
 
     # A new console opens that journal. `revert_released` asserts that every revert completes.
     write_released_database(tmp_path / "released.db", rows, injections)
-    await revert_released(lab, tmp_path / "released.db", bed.pace)
-    assert await snapshot_cluster(bed, kind) == before
+    await revert_released(lab, tmp_path / "released.db", lab_env.pace)
+    assert await snapshot_cluster(lab_env, kind) == before

@@ -9,7 +9,7 @@ import pytest
 from console.model.fault import InjectionRequest, Refusal
 from console.util.structs import replace
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import InjectorFactory, read_monitored_cluster
 
 ALL_STORES = "all-stores"  # 3 targets
@@ -32,7 +32,7 @@ def get_code(refusal: Refusal | None) -> str | None:
     ],
 )
 async def test_narrower_limit_applies(
-    bed: Bed,
+    lab_env: LabEnv,
     open_injector: InjectorFactory,
     console_limit: int,
     request_limit: int | None,
@@ -55,7 +55,7 @@ async def test_narrower_limit_applies(
     ("scratch", "code"), [(None, "BLAST_RADIUS"), (mock.sentinel.record, None)], ids=["ordinary lab", "scratch lab"]
 )
 async def test_only_a_scratch_lab_grants_the_whole_cluster(
-    bed: Bed, open_injector: InjectorFactory, scratch: object, code: str | None
+    lab_env: LabEnv, open_injector: InjectorFactory, scratch: object, code: str | None
 ) -> None:
     """`whole_cluster` lifts the limit, but only in a disposable (scratch) lab and only if the request sets it."""
     actor = (await open_injector(limit=1)).actor

@@ -23,7 +23,7 @@ async def test_revert_stops_a_test_before_its_next_fault(shell: Shell) -> None:
     try:
         async with asyncio.timeout(COMMAND_S):
             await test.stderr.readuntil(b"1 of 1")
-            await shell.bed.wait_until(is_running, "the test to start")
+            await shell.lab_env.wait_until(is_running, "the test to start")
             reverted = await shell.run("revert")
             output, _ = await test.communicate()
     finally:

@@ -1,6 +1,6 @@
 """Test that no name, label or record can make an ordinary Docker cluster count as a scratch lab.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
 
 A scratch lab is a disposable cluster that the console created. Only there may a fault destroy data.
@@ -20,15 +20,15 @@ from console.platforms.docker import lab as docker_lab
 from console.platforms.docker.lab import DockerLab
 from console.util.structs import replace
 
-from .bed import Bed
 from .cases import check_refusal
+from .environment import LabEnv
 from .fixtures import Injector
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", [kind for kind, fault in FAULTS.items() if fault.needs_scratch])
-async def test_ordinary_lab_refuses_destructive_faults(bed: Bed, injector: Injector, kind: str) -> None:
-    await check_refusal(bed, injector, kind, "tikv1", "UNAVAILABLE", "requires a scratch lab")
+async def test_ordinary_lab_refuses_destructive_faults(lab_env: LabEnv, injector: Injector, kind: str) -> None:
+    await check_refusal(lab_env, injector, kind, "tikv1", "UNAVAILABLE", "requires a scratch lab")
 
 
 async def test_destructive_fault_requires_original_scratch_container(

@@ -24,7 +24,7 @@ from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 from console.util.structs import replace
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Injector, InjectorFactory
 from .shell import Shell
 
@@ -32,10 +32,10 @@ pytestmark = pytest.mark.thorough
 
 
 @pytest.fixture
-async def second(bed: Bed, tmp_path: Path) -> AsyncIterator[Injector]:
-    lab = await DockerLab.create(Engine(find_endpoint(bed.docker_host)), bed.project)
+async def second(lab_env: LabEnv, tmp_path: Path) -> AsyncIterator[Injector]:
+    lab = await DockerLab.create(Engine(find_endpoint(lab_env.docker_host)), lab_env.project)
     db = await Database.open_in(tmp_path / "second")
-    yield Injector(Actor(lab, db, Policy(who="bob", owner="bob"), clock=time.monotonic, pace=bed.pace), db.path)
+    yield Injector(Actor(lab, db, Policy(who="bob", owner="bob"), clock=time.monotonic, pace=lab_env.pace), db.path)
     await db.close()
     await lab.disconnect()
 
@@ -76,22 +76,24 @@ async def test_race_has_one_winner(injector: Injector, second: Injector, lab: Do
 
 @pytest.mark.parametrize(("kind", "repair"), [("pause", ["unpause"]), ("kill", ["start"]), ("partition", ["rm", "-f"])])
 async def test_overdue_fault_is_reported_until_repaired(
-    bed: Bed, injector: Injector, second: Injector, kind: str, repair: list[str]
+    lab_env: LabEnv, injector: Injector, second: Injector, kind: str, repair: list[str]
 ) -> None:
     await injector.inject_or_fail(kind, "tikv1")
     with mock.patch.object(second.actor.lab, "read_wall", return_value=time.time() + 3600):
         (fault,) = (await second.actor.check_lab()).faults
         assert "overdue since" in fault.detail
-        await bed.run_docker(*repair, bed.name("tikv1"))
+        await lab_env.run_docker(*repair, lab_env.name("tikv1"))
         assert (await second.actor.check_lab()).faults == []
 
 
-async def test_interrupted_restart_is_reported(bed: Bed, injector: Injector, second: Injector, lab: DockerLab) -> None:
+async def test_interrupted_restart_is_reported(
+    lab_env: LabEnv, injector: Injector, second: Injector, lab: DockerLab
+) -> None:
     await injector.inject_or_fail("kill", "tikv1")
     (marker,), _ = await read_markers(lab)
     await write_marker(lab, replace(marker, kind="restart", expires=1))
     assert (await second.actor.check_lab()).faults
-    await bed.run_docker("start", bed.name("tikv1"))
+    await lab_env.run_docker("start", lab_env.name("tikv1"))
     assert not (await second.actor.check_lab()).faults
 
 
@@ -132,7 +134,7 @@ async def test_unavailable_etcd_is_reported(injector: Injector, lab: DockerLab, 
     assert "other users cannot see this fault" in warnings[0]
 
 
-async def test_plan_that_others_can_write_is_not_run(bed: Bed, open_injector: InjectorFactory) -> None:
+async def test_plan_that_others_can_write_is_not_run(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
     owner = await open_injector()
     await owner.inject_or_fail("pause", "tikv1")
     owner.database.parent.chmod(0o755)
@@ -140,11 +142,11 @@ async def test_plan_that_others_can_write_is_not_run(bed: Bed, open_injector: In
     exposed = await open_injector()
     (result,) = await exposed.actor.revert_all("test", disarm=False)
     assert result.outcome is Outcome.FAILED
-    assert (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert (await lab_env.inspect("tikv1"))["State"]["Paused"]
     assert (await exposed.inject("cpu", "tikv2")).code == "NO_JOURNAL"
 
 
-async def test_revert_command(bed: Bed, injector: Injector, lab: DockerLab, shell: Shell) -> None:
+async def test_revert_command(lab_env: LabEnv, injector: Injector, lab: DockerLab, shell: Shell) -> None:
     injection = await injector.inject_or_fail("pause", "tikv1")
     result = await shell.run("revert", "--json", *shell.cluster_options)
     assert result.code == ExitCode.ROLLBACK

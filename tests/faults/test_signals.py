@@ -1,6 +1,6 @@
 """Test that faults are reverted when the console or watchdog receives a signal.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 `shell` runs `chaos-console` commands.
 """
 
@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import unhurried
+from tests.support import relaxed_timeouts
 from tests.ui.terminal import Terminal
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Sessions
 from .journal_file import find_watchdog, kill_watchdog, map_states
 from .shell import Shell
@@ -27,10 +27,10 @@ PAUSE_COMMAND = b":inject pause tikv1\r"
 class RunTerminal(Terminal):
     """`chaos-console run` on a pty, with relaxed timeouts for busy machines."""
 
-    program = ("-m", unhurried.MODULE_NAME, "run")
+    program = ("-m", relaxed_timeouts.MODULE_NAME, "run")
 
 
-async def inject_pause(bed: Bed, console: RunTerminal) -> None:
+async def inject_pause(lab_env: LabEnv, console: RunTerminal) -> None:
     """Pause tikv1 from the command line of the dashboard, and wait until Docker shows the pause.
 
     Each key is sent once, after the screen that takes it has appeared. The guard refuses faults until the first
@@ -41,60 +41,60 @@ async def inject_pause(bed: Bed, console: RunTerminal) -> None:
     await asyncio.to_thread(console.read_until, "symptoms", 60)  # the preview, which Enter confirms
     await asyncio.to_thread(console.send, b"\r")
     await asyncio.to_thread(console.read_until, "FAULT ACTIVE", 60)
-    await bed.wait_for_status("tikv1", "paused", seconds=60)
+    await lab_env.wait_for_status("tikv1", "paused", seconds=60)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGHUP])
 async def test_signalled_console_reverts_and_restores_the_terminal(
-    bed: Bed, tmp_path: Path, signum: signal.Signals
+    lab_env: LabEnv, tmp_path: Path, signum: signal.Signals
 ) -> None:
     """The console reverts its faults, restores the terminal, and its exit code names the signal."""
-    before = await bed.snapshot_all()
+    before = await lab_env.snapshot_all()
     home = tmp_path / "state"
     with RunTerminal(
-        "--project", bed.project, "--docker-host", bed.docker_host, CHAOS_CONSOLE_HOME=str(home)
+        "--project", lab_env.project, "--docker-host", lab_env.docker_host, CHAOS_CONSOLE_HOME=str(home)
     ) as console:
-        await inject_pause(bed, console)
+        await inject_pause(lab_env, console)
         console.signal(signum)
         assert await asyncio.to_thread(console.wait, 60) == 128 + signum
         assert console.restored
     kill_watchdog(home / "console.db")
 
-    assert await bed.snapshot_all() == before
-    assert await bed.list_helpers() == []
+    assert await lab_env.snapshot_all() == before
+    assert await lab_env.list_helpers() == []
     assert set(map_states(home / "console.db").values()) == {"reverted"}
 
 
 @pytest.mark.thorough
-async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -> None:
-    before = await bed.snapshot_all()
+async def test_watchdog_reverts_for_a_killed_console(lab_env: LabEnv, tmp_path: Path) -> None:
+    before = await lab_env.snapshot_all()
     home = tmp_path / "state"
     with RunTerminal(
-        "--project", bed.project, "--docker-host", bed.docker_host, CHAOS_CONSOLE_HOME=str(home)
+        "--project", lab_env.project, "--docker-host", lab_env.docker_host, CHAOS_CONSOLE_HOME=str(home)
     ) as console:
-        await inject_pause(bed, console)
+        await inject_pause(lab_env, console)
 
         async def is_journalled() -> bool:
             """Killing the console before this would delay the `reverted` state by a two-minute wait for late calls."""
             return set(map_states(home / "console.db").values()) <= {"applied", "verified"}
 
-        await bed.wait_until(is_journalled, "the applied state in the journal")
+        await lab_env.wait_until(is_journalled, "the applied state in the journal")
         console.signal(signal.SIGKILL)
         console.process.wait()
 
     async def is_reverted() -> bool:
         return set(map_states(home / "console.db").values()) == {"reverted"}
 
-    await bed.wait_until(is_reverted, "the watchdog", seconds=60)
-    assert await bed.snapshot_all() == before
+    await lab_env.wait_until(is_reverted, "the watchdog", seconds=60)
+    assert await lab_env.snapshot_all() == before
     kill_watchdog(home / "console.db")
 
 
 @pytest.mark.thorough
-async def test_watchdog_ignores_terminal_signals(bed: Bed, shell: Shell) -> None:
+async def test_watchdog_ignores_terminal_signals(lab_env: LabEnv, shell: Shell) -> None:
     """The watchdog ignores SIGHUP and SIGINT, and reverts the fault at its end."""
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
     injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "6", "--json")
     assert injected.code == 0, injected.err
     pid = find_watchdog(shell.database)
@@ -106,18 +106,18 @@ async def test_watchdog_ignores_terminal_signals(bed: Bed, shell: Shell) -> None
     async def is_reverted() -> bool:
         return map_states(shell.database)[injected.data["id"]] == "reverted"
 
-    await bed.wait_until(is_reverted, "the watchdog", seconds=40)
+    await lab_env.wait_until(is_reverted, "the watchdog", seconds=40)
     assert find_watchdog(shell.database) in (pid, None), "no replacement watchdog did the revert"
-    assert await bed.snapshot_service("tikv1") == before
+    assert await lab_env.snapshot_service("tikv1") == before
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGKILL])
 async def test_next_console_reverts_after_the_watchdog_ended(
-    bed: Bed, shell: Shell, sessions: Sessions, signum: signal.Signals
+    lab_env: LabEnv, shell: Shell, sessions: Sessions, signum: signal.Signals
 ) -> None:
     """A watchdog that ends early leaves the journal as it is, and the next console reverts what is overdue."""
-    before = await bed.snapshot_service("tikv1")
+    before = await lab_env.snapshot_service("tikv1")
     injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "15", "--json")
     assert injected.code == 0, injected.err
     assert kill_watchdog(shell.database, signum)
@@ -125,13 +125,13 @@ async def test_next_console_reverts_after_the_watchdog_ended(
     async def is_gone() -> bool:
         return find_watchdog(shell.database) is None
 
-    await bed.wait_until(is_gone, "the watchdog's end")
-    assert (await bed.inspect("tikv1"))["State"]["Paused"]
+    await lab_env.wait_until(is_gone, "the watchdog's end")
+    assert (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
     await sessions(record=False)
 
     async def is_reverted() -> bool:
         return map_states(shell.database)[injected.data["id"]] == "reverted"
 
-    await bed.wait_until(is_reverted, "the next console", seconds=60)
-    assert await bed.snapshot_service("tikv1") == before
+    await lab_env.wait_until(is_reverted, "the next console", seconds=60)
+    assert await lab_env.snapshot_service("tikv1") == before

@@ -1,6 +1,6 @@
 """Test which PD members, stores and zones are single points of failure.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
+`lab_env` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from console.platforms.docker.lab import DockerLab
 from console.tikv.names import guess_role
 from console.tikv.pd_responses import reduce_labels
 
-from .bed import STORES, SimBed
+from .environment import STORES, SimEnv
 
 
 def build_search(
@@ -151,11 +151,11 @@ def test_store_without_a_location_label_is_a_gap() -> None:
     assert build_search(THREE_ZONES, location_labels="zone").describe_gaps() == ""
 
 
-async def test_labels_are_read_from_pd(bed: SimBed, lab: DockerLab) -> None:
+async def test_labels_are_read_from_pd(lab_env: SimEnv, lab: DockerLab) -> None:
     """Each simulated store has a `host` label with its own name."""
     assert await lab.pd_queries.read_store_labels() == {name: {"host": name} for name in STORES}
     change = {"replication.location-labels": "zone, host"}
-    await asyncio.to_thread(bed.server.call, lambda world: world.pd.config.update_values(change))
+    await asyncio.to_thread(lab_env.server.call, lambda world: world.pd.config.update_values(change))
     assert await lab.pd_queries.read_location_labels() == ("zone", "host")
 
 

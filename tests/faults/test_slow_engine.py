@@ -22,16 +22,16 @@ from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 from console.util.structs import replace
 
-from .bed import Bed
 from .engine_proxy import EngineProxy
+from .environment import LabEnv
 from .fixtures import Injector
 
 TINY_S = 1e-9
 
 
 @pytest_asyncio.fixture
-async def proxy(bed: Bed, tmp_path: Path) -> AsyncIterator[EngineProxy]:
-    proxy = EngineProxy(bed.docker_host, tmp_path)
+async def proxy(lab_env: LabEnv, tmp_path: Path) -> AsyncIterator[EngineProxy]:
+    proxy = EngineProxy(lab_env.docker_host, tmp_path)
     await proxy.open()
     yield proxy
     proxy.let_go()
@@ -39,20 +39,22 @@ async def proxy(bed: Bed, tmp_path: Path) -> AsyncIterator[EngineProxy]:
 
 
 @asynccontextmanager
-async def open_command(bed: Bed, url: str, folder: Path, **pace: float) -> AsyncIterator[Injector]:
+async def open_command(lab_env: LabEnv, url: str, folder: Path, **pace: float) -> AsyncIterator[Injector]:
     """Yield an injector that shares only the data directory with earlier ones, like a new command."""
-    lab = await DockerLab.create(Engine(find_endpoint(url)), bed.project)
+    lab = await DockerLab.create(Engine(find_endpoint(url)), lab_env.project)
     db = await Database.open(folder / "console.db")
     try:
         policy = Policy("tester", "console", limit=2)
-        yield Injector(Actor(lab, db, policy, clock=time.monotonic, pace=replace(bed.pace, **pace)), db.path)
+        yield Injector(Actor(lab, db, policy, clock=time.monotonic, pace=replace(lab_env.pace, **pace)), db.path)
     finally:
         await lab.disconnect()
         await db.close()
 
 
 @pytest.mark.thorough
-async def test_deadlines_follow_the_engine_timeout(bed: Bed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_deadlines_follow_the_engine_timeout(
+    lab_env: LabEnv, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Every deadline is too short for any engine, unless it grows with the setting."""
     monkeypatch.setattr(lab_control, "PREFLIGHT_TIMEOUT_S", TINY_S)
     monkeypatch.setattr(apply, "APPLY_TIMEOUT_S", TINY_S)
@@ -60,12 +62,12 @@ async def test_deadlines_follow_the_engine_timeout(bed: Bed, tmp_path: Path, mon
     monkeypatch.setattr(client, "EXECUTE_TIMEOUT_S", TINY_S)
     monkeypatch.setattr(helper, "READY_TIMEOUT_S", TINY_S)
     monkeypatch.setattr(helper, "ONE_SHOT_TIMEOUT_S", TINY_S)
-    async with open_command(bed, bed.docker_host, tmp_path) as injector:
+    async with open_command(lab_env, lab_env.docker_host, tmp_path) as injector:
         assert "DOCKER_CLIENT_TIMEOUT" in (await injector.inject("loss", "tikv1")).reason
 
     monkeypatch.setattr(client, "DEADLINE_S", TINY_S)
     monkeypatch.setenv("DOCKER_CLIENT_TIMEOUT", "60")
-    async with open_command(bed, bed.docker_host, tmp_path) as injector:
+    async with open_command(lab_env, lab_env.docker_host, tmp_path) as injector:
         for kind in ("loss", "kill"):
             injection = await injector.inject_or_fail(kind, "tikv1")
             (result,) = await injector.actor.revert_injections([injection.id])
@@ -75,10 +77,10 @@ async def test_deadlines_follow_the_engine_timeout(bed: Bed, tmp_path: Path, mon
 @pytest.mark.thorough
 @pytest.mark.parametrize(("setting", "outcome"), [("5", Outcome.FAILED), ("60", Outcome.COMPLETE)])
 async def test_revert_waits_for_a_slow_start(
-    bed: Bed, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str, outcome: Outcome
+    lab_env: LabEnv, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str, outcome: Outcome
 ) -> None:
     monkeypatch.setenv("DOCKER_CLIENT_TIMEOUT", setting)
-    async with open_command(bed, proxy.url, tmp_path, undo_s=1.0) as injector:
+    async with open_command(lab_env, proxy.url, tmp_path, undo_s=1.0) as injector:
         injection = await injector.inject_or_fail("kill", "tikv1")
         proxy.hold("/start")
         if outcome is Outcome.COMPLETE:
@@ -90,11 +92,11 @@ async def test_revert_waits_for_a_slow_start(
 
 @pytest.mark.thorough
 async def test_hung_revert_does_not_block_the_watchdog(
-    bed: Bed, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The pause becomes due only once the revert of the kill hangs."""
     monkeypatch.setenv("DOCKER_CLIENT_TIMEOUT", "60")
-    async with open_command(bed, proxy.url, tmp_path) as injector:
+    async with open_command(lab_env, proxy.url, tmp_path) as injector:
         killed = await injector.inject_or_fail("kill", "tikv1")
         await injector.inject_or_fail("pause", "pd1")
 
@@ -104,15 +106,15 @@ async def test_hung_revert_does_not_block_the_watchdog(
         monkeypatch.setattr(watchdog.WatchdogState, "_is_owner_alive", is_owner_alive)
         proxy.hold("/start")
         running = asyncio.create_task(watchdog.run_watchdog(injector.actor.lab, injector.actor.db, idle_s=0.5))
-        await bed.wait_for_status("pd1", "running")
-        assert not (await bed.inspect("tikv1"))["State"]["Running"]
+        await lab_env.wait_for_status("pd1", "running")
+        assert not (await lab_env.inspect("tikv1"))["State"]["Running"]
         proxy.let_go()
         assert await running == 2
 
 
 @pytest.mark.thorough
 async def test_kernel_is_probed_again_only_after_a_change(
-    bed: Bed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     probes = []
     run_once = helper.run_once
@@ -123,7 +125,7 @@ async def test_kernel_is_probed_again_only_after_a_change(
 
     async def count_probes(kind: str) -> int:
         probes.clear()
-        async with open_command(bed, bed.docker_host, tmp_path) as injector:
+        async with open_command(lab_env, lab_env.docker_host, tmp_path) as injector:
             assert (await injector.actor.check_availability(kind)).ok
         return len(probes)
 

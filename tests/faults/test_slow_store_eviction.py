@@ -1,6 +1,6 @@
 """Test that a revert ends PD's slow-store eviction, or warns that it remains.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
 
 PD keeps a slow store's leaders evicted for `recovery-duration` after it recovers. A revert releases the store by
@@ -24,7 +24,7 @@ from console.model.fault import Outcome
 from console.model.platform import PlatformError
 from console.platforms.docker.engine import EngineError
 
-from .bed import Bed, SimBed
+from .environment import LabEnv, SimEnv
 from .fixtures import Injector
 
 STORE_7_EVICTED = json.loads(  # PD v8.5.7, after the disk of store 7 had been slow for 45 s
@@ -101,21 +101,23 @@ async def set_recovery(lab: Lab, seconds: int) -> Any:
     return await read_config(lab)
 
 
-async def cause_eviction(bed: Bed, lab: Lab, injector: Injector) -> str:
+async def cause_eviction(lab_env: LabEnv, lab: Lab, injector: Injector) -> str:
     """Slow tikv1's disk until PD evicts it, and return the injection ID."""
 
     async def is_evicted() -> bool:
         return bool((await read_config(lab))["evict-stores"])
 
     injection = await injector.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
-    await bed.wait_until(is_evicted, "the eviction", seconds=60)
+    await lab_env.wait_until(is_evicted, "the eviction", seconds=60)
     return injection.id
 
 
 @pytest.mark.thorough
-async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab: Lab, injector: Injector) -> None:
+async def test_the_revert_ends_the_eviction_and_keeps_the_settings(
+    lab_env: LabEnv, lab: Lab, injector: Injector
+) -> None:
     before = await set_recovery(lab, seconds=900)
-    injection_id = await cause_eviction(bed, lab, injector)
+    injection_id = await cause_eviction(lab_env, lab, injector)
 
     (result,) = await injector.actor.revert_injections([injection_id])
 
@@ -126,14 +128,14 @@ async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab
 
 
 @pytest.mark.thorough
-async def test_external_scheduler_changes_are_kept_and_reported(bed: Bed, lab: Lab, injector: Injector) -> None:
-    injection = await cause_eviction(bed, lab, injector)
+async def test_external_scheduler_changes_are_kept_and_reported(lab_env: LabEnv, lab: Lab, injector: Injector) -> None:
+    injection = await cause_eviction(lab_env, lab, injector)
     external_config = await set_recovery(lab, seconds=700)
     (first_revert,) = await injector.actor.revert_injections([injection])
     assert "keeps its leaders evicted" in first_revert.remains
 
     # The eviction now predates the next injection, whose revert must also keep it.
-    next_injection = await cause_eviction(bed, lab, injector)
+    next_injection = await cause_eviction(lab_env, lab, injector)
     (next_revert,) = await injector.actor.revert_injections([next_injection])
     assert "keeps its leaders evicted" in next_revert.remains
     assert await read_config(lab) == external_config
@@ -157,7 +159,7 @@ async def test_interrupted_release_is_finished(lab: Lab, injector: Injector, was
 
 
 @pytest.mark.thorough
-async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: Lab, injector: Injector) -> None:
+async def test_revert_releases_store_evicted_under_extra_load(lab_env: SimEnv, lab: Lab, injector: Injector) -> None:
     """This fault targets the load generator and can slow any store, so its revert releases whichever is evicted."""
     injection = await injector.inject_or_fail("hot-keys", "load")
     store = await lab.pd_queries.find_store_id("tikv2")
@@ -165,14 +167,14 @@ async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: 
     def evict_store(world: Any) -> None:
         world.pd.schedule.slow_hold.store = store
 
-    bed.server.call(evict_store)
+    lab_env.server.call(evict_store)
     (result,) = await injector.actor.revert_injections([injection.id])
     assert "has released tikv2" in result.verified[-1]
     assert not (await read_config(lab))["evict-stores"]
 
 
 @pytest.mark.thorough
-async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, injector: Injector) -> None:
+async def test_revert_releases_a_store_that_pd_does_not_report(lab_env: SimEnv, injector: Injector) -> None:
     """PD before 8.5.5 does not list evicted stores, so the console infers the eviction from the slow score."""
 
     def hide_and_read_eviction(world: Any) -> Any:
@@ -181,12 +183,12 @@ async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, inje
         return world.pd.schedule.slow_hold.store
 
     async def is_evicted() -> bool:
-        return bed.server.call(hide_and_read_eviction) is not None
+        return lab_env.server.call(hide_and_read_eviction) is not None
 
     assert not await is_evicted()
 
     injection = await injector.inject_or_fail("disk-slow", "tikv1", duration_s=600, kilobytes=64)
-    await bed.wait_until(is_evicted, "the eviction", seconds=60)
+    await lab_env.wait_until(is_evicted, "the eviction", seconds=60)
     (result,) = await injector.actor.revert_injections([injection.id])
     assert "has released tikv1" in result.verified[-1]
     assert not result.remains

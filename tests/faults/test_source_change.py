@@ -17,7 +17,7 @@ from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.own_process import PACKAGE_ROOT
 from tests.ui.terminal import Terminal
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Sessions
 
 
@@ -51,22 +51,22 @@ def test_failing_command_asks_for_a_restart(source: Path, monkeypatch, capsys) -
 
 
 @pytest.mark.thorough
-async def test_session_refuses_new_faults(source: Path, bed: Bed, sessions: Sessions) -> None:
+async def test_session_refuses_new_faults(source: Path, lab_env: LabEnv, sessions: Sessions) -> None:
     session = await sessions()
     await asyncio.to_thread(source.unlink)
     refusal = await session.operations.inject(InjectionRequest("pause", "tikv1"))
     assert RESTART_MESSAGE in refusal.reason
-    assert not (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert not (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
 
 @pytest.mark.thorough
-async def test_kill_switch_fallback_needs_no_new_process(source: Path, bed: Bed, injector, monkeypatch) -> None:
+async def test_kill_switch_fallback_needs_no_new_process(source: Path, lab_env: LabEnv, injector, monkeypatch) -> None:
     await injector.inject_or_fail("pause", "tikv1")
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(injector.database.parent))
     monkeypatch.setattr("sys.executable", str(source))
     await asyncio.to_thread(source.unlink)
     await asyncio.to_thread(spawn_revert)
-    assert not (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert not (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
 
 class ConsoleTerminal(Terminal):

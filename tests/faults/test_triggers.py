@@ -1,6 +1,6 @@
 """Test the disk-hang, long-absence and scale-out faults: diagnosis, revert and experiment verdicts.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session. `shell` runs `chaos-console` commands.
 """
 
@@ -35,8 +35,8 @@ from console.tikv.crash_log import find_crash_log
 from console.util.structs import replace
 from tests.experiments.stored_runs import load_experiment
 
-from .bed import SimBed
 from .crash_cases import crash_console, snapshot_cluster, wait_until_restored, wait_until_reverted
+from .environment import SimEnv
 from .fixtures import Injector
 from .journal_file import map_states
 from .shell import Shell
@@ -56,11 +56,11 @@ async def wait_for(session: Session, seconds: float) -> None:
     await session.wait_until(lambda: session.now() > until, seconds + 1)
 
 
-async def wait_in_world(bed: SimBed, condition: Callable[[World], bool]) -> None:
+async def wait_in_world(lab_env: SimEnv, condition: Callable[[World], bool]) -> None:
     async def is_met() -> bool:
-        return bed.server.call(condition)
+        return lab_env.server.call(condition)
 
-    await bed.wait_until(is_met, "a state of the simulated world", seconds=60)
+    await lab_env.wait_until(is_met, "a state of the simulated world", seconds=60)
 
 
 def list_diagnoses(session: Session) -> list[tuple[str, str]]:
@@ -123,13 +123,13 @@ def test_disk_hang_is_diagnosed(target: str) -> None:
 
 
 @pytest.mark.thorough
-async def test_revert_restarts_store_that_exited(bed: SimBed, injector: Injector) -> None:
+async def test_revert_restarts_store_that_exited(lab_env: SimEnv, injector: Injector) -> None:
     injection = await injector.inject_or_fail("disk-hang", "tikv1")
-    await wait_in_world(bed, lambda world: not world.find_container("tikv1").alive)
-    assert (await bed.inspect("tikv1"))["State"]["ExitCode"] == 1  # TiKV's fail-fast exit
+    await wait_in_world(lab_env, lambda world: not world.find_container("tikv1").alive)
+    assert (await lab_env.inspect("tikv1"))["State"]["ExitCode"] == 1  # TiKV's fail-fast exit
     (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert await bed.probe_port("tikv1") == 200
+    assert await lab_env.probe_port("tikv1") == 200
 
 
 # -- a long absence --------------------------------------------------------------------------------------------------
@@ -183,21 +183,21 @@ def list_states(world: World) -> list[StoreState]:
     return [meta.state for meta in world.pd.stores.metas.values()]
 
 
-def set_repair(bed: SimBed, *, is_on: bool) -> None:
+def set_repair(lab_env: SimEnv, *, is_on: bool) -> None:
     values = {"schedule.enable-replace-offline-replica": json.dumps(is_on)}
-    bed.server.call(lambda world: world.pd.config.update_values(values))
+    lab_env.server.call(lambda world: world.pd.config.update_values(values))
 
 
 @pytest.mark.thorough
-async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, injector: Injector) -> None:
+async def test_a_store_that_holds_replicas_is_never_stopped(lab_env: SimEnv, injector: Injector) -> None:
     injection = await injector.inject_or_fail("scale-out", "tikv1")
     # The added store has the highest ID.
-    await wait_in_world(bed, lambda world: world.pd.count_regions(max(world.stores)) > 0)
+    await wait_in_world(lab_env, lambda world: world.pd.count_regions(max(world.stores)) > 0)
 
     # With replica repair off, PD cannot drain the store, so the revert leaves it running.
-    set_repair(bed, is_on=False)
+    set_repair(lab_env, is_on=False)
     lab = injector.actor.lab
-    pace = replace(bed.pace, undo_s=2, verify_s=0.1)
+    pace = replace(lab_env.pace, undo_s=2, verify_s=0.1)
     result = await revert_one(lab, injector.actor.journal, injection, "the test", pace=pace)
     assert result.outcome == Outcome.PARTIAL, result.detail
     assert "still holds" in result.detail, result.detail
@@ -206,15 +206,15 @@ async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, injecto
     (added_container,) = await lab.engine.list_containers({"chaos-console.store-address": None})
     with pytest.raises(RevertUnderWayError, match="still holds"):  # The orphan sweep also leaves it running.
         await remove_helper(lab, added_container)
-    assert (await bed.inspect_named(added_container["Id"]))["State"]["Running"]
+    assert (await lab_env.inspect_named(added_container["Id"]))["State"]["Running"]
 
     # With repair on, the store is drained and removed.
-    set_repair(bed, is_on=True)
+    set_repair(lab_env, is_on=True)
     (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert bed.server.call(list_states) == [StoreState.UP] * 3
-    assert bed.server.call(lambda world: {len(region.peers) for region in world.raft.regions.values()}) == {3}
-    assert await bed.list_helpers() == []
+    assert lab_env.server.call(list_states) == [StoreState.UP] * 3
+    assert lab_env.server.call(lambda world: {len(region.peers) for region in world.raft.regions.values()}) == {3}
+    assert await lab_env.list_helpers() == []
 
 
 @pytest.mark.thorough
@@ -222,7 +222,7 @@ async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, injecto
     ("has_strict_labels", "started_later_s"), [(False, 0), (True, 3600)], ids=["by label", "by start time"]
 )
 async def test_revert_keeps_new_store_at_reused_address(
-    bed: SimBed, injector: Injector, has_strict_labels: bool, started_later_s: int
+    lab_env: SimEnv, injector: Injector, has_strict_labels: bool, started_later_s: int
 ) -> None:
     """Someone replaces the added store with store 9001, which the revert must not mistake for its own."""
 
@@ -233,9 +233,9 @@ async def test_revert_keeps_new_store_at_reused_address(
         successor.start_wall = added.start_wall + started_later_s
         world.pd.stores.metas = {9001: successor, **world.pd.stores.metas}
 
-    set_strict_labels(bed, is_on=has_strict_labels)
+    set_strict_labels(lab_env, is_on=has_strict_labels)
     injection = await injector.inject_or_fail("scale-out", "tikv1")
-    bed.server.call(replace_store)
+    lab_env.server.call(replace_store)
 
     (added_container,) = await injector.actor.lab.engine.list_containers({"chaos-console.store-address": None})
     await remove_helper(injector.actor.lab, added_container)  # as the orphan sweep would
@@ -243,26 +243,26 @@ async def test_revert_keeps_new_store_at_reused_address(
 
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert "store 9001 at the same address was kept" in result.verified[-1]
-    assert bed.server.call(list_states) == [StoreState.UP] * 4  # the original 3 and store 9001
+    assert lab_env.server.call(list_states) == [StoreState.UP] * 4  # the original 3 and store 9001
 
 
-def set_strict_labels(bed: SimBed, *, is_on: bool) -> None:
+def set_strict_labels(lab_env: SimEnv, *, is_on: bool) -> None:
     """With strict labels, the console cannot label the store that it adds, and identifies it by its start time."""
     values = {"replication.strictly-match-label": json.dumps(is_on)}
-    bed.server.call(lambda world: world.pd.config.update_values(values))
+    lab_env.server.call(lambda world: world.pd.config.update_values(values))
 
 
 @pytest.mark.thorough
-async def test_unlabeled_added_store_is_found_and_removed(bed: SimBed, injector: Injector) -> None:
-    set_strict_labels(bed, is_on=True)
+async def test_unlabeled_added_store_is_found_and_removed(lab_env: SimEnv, injector: Injector) -> None:
+    set_strict_labels(lab_env, is_on=True)
     injection = await injector.inject_or_fail("scale-out", "tikv1")
     # The added store, tikv3, has only the location label that it copied from the target.
-    assert bed.server.call(lambda world: world.pd.stores.metas[max(world.stores)].labels) == {"host": "tikv1"}
+    assert lab_env.server.call(lambda world: world.pd.stores.metas[max(world.stores)].labels) == {"host": "tikv1"}
     assert (await injector.actor.lab.find_added_store("tikv3:20160")).service == "tikv3"
 
     (result,) = await injector.actor.revert_injections([injection.id])
     assert result.outcome == Outcome.COMPLETE, result.detail
-    assert bed.server.call(list_states) == [StoreState.UP] * 3, result.detail
+    assert lab_env.server.call(list_states) == [StoreState.UP] * 3, result.detail
 
 
 def test_added_store_inherits_security_config() -> None:
@@ -270,10 +270,10 @@ def test_added_store_inherits_security_config() -> None:
     assert tomllib.loads(_format_config({"security": security}, {}))["security"] == security
 
 
-async def test_scale_out_is_refused_if_tombstone_exists(bed: SimBed, injector: Injector) -> None:
+async def test_scale_out_is_refused_if_tombstone_exists(lab_env: SimEnv, injector: Injector) -> None:
     """PD can only remove all tombstones at once, so the revert would also remove someone else's."""
     tombstone = StoreMeta(99, "old:20160", "old:20180", state=StoreState.TOMBSTONE)
-    bed.server.call(lambda world: world.pd.stores.metas.update({99: tombstone}))
+    lab_env.server.call(lambda world: world.pd.stores.metas.update({99: tombstone}))
     refusal = await injector.inject("scale-out", "tikv1")
     assert isinstance(refusal, Refusal)
     assert "one exists for store 99" in refusal.reason
@@ -284,16 +284,16 @@ async def test_scale_out_is_refused_if_tombstone_exists(bed: SimBed, injector: I
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-hang", "long-absence", "scale-out"])
-async def test_sigkill_of_the_console_leaves_no_fault(bed: SimBed, shell: Shell, kind: str) -> None:
-    before = await snapshot_cluster(bed, kind)
-    await crash_console(bed, shell, (kind, "store", "verified"), watched=True)
-    await wait_until_reverted(bed, shell)
-    await wait_until_restored(bed, kind, before)
-    nodes = bed.server.call(lambda world: list(world.stores.values()))
+async def test_sigkill_of_the_console_leaves_no_fault(lab_env: SimEnv, shell: Shell, kind: str) -> None:
+    before = await snapshot_cluster(lab_env, kind)
+    await crash_console(lab_env, shell, (kind, "store", "verified"), watched=True)
+    await wait_until_reverted(lab_env, shell)
+    await wait_until_restored(lab_env, kind, before)
+    nodes = lab_env.server.call(lambda world: list(world.stores.values()))
 
     assert not any(node.disk.hung for node in nodes)
     assert {node.config.get(LIMIT_SETTING, DEFAULT_LOG_LIMIT) for node in nodes} == {DEFAULT_LOG_LIMIT}
-    assert bed.server.call(list_states) == [StoreState.UP] * 3
+    assert lab_env.server.call(list_states) == [StoreState.UP] * 3
 
 
 @pytest.mark.thorough

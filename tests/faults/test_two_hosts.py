@@ -191,7 +191,7 @@ async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
     hosts.proxy.hold("HTTP")  # This matches every request.
     args = ["status", f"--project={hosts.project}", "--wait=60", *(f"--engine={e}" for e in hosts.address.split())]
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "tests.support.unhurried", *args, cwd=ROOT, stdout=asyncio.subprocess.PIPE
+        sys.executable, "-m", "tests.support.relaxed_timeouts", *args, cwd=ROOT, stdout=asyncio.subprocess.PIPE
     )
     output = (await process.communicate())[0].decode()
     hosts.proxy.let_go()

@@ -1,6 +1,6 @@
 """Test that reverting a fault which was journalled but never injected changes nothing.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `injector` injects and reverts
 faults without a session.
 
 The journal state `intent` means that a fault is planned, and that the engine has not been called yet.
@@ -24,24 +24,28 @@ from console.platforms.docker.lab import DockerLab
 from console.storage.journal import Journal
 from console.util.structs import replace
 
-from .bed import SERVICES, Bed
 from .crash_cases import TARGET_BY_ROLE
+from .environment import SERVICES, LabEnv
 from .fixtures import KINDS, Injector
 from .journal_file import map_states
 
 
-async def snapshot_everything(bed: Bed) -> tuple[Any, ...]:
+async def snapshot_everything(lab_env: LabEnv) -> tuple[Any, ...]:
     """Return the host configs, the container snapshots and PD's state."""
-    return [(await bed.inspect(s))["HostConfig"] for s in SERVICES], await bed.snapshot_all(), await bed.read_pd_state()
+    return (
+        [(await lab_env.inspect(s))["HostConfig"] for s in SERVICES],
+        await lab_env.snapshot_all(),
+        await lab_env.read_pd_state(),
+    )
 
 
 @pytest.mark.thorough
-async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: DockerLab) -> None:
+async def test_reverting_an_unapplied_fault_changes_nothing(lab_env: LabEnv, lab: DockerLab) -> None:
     """The journal says the fault may be active, but the call never reached the engine.
 
     The revert only runs read-only helpers and removes them.
     """
-    before = await snapshot_everything(bed)
+    before = await snapshot_everything(lab_env)
     _, _, pd_state = before
     containers = await lab.list_instances()
 
@@ -50,7 +54,7 @@ async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: Docke
         role = kind.spec.targets[0].value  # Any role that the fault supports will do.
         target = pd_state["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[role]
         container = next(each for each in containers if each.service == target)
-        params = {param.name: param.default for param in kind.spec.params} | bed.params.get(name, {})
+        params = {param.name: param.default for param in kind.spec.params} | lab_env.params.get(name, {})
         try:
             undo = await kind.plan(lab, container, InjectionSpec(name, params, duration_s=60, others=containers))
             await kind.revert(lab, undo)
@@ -60,17 +64,17 @@ async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: Docke
             return f"{name}: {error}"
         return ""
 
-    reverts = [revert_unapplied(name, kind) for name, kind in KINDS.items() if name not in bed.cannot]
+    reverts = [revert_unapplied(name, kind) for name, kind in KINDS.items() if name not in lab_env.cannot]
     errors = await asyncio.gather(*reverts)
 
     assert [error for error in errors if error] == []
-    assert await snapshot_everything(bed) == before
-    assert await bed.list_helpers() == []
+    assert await snapshot_everything(lab_env) == before
+    assert await lab_env.list_helpers() == []
 
 
 @pytest.mark.thorough
 async def test_reverting_an_intent_makes_no_engine_call(
-    bed: Bed, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, lab: DockerLab, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refuse_call(*_: Any) -> None:
         raise AssertionError("the engine was asked to undo what was never done")
@@ -88,22 +92,22 @@ async def test_reverting_an_intent_makes_no_engine_call(
     assert result.outcome == Outcome.COMPLETE
     assert result.detail == revert_procedure.NOT_BEGUN_REASON
     assert map_states(injector.database) == {injection.id: "reverted"}
-    await bed.run_docker("unpause", bed.name("tikv1"))
+    await lab_env.run_docker("unpause", lab_env.name("tikv1"))
 
 
 @pytest.mark.thorough
-async def test_intent_applied_concurrently_is_reverted(bed: Bed, lab: DockerLab, injector: Injector) -> None:
+async def test_intent_applied_concurrently_is_reverted(lab_env: LabEnv, lab: DockerLab, injector: Injector) -> None:
     """The injection starts between being read as an intent and being closed."""
     injection = await injector.inject_or_fail("pause", "tikv1")
     stale = replace(injection, state=InjectionState.INTENT)
-    result = await revert_procedure.revert_one(lab, injector.actor.journal, stale, pace=bed.pace)
+    result = await revert_procedure.revert_one(lab, injector.actor.journal, stale, pace=lab_env.pace)
     assert result.detail == "reverted and verified"
-    assert not (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert not (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
 
 @pytest.mark.thorough
 async def test_intent_closed_first_is_not_applied(
-    bed: Bed, injector: Injector, monkeypatch: pytest.MonkeyPatch
+    lab_env: LabEnv, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The reverse case: another process closes the intent first, and nothing is injected."""
     begin = Journal.begin
@@ -113,17 +117,19 @@ async def test_intent_closed_first_is_not_applied(
         await self.transition(injection, InjectionEvent.WITHDRAWN, "by somebody else")
 
     monkeypatch.setattr(Journal, "begin", begin_and_revert)
-    since = await bed.read_time()
+    since = await lab_env.read_time()
 
     refused = await injector.inject("pause", "tikv1")
 
     assert isinstance(refused, Refusal)
     assert "changed by another process in the meantime" in refused.reason
-    assert await bed.list_changes(since) == []
+    assert await lab_env.list_changes(since) == []
 
 
 @pytest.mark.thorough
-async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: DockerLab, injector: Injector) -> None:
+async def test_injection_without_an_undo_needs_a_manual_revert(
+    lab_env: LabEnv, lab: DockerLab, injector: Injector
+) -> None:
     injection = await injector.inject_or_fail("pause", "tikv1")
     await injector.actor.db.execute("UPDATE injections SET undo = '{\"cont'")  # Truncate the JSON revert plan.
     (damaged,) = await injector.actor.journal.list_live()

@@ -1,6 +1,6 @@
 """Test a full or read-only data directory: reverts work, injections are refused, and the problem is reported.
 
-`bed` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
+`lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from console.storage import Database
 from console.storage.labs import remember_lab
 from tests.conftest import SmallDisk
 
-from .bed import Bed
+from .environment import LabEnv
 from .fixtures import Injector, Sessions
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("break_disk", [SmallDisk.fill, SmallDisk.read_only])
 async def test_faults_are_reverted_with_an_unwritable_folder(
-    bed: Bed,
+    lab_env: LabEnv,
     lab: DockerLab,
     small_disk: SmallDisk,
     sessions: Sessions,
@@ -38,8 +38,8 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     home = small_disk.folder / "state"
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(home))
     db = await Database.open_in(home)
-    injector = Injector(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=bed.pace), home)
-    await remember_lab(db, lab.id, bed.docker_host, bed.project)
+    injector = Injector(Actor(lab, db, Policy("tester", "console x"), clock=time.monotonic, pace=lab_env.pace), home)
+    await remember_lab(db, lab.id, lab_env.docker_host, lab_env.project)
     injection = await injector.inject_or_fail("pause", "tikv1")
     await db.close()
     break_disk(small_disk)
@@ -49,14 +49,14 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     reverted = await revert_labs(None)
     assert [result.outcome for result in reverted.results] == [Outcome.COMPLETE]
     assert any("failed to write the journal" in why for why in reverted.write_errors)
-    assert not (await bed.inspect("tikv1"))["State"]["Paused"]
+    assert not (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
     # The journal still lists the fault. Recreate it for a new console to revert.
-    await bed.run_docker("pause", bed.name("tikv1"))
+    await lab_env.run_docker("pause", lab_env.name("tikv1"))
     session = await sessions(home=home)
     assert session.view().journal, "the header shows the journal error"
     assert any("failed to write the journal" in event.text for event in session.timeline.events)
-    assert not (await bed.inspect("tikv1"))["State"]["Paused"], "startup reverts the journaled faults"
+    assert not (await lab_env.inspect("tikv1"))["State"]["Paused"], "startup reverts the journaled faults"
 
     refused = await session.operations.inject(InjectionRequest("pause", "tikv2"))
     assert isinstance(refused, Refusal)

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from tests.engine.docker_environment import DockerEnv
 from tests.engine.owned_container import OwnedContainer
-from tests.engine.realbed import RealBed
 
 from .deployment import GAUGE, PD, Deployment
 from .guest import Guest
 
 
-class GuestBed(RealBed):
-    """The test bed of `tests/engine`, with one PD member and a light load."""
+class GuestEnv(DockerEnv):
+    """The test environment of `tests/engine`, with one PD member and a light load."""
 
     members = (PD,)
     launcher = GAUGE
@@ -37,21 +37,21 @@ class GuestBed(RealBed):
 
 
 class Containers(Deployment):
-    """The containers of a `GuestBed`."""
+    """The containers of a `GuestEnv`."""
 
     has_own_networks = True
 
-    def __init__(self, bed: GuestBed) -> None:
-        super().__init__(bed.guest, "--project", bed.project, "--docker-host", bed.docker_host)
-        self._bed = bed
-        self._target = OwnedContainer(bed)
+    def __init__(self, lab_env: GuestEnv) -> None:
+        super().__init__(lab_env.guest, "--project", lab_env.project, "--docker-host", lab_env.docker_host)
+        self._lab_env = lab_env
+        self._target = OwnedContainer(lab_env)
         self._last_ips: dict[str, str] = {}  # A stopped or disconnected container has no address.
 
     async def find_pid(self, server: str) -> int:
-        return int((await self._bed.inspect(server))["State"]["Pid"])
+        return int((await self._lab_env.inspect(server))["State"]["Pid"])
 
     async def find_address(self, server: str) -> tuple[str, int]:
-        for endpoint in (await self._bed.inspect(server))["NetworkSettings"]["Networks"].values():
+        for endpoint in (await self._lab_env.inspect(server))["NetworkSettings"]["Networks"].values():
             self._last_ips[server] = endpoint["IPAddress"] or self._last_ips[server]
         return self._last_ips[server], 2379 if server == PD else 20160
 
@@ -62,17 +62,17 @@ class Containers(Deployment):
         return await self._target.capture()
 
     async def has_timer(self) -> bool:
-        return bool(await self._bed.run_docker("ps", "--quiet", "--filter", "name=chaos-console-hold"))
+        return bool(await self._lab_env.run_docker("ps", "--quiet", "--filter", "name=chaos-console-hold"))
 
     async def wait_until_up(self) -> None:
-        await self._bed.wait_until_well()
+        await self._lab_env.wait_until_well()
 
     async def reboot(self) -> None:
         policies = {
             raw["Id"]: "{Name}:{MaximumRetryCount}".format(**raw["HostConfig"]["RestartPolicy"])
-            for raw in (await self._bed.inspect_all()).values()
+            for raw in (await self._lab_env.inspect_all()).values()
         }
-        await self._bed.run_docker("update", "--restart", "unless-stopped", *policies)
+        await self._lab_env.run_docker("update", "--restart", "unless-stopped", *policies)
         await asyncio.to_thread(self.guest.reboot)
         for container, policy in policies.items():
-            await self._bed.run_docker("update", "--restart", policy, container)
+            await self._lab_env.run_docker("update", "--restart", policy, container)

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import pairwise
 from typing import Any
 
-from tests.faults.bed import LOAD
+from tests.faults.environment import LOAD
 from tests.faults.owned_cluster import TARGET
 
 from .deployment import PD, Deployment

@@ -16,7 +16,7 @@ from tests.faults.fixtures import Injector
 from tests.faults.owned_cluster import TARGET, FaultRunner
 from tests.faults.prior_state import check_state_is_restored
 
-from .containers import Containers, GuestBed
+from .containers import Containers, GuestEnv
 from .fault_run import KERNEL_KINDS, FaultRun, check_defaults_are_restored, check_refusal
 from .guest import Guest
 
@@ -25,43 +25,43 @@ KINDS = [kind for kind in KERNEL_KINDS if kind not in REFUSALS]
 
 
 @pytest.fixture(scope="module")
-def guest_bed(guest: Guest) -> Iterator[GuestBed]:
-    bed = GuestBed(guest)
-    bed.prepare()
-    assert not bed.cannot
-    assert bed.run_docker_now("info", "--format", "{{.CgroupDriver}} {{.CgroupVersion}}").strip() == "systemd 2"
-    asyncio.run(bed.start_cluster())
-    pid = asyncio.run(bed.inspect(TARGET))["State"]["Pid"]
+def guest_env(guest: Guest) -> Iterator[GuestEnv]:
+    lab_env = GuestEnv(guest)
+    lab_env.prepare()
+    assert not lab_env.cannot
+    assert lab_env.run_docker_now("info", "--format", "{{.CgroupDriver}} {{.CgroupVersion}}").strip() == "systemd 2"
+    asyncio.run(lab_env.start_cluster())
+    pid = asyncio.run(lab_env.inspect(TARGET))["State"]["Pid"]
     assert guest.run_now(f"cat /proc/{pid}/attr/current").strip() == "docker-default (enforce)"
-    yield bed
-    bed.close()
+    yield lab_env
+    lab_env.close()
 
 
 @pytest.fixture
-async def bed(guest_bed: GuestBed) -> AsyncIterator[GuestBed]:
-    await guest_bed.heal()
-    yield guest_bed
-    assert await guest_bed.remove_helpers() == []
+async def lab_env(guest_env: GuestEnv) -> AsyncIterator[GuestEnv]:
+    await guest_env.heal()
+    yield guest_env
+    assert await guest_env.remove_helpers() == []
 
 
 @pytest.fixture
-def cluster(bed: GuestBed) -> Containers:
-    return Containers(bed)
+def cluster(lab_env: GuestEnv) -> Containers:
+    return Containers(lab_env)
 
 
 @pytest.mark.parametrize("kind", [*KINDS, "kill", "stop", "pause", "restart", "crash-loop"])
-async def test_shared_checks(bed: GuestBed, injector: Injector, kind: str) -> None:
-    await test_every_kind.test_fault_takes_effect_and_is_reverted(bed, injector, kind, TARGET)
+async def test_shared_checks(lab_env: GuestEnv, injector: Injector, kind: str) -> None:
+    await test_every_kind.test_fault_takes_effect_and_is_reverted(lab_env, injector, kind, TARGET)
 
 
 @pytest.mark.parametrize("kind", ["disk-error"])
-async def test_failed_syncs(bed: GuestBed, lab: DockerLab, store: InstanceFacts, kind: str) -> None:
-    await test_disk_error.test_syncs_fail_and_the_revert_restarts_the_store_with_its_data(bed, lab, store)
+async def test_failed_syncs(lab_env: GuestEnv, lab: DockerLab, store: InstanceFacts, kind: str) -> None:
+    await test_disk_error.test_syncs_fail_and_the_revert_restarts_the_store_with_its_data(lab_env, lab, store)
 
 
 @pytest.mark.parametrize("kind", ["disk-slow"])
-async def test_revert_during_writes(bed: GuestBed, injector: Injector, kind: str) -> None:
-    await test_held_fault.test_throttled_disk_does_not_delay_its_own_revert(bed, injector)
+async def test_revert_during_writes(lab_env: GuestEnv, injector: Injector, kind: str) -> None:
+    await test_held_fault.test_throttled_disk_does_not_delay_its_own_revert(lab_env, injector)
 
 
 @pytest.mark.parametrize("kind", REFUSALS)
@@ -95,7 +95,7 @@ async def test_expiry_after_crash(cluster: Containers, run: FaultRun) -> None:
 
 
 @pytest.mark.parametrize("kind", ["partition", "latency", "cpu", "disk-full", "kill"])
-async def test_reboot(bed: GuestBed, run: FaultRun) -> None:
-    before = await bed.snapshot_all()
+async def test_reboot(lab_env: GuestEnv, run: FaultRun) -> None:
+    before = await lab_env.snapshot_all()
     await run.end_by_reboot()
-    assert await bed.snapshot_all() == before
+    assert await lab_env.snapshot_all() == before

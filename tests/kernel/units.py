@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.faults.bed import STORES
+from tests.faults.environment import STORES
 from tests.faults.owned_cluster import OWN_WRITE_RATE, TARGET
 from tests.processes.conftest import write_meta
 

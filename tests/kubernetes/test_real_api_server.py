@@ -29,7 +29,7 @@ from console.session.options import Options
 from console.settings import Settings
 from console.sim.server import SimServer
 from tests.faults.journal_file import kill_watchdog
-from tests.support.unhurried import relax_deadlines
+from tests.support.relaxed_timeouts import relax_deadlines
 
 from .conftest import ADDRESS
 from .real_api_server import CUTS, PODS, TIMEOUT_S, RealApiServer, wait_until

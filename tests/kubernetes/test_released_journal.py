@@ -17,7 +17,7 @@ from console.faults.platform import LabSelector, find_platform
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 from console.storage.database import open_database
-from tests.faults.bed import Bed
+from tests.faults.environment import LabEnv
 from tests.faults.fixtures import read_monitored_cluster
 from tests.faults.released_journal import build_same_request, map_rows_by_kind, revert_released, write_released_database
 
@@ -45,7 +45,7 @@ async def test_fault_from_released_journal_is_reverted(
 
         # Revert it from the released rows alone. `revert_released` asserts that each revert completes.
         write_released_database(tmp_path / "released.db", rows, injections)
-        await revert_released(lab, tmp_path / "released.db", pace=Bed.pace)
+        await revert_released(lab, tmp_path / "released.db", pace=LabEnv.pace)
         assert count_objects(server, kube) == 0
     finally:
         await lab.disconnect()

@@ -1,6 +1,6 @@
 """Test that the Docker source always lists containers, but inspects them only on changes or periodically.
 
-`bed` is a simulated Docker cluster with one container for each of the seven `SERVICES`.
+`lab_env` is a simulated Docker cluster with one container for each of the seven `SERVICES`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from console.platforms.docker import source as docker
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.engine.project import ComposeProject
 from console.platforms.docker.source import DockerSource
-from tests.faults.bed import SERVICES, SimBed
+from tests.faults.environment import SERVICES, SimEnv
 
 EVERY_100_MS = Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1, backoff=0.1)
 
@@ -42,15 +42,15 @@ class CountingEngine(Engine):
 
 
 @pytest.fixture
-def bed() -> Iterator[SimBed]:
-    bed = SimBed()
-    yield bed
-    bed.close()
+def lab_env() -> Iterator[SimEnv]:
+    lab_env = SimEnv()
+    yield lab_env
+    lab_env.close()
 
 
 @pytest_asyncio.fixture
-async def engine(bed: SimBed) -> AsyncIterator[CountingEngine]:
-    engine = CountingEngine(find_endpoint(bed.docker_host))
+async def engine(lab_env: SimEnv) -> AsyncIterator[CountingEngine]:
+    engine = CountingEngine(find_endpoint(lab_env.docker_host))
     yield engine
     await engine.close()
 
@@ -90,36 +90,36 @@ class WatchedSource:
 
 
 async def test_idle_source_needs_only_the_list(
-    bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
+    lab_env: SimEnv, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 3600.0)
-    async with WatchedSource(engine, bed.project) as watching:
+    async with WatchedSource(engine, lab_env.project) as watching:
         await watching.wait_for_lists(6)
         assert engine.inspected == len(SERVICES)  # once each, for the first list
 
-        await bed.run_docker("pause", bed.name("tikv1"))
+        await lab_env.run_docker("pause", lab_env.name("tikv1"))
         await watching.wait_until(lambda: watching.lists[-1]["tikv1"] == "paused")
         assert engine.inspected > len(SERVICES)
 
 
 async def test_every_container_is_inspected_each_time_without_events(
-    bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
+    lab_env: SimEnv, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without events, the source cannot tell which containers have changed."""
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
     engine.fails_events = True
-    async with WatchedSource(engine, bed.project) as watching:
+    async with WatchedSource(engine, lab_env.project) as watching:
         await watching.wait_for_lists(3)
         assert engine.inspected >= 3 * len(SERVICES)
 
 
 async def test_all_containers_are_inspected_periodically(
-    bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
+    lab_env: SimEnv, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 0.0)
-    async with WatchedSource(engine, bed.project) as watching:
+    async with WatchedSource(engine, lab_env.project) as watching:
         await watching.wait_for_lists(3)
         assert engine.inspected >= 2 * len(SERVICES)  # at least once more after the first list
 
@@ -143,13 +143,13 @@ async def test_stats_batch_size_depends_on_engine_version(
     """Before Docker 25, a sample takes 1s. A batch of seven would take 7s, and all would get the last timestamp."""
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
     monkeypatch.setitem(PERIODS, Poll.STATISTICS, EVERY_100_MS)
-    bed = SimBed(engine=version)
-    engine = CollectingEngine(find_endpoint(bed.docker_host))
+    lab_env = SimEnv(engine=version)
+    engine = CollectingEngine(find_endpoint(lab_env.docker_host))
     try:
-        async with WatchedSource(engine, bed.project) as watching:
+        async with WatchedSource(engine, lab_env.project) as watching:
             # Batching starts only after a successful round, so wait for more than two.
             await watching.wait_until(lambda: engine.calls > 2 * len(SERVICES))
         assert engine.largest_call == batch_size
     finally:
         await engine.close()
-        bed.close()
+        lab_env.close()

@@ -17,7 +17,7 @@ from console.ui.app import ConsoleApp
 from tests.support.marks import parametrize_first_quick
 from tests.ui import fakes
 from tests.ui.fake_session import FakeSession
-from tests.ui.happenings import COMPLETE_REVERT, PARTIAL_REVERT
+from tests.ui.kill_samples import COMPLETE_REVERT, PARTIAL_REVERT
 
 Compare = Callable[..., bool]
 

@@ -29,9 +29,9 @@ from console.session.factory import open_session
 from console.session.offline_revert import revert_labs
 from console.session.options import Options
 from console.storage import StorageError
-from tests.faults.bed import Bed, SimBed
 from tests.faults.crash_cases import Case, crash_console, snapshot_cluster, wait_until_reverted
 from tests.faults.crashing import CRASH_STEPS, MOMENTARY_STEPS
+from tests.faults.environment import LabEnv, SimEnv
 from tests.faults.fixtures import KINDS
 from tests.faults.journal_file import kill_watchdog
 from tests.faults.shell import Shell
@@ -51,34 +51,38 @@ def draw_crash(seed: int, number: int) -> tuple[Case, str]:
     return (name, rng.choice([role for role in kind.spec.targets if role not in PLAIN_ROLES]).value, step), way
 
 
-async def run_crash(bed: Bed, home: Path, case: Case, way: str, was: tuple[Any, ...]) -> None:
+async def run_crash(lab_env: LabEnv, home: Path, case: Case, way: str, was: tuple[Any, ...]) -> None:
     """Run one crash and revert its fault. Raises AssertionError if the cluster is not restored."""
-    shell = Shell(bed, home)
-    reported = await bed.read_pd_state() if KINDS[case[0]].spec.family == "control plane" else None
+    shell = Shell(lab_env, home)
+    reported = await lab_env.read_pd_state() if KINDS[case[0]].spec.family == "control plane" else None
     try:
-        await crash_console(bed, shell, case, watched=way == "watchdog")
+        await crash_console(lab_env, shell, case, watched=way == "watchdog")
         if way == "console":
-            console = await open_session(Options(project=bed.project, address=bed.docker_host, home=home, record=False))
+            console = await open_session(
+                Options(project=lab_env.project, address=lab_env.docker_host, home=home, record=False)
+            )
             await console.start()
-            await wait_until_reverted(bed, shell)
+            await wait_until_reverted(lab_env, shell)
             await console.close("seen")
         elif way == "revert":
             os.environ["CHAOS_CONSOLE_HOME"] = str(home)
             done = await revert_labs(None)
             assert [*done.failed, *done.unreachable, *done.write_errors] == []
         if way != "watchdog" or case[2] != "intent":  # at the intent step, no watchdog or fault exists yet
-            await wait_until_reverted(bed, shell)
-        await _wait_until_reverted(bed, case[0], (was[0], reported, was[1]))
+            await wait_until_reverted(lab_env, shell)
+        await _wait_until_reverted(lab_env, case[0], (was[0], reported, was[1]))
     finally:
         kill_watchdog(shell.database)
 
 
-async def _wait_until_reverted(bed: Bed, kind: str, was: tuple[Any, ...]) -> None:
+async def _wait_until_reverted(lab_env: LabEnv, kind: str, was: tuple[Any, ...]) -> None:
     """Wait until the cluster matches `was`. On timeout, raise AssertionError with the remaining differences."""
     end = time.monotonic() + LATE_S
-    while (now := await snapshot_cluster(bed, kind)) != was:
+    while (now := await snapshot_cluster(lab_env, kind)) != was:
         if time.monotonic() > end:
-            raise AssertionError("; ".join([*_list_changes(was, now), *[await bed.describe_helper(h) for h in now[2]]]))
+            raise AssertionError(
+                "; ".join([*_list_changes(was, now), *[await lab_env.describe_helper(h) for h in now[2]]])
+            )
         await asyncio.sleep(0.2)
 
 
@@ -89,20 +93,20 @@ def _list_changes(was: tuple[Any, ...], now: tuple[Any, ...]) -> list[str]:
 
 
 @contextmanager
-def open_cluster(engine: str) -> Iterator[Bed]:
+def open_cluster(engine: str) -> Iterator[LabEnv]:
     """Yield a new cluster, either simulated or made of mock servers on the real engine."""
     if engine == "sim":
-        bed = SimBed()
+        lab_env = SimEnv()
         # The simulation runs at 10x speed, so shorten the required healthy period to match.
-        revert_procedure.RevertPace = lambda: bed.pace  # type: ignore[assignment,misc]
+        revert_procedure.RevertPace = lambda: lab_env.pace  # type: ignore[assignment,misc]
         try:
-            yield bed
+            yield lab_env
         finally:
-            bed.close()
+            lab_env.close()
         return
-    from tests.engine.realbed import RealBed
+    from tests.engine.docker_environment import DockerEnv
 
-    real = RealBed(find_endpoint().url)
+    real = DockerEnv(find_endpoint().url)
     try:
         real.prepare()
         asyncio.run(real.start_cluster())
@@ -126,26 +130,26 @@ def main() -> int:
     numbers = range(_count_written(book), given.crashes)
     print(f"seed {given.seed}, {given.engine}: {len(numbers)} of {given.crashes} crashes to go; {book}", flush=True)
     if given.only is not None:
-        with open_cluster(given.engine) as bed:
-            asyncio.run(_run_series(bed, given.seed, [given.only] * given.times, None))
+        with open_cluster(given.engine) as lab_env:
+            asyncio.run(_run_series(lab_env, given.seed, [given.only] * given.times, None))
         return 0
     for start in range(0, len(numbers), FRESH_EVERY):
-        with open_cluster(given.engine) as bed:
-            asyncio.run(_run_series(bed, given.seed, numbers[start : start + FRESH_EVERY], book))
+        with open_cluster(given.engine) as lab_env:
+            asyncio.run(_run_series(lab_env, given.seed, numbers[start : start + FRESH_EVERY], book))
     return _print_summary(book)
 
 
-async def _run_series(bed: Bed, seed: int, numbers: Any, book: Path | None) -> None:
-    was = (await bed.snapshot_all(), await bed.list_helpers())
+async def _run_series(lab_env: LabEnv, seed: int, numbers: Any, book: Path | None) -> None:
+    was = (await lab_env.snapshot_all(), await lab_env.list_helpers())
     for number in numbers:
         case, way = draw_crash(seed, number)
         began, error = time.monotonic(), ""
-        if case[0] in bed.cannot:
+        if case[0] in lab_env.cannot:
             error = "skipped"
         else:
             with tempfile.TemporaryDirectory(prefix="chaos-crash-") as home:
                 try:
-                    await run_crash(bed, Path(home) / "state", case, way, was)
+                    await run_crash(lab_env, Path(home) / "state", case, way, was)
                 except (
                     AssertionError,
                     EngineError,
@@ -161,7 +165,7 @@ async def _run_series(bed: Bed, seed: int, numbers: Any, book: Path | None) -> N
                 sink.write(json.dumps(row) + "\n")
         print(f"{number:5} {'-'.join(case)} {way}: {error[:300] or 'nothing left'} ({row['s']} s)", flush=True)
         if error not in ("", "skipped"):
-            was = (await bed.snapshot_all(), await bed.list_helpers())  # report each leftover only once
+            was = (await lab_env.snapshot_all(), await lab_env.list_helpers())  # report each leftover only once
 
 
 def _count_written(book: Path) -> int:

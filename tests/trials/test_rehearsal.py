@@ -24,7 +24,7 @@ from console.trials.progress import ProgressEvent
 from console.trials.rehearsal import Rehearsal, RehearsedStep, choose_exit_code, list_differences
 from tests.experiments.served import build_short_experiment
 from tests.faults.fixtures import KINDS
-from tests.support.unhurried import relax_deadlines
+from tests.support.relaxed_timeouts import relax_deadlines
 
 
 def build_experiment() -> Experiment:

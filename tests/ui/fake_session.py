@@ -20,7 +20,7 @@ from console.model.view import ComponentDetails, ExperimentEntry, View
 from console.util.own_process import BEAT_S
 from console.util.structs import replace
 
-from . import checklists, fakes, happenings, screen_data
+from . import checklists, fakes, kill_samples, screen_data
 
 
 @dataclass
@@ -194,7 +194,7 @@ class FakeSession:
     shown: View = field(default_factory=fakes.build_view)
     refusal: Refusal | None = None
     inject_refusal: Refusal | None = None
-    results: tuple[Revert, ...] = (happenings.COMPLETE_REVERT,)
+    results: tuple[Revert, ...] = (kill_samples.COMPLETE_REVERT,)
     streaming: bool = False
     log: tuple[str, ...] = tuple(f"[2025/11/20 12:00:{n % 60:02d}] [INFO] [raft.rs:77] line {n}" for n in range(80))
     fail_on: str = ""
@@ -285,13 +285,13 @@ class FakeSession:
         self._record("inject", request.kind, request.selector, dict(request.params), request.duration_s)
         if self.inject_refusal is not None:
             return self.inject_refusal
-        done = happenings.build_injection(kind=request.kind, service=request.selector)
+        done = kill_samples.build_injection(kind=request.kind, service=request.selector)
         self.set(replace(self.shown, seq=self.shown.seq + 1, injections=(*self.shown.injections, done)))
         return (done,)
 
     async def revert(self, injection: str) -> Revert:
         self._record("revert", injection)
-        return happenings.COMPLETE_REVERT
+        return kill_samples.COMPLETE_REVERT
 
     async def revert_all(self, reason: str) -> tuple[Revert, ...]:
         self._record("revert_all", reason)

@@ -26,7 +26,7 @@ from console.model.view import (
 )
 from console.util.structs import replace
 
-from .happenings import (
+from .kill_samples import (
     COMPLETE_REVERT,
     FAULT_EVENTS,
     INCIDENT,

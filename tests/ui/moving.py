@@ -17,7 +17,7 @@ from console.model.view import RevertProgress, TimelineEvent, View
 from console.util.structs import replace
 from tests.support.builders import build_traffic
 
-from . import fakes, happenings, parts
+from . import fakes, kill_samples, parts
 from .fake_session import FakeSession
 
 TOKENS_PER_S = 30
@@ -120,14 +120,14 @@ class MovingSession(FakeSession):
             first_token=run.first_text if run else None,
             diagnosed=run.finished if run else None,
             injections=(self.fault,),
-            incidents=(RecordedIncident(happenings.INCIDENT, happenings.RULES_DIAGNOSIS),) if since > 0.6 else (),
+            incidents=(RecordedIncident(kill_samples.INCIDENT, kill_samples.RULES_DIAGNOSIS),) if since > 0.6 else (),
         )
         seen = [m for m in ((at, "fault"), (at + 0.3, "detected")) if m[0] <= now]
-        incident: tuple[Incident, ...] = (happenings.OLD_INCIDENT,)
+        incident: tuple[Incident, ...] = (kill_samples.OLD_INCIDENT,)
         if since > 0.6:
-            incident += (replace(happenings.INCIDENT, began=at + 0.1, opened=at + 0.6),)
+            incident += (replace(kill_samples.INCIDENT, began=at + 0.1, opened=at + 0.6),)
         events = tuple(
-            replace(e, t=e.t - parts.FAULT_AT + at) for e in happenings.FAULT_EVENTS if e.t - parts.FAULT_AT <= since
+            replace(e, t=e.t - parts.FAULT_AT + at) for e in kill_samples.FAULT_EVENTS if e.t - parts.FAULT_AT <= since
         )
         return replace(
             view,
@@ -137,21 +137,21 @@ class MovingSession(FakeSession):
             diagnosis=run,
             incidents=incident,
             level=Level.YELLOW,
-            timeline=happenings.TIMELINE + events,
+            timeline=kill_samples.TIMELINE + events,
         )
 
     def _build_diagnosis_run(self, now: float) -> DiagnosisRun | None:
         start = self.fault_at + 1.0
         if now < start:
             return None
-        words = happenings.NARRATIVE.split(" ")
+        words = kill_samples.NARRATIVE.split(" ")
         shown = int((now - start - 1.2) * TOKENS_PER_S)
         first = start + 1.2 if shown > 0 else None
         if shown < len(words):
             text = " ".join(words[: max(0, shown)])
             return DiagnosisRun("inc-3", "claude-sonnet-5", DiagnosisStatus.STREAMING, start, text, first)
         done = start + 1.2 + len(words) / TOKENS_PER_S
-        return replace(happenings.build_diagnosis_run(), started=start, first_text=first, finished=done)
+        return replace(kill_samples.build_diagnosis_run(), started=start, first_text=first, finished=done)
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         self._record("inject", request.kind, request.selector, dict(request.params), request.duration_s)
@@ -160,7 +160,7 @@ class MovingSession(FakeSession):
         self.fault_at = self.now()
         wall = parts.WALL + self.fault_at
         self.fault = replace(
-            happenings.build_injection(kind=request.kind, service=request.selector),
+            kill_samples.build_injection(kind=request.kind, service=request.selector),
             began_wall=wall,
             expires_wall=wall + (request.duration_s or 300),
             called=self.fault_at,
@@ -182,7 +182,7 @@ class MovingSession(FakeSession):
         self.undone = RevertProgress(1, 0)
         await asyncio.sleep(1.5)
         self.fault, self.undone = None, None
-        return (happenings.COMPLETE_REVERT,)
+        return (kill_samples.COMPLETE_REVERT,)
 
     async def arm(self, reason: str) -> Refusal | None:
         self.shown = replace(self.shown, disarmed="")

@@ -22,7 +22,7 @@ from tests.support.marks import parametrize_first_quick
 from . import fakes
 from .driving import Driver, open_app
 from .fake_session import FakeSession
-from .happenings import COMPLETE_REVERT, PARTIAL_REVERT
+from .kill_samples import COMPLETE_REVERT, PARTIAL_REVERT
 
 KEYS_BY_PLACE = {
     "dashboard": (),

@@ -37,7 +37,7 @@ from console.ui.status_labels import LoadState, find_load_state
 from console.ui.styled_text import get_plain_text
 from console.util.structs import replace
 
-from . import fakes, happenings
+from . import fakes, kill_samples
 from .driving import open_app, read_board
 from .parts import FAULT_AT, NOW
 from .playing import play
@@ -265,7 +265,7 @@ async def test_diagnosis_of_a_false_alarm_is_withdrawn() -> None:
 async def test_failure_is_one_clear_line() -> None:
     view = replace(
         fakes.build_diagnosed(),
-        diagnosis=happenings.build_diagnosis_run(
+        diagnosis=kill_samples.build_diagnosis_run(
             DiagnosisStatus.FAILED, text="", answer=None, error="rate limited, asked again in 20s"
         ),
     )
@@ -280,7 +280,7 @@ async def test_failure_is_one_clear_line() -> None:
 )
 async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: DiagnosisStatus, message: str) -> None:
     view = fakes.build_explained()
-    run = happenings.build_diagnosis_run(status, text="", answer=None)
+    run = kill_samples.build_diagnosis_run(status, text="", answer=None)
     run = replace(run, started=view.now - 23, first_text=None, finished=None)
     text = await read_pane(replace(view, diagnosis=run), "#diagnosis")
 
@@ -292,7 +292,7 @@ async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: Diagno
 @pytest.mark.thorough
 async def test_pane_scrolls_with_streaming_diagnosis() -> None:
     view = fakes.build_explained()
-    run = happenings.build_diagnosis_run(DiagnosisStatus.STREAMING, text="")
+    run = kill_samples.build_diagnosis_run(DiagnosisStatus.STREAMING, text="")
     async with open_app(view=replace(view, diagnosis=run)) as ui:
         await ui.show(replace(view, seq=50, diagnosis=replace(run, text="word " * 200 + "newest")))
         assert "newest" in ui.read_text("#diagnosis")
@@ -331,7 +331,7 @@ async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "run", [fakes.build_ended().diagnosis, happenings.build_diagnosis_run(author="a-model")], ids=["rules", "a-model"]
+    "run", [fakes.build_ended().diagnosis, kill_samples.build_diagnosis_run(author="a-model")], ids=["rules", "a-model"]
 )
 async def test_an_ended_diagnosis_is_grey_and_offers_no_action(run: DiagnosisRun) -> None:
     view = replace(fakes.build_ended(), diagnosis=run)
@@ -353,9 +353,9 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(run: DiagnosisRun
 @pytest.mark.parametrize(("is_over", "is_listed"), [(False, True), (True, False)])
 async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool, is_listed: bool) -> None:
     view = fakes.build_explained()
-    other = replace(happenings.OLD_INCIDENT, ended=None)
-    frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
-    view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
+    other = replace(kill_samples.OLD_INCIDENT, ended=None)
+    frozen = replace(kill_samples.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
+    view = replace(view, incidents=(other, kill_samples.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
     text = await read_whole_diagnosis(view)
 
     assert "tikv1 was killed" in text
@@ -390,7 +390,7 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
 
 def test_no_contradiction_if_the_newest_rule_diagnosis_agrees() -> None:
     view = fakes.build_contradicting()
-    agreeing_run = happenings.build_diagnosis_run(author="rules")  # a kill, like the LLM's diagnosis
+    agreeing_run = kill_samples.build_diagnosis_run(author="rules")  # a kill, like the LLM's diagnosis
 
     assert find_contradiction(replace(view, earlier=(agreeing_run,))) is None
     assert find_contradiction(replace(view, earlier=(agreeing_run, *view.earlier))) is None  # newest first
@@ -507,7 +507,7 @@ async def test_diagnosis_uses_past_tense_right_after_revert() -> None:
 async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
     view = fakes.build_explained()
     over = replace(view.diagnosis.diagnosis, narrative="tikv1 was killed. The cause has cleared.", is_over=True)
-    async with open_app(view=replace(view, verdicts={happenings.INCIDENT.id: over})) as ui:
+    async with open_app(view=replace(view, verdicts={kill_samples.INCIDENT.id: over})) as ui:
         assert "No symptoms now; fault still active." in ui.screen_text
         assert "recovering" not in ui.screen_text.lower()
         assert "cause has cleared" not in ui.screen_text

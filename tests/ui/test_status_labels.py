@@ -26,7 +26,7 @@ from console.ui.widgets.header import build_header_fields, compose_header
 from console.util.structs import replace
 
 from . import fakes
-from .happenings import build_injection
+from .kill_samples import build_injection
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,7 @@ from console.model.fault import Outcome
 from console.reports.campaign_report import build_report, choose_exit_code, describe_trend, to_data
 from console.util.structs import replace
 from tests.experiments.served import build_short_experiment, open_runner
-from tests.support import unhurried
+from tests.support import relaxed_timeouts
 
 from .campaigns import CampaignSession, begin_campaign, build_campaign, create_runner, read_campaign_record
 
@@ -238,7 +238,7 @@ def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
         yaml.safe_dump(build_short_experiment("tier-control-plane", duration=30, baseline_s=8))
     )
     file.write_text("title: x\nexperiments: [one.yaml]\n")
-    with open_runner(home, module=unhurried.MODULE_NAME) as runner:
+    with open_runner(home, module=relaxed_timeouts.MODULE_NAME) as runner:
         code, output = runner.run("experiment", "campaign", "run", str(file), "--sim")
         assert code == ExitCode.USAGE
         assert "--yes" in output

@@ -53,7 +53,7 @@ def write_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str) -
 
 def run_console(*words: str) -> subprocess.CompletedProcess[str]:
     """Run the console in a subprocess, with timeouts relaxed for busy machines."""
-    command = [sys.executable, "-m", "tests.support.unhurried", *words]
+    command = [sys.executable, "-m", "tests.support.relaxed_timeouts", *words]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 

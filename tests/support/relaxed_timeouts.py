@@ -1,6 +1,6 @@
 """Runs the console with relaxed timeouts for busy machines.
 
-Use `python -m tests.support.unhurried` like `python -m console`.
+Use `python -m tests.support.relaxed_timeouts` like `python -m console`.
 
 A console that is starved of CPU correctly reports BLIND and refuses to act, which other tests cover with a controlled
 clock. Tests with real processes and sockets must give the same result on any machine, so this module disables the
@@ -19,7 +19,7 @@ from console.faults import guard
 from console.model.health import cluster_level
 from console.observe import held_connection
 
-MODULE_NAME = __name__ if __name__ != "__main__" else "tests.support.unhurried"
+MODULE_NAME = __name__ if __name__ != "__main__" else "tests.support.relaxed_timeouts"
 TIMEOUT_FACTOR = 4  # timeout multiplier
 
 

@@ -1,4 +1,4 @@
-"""Test beds for the fault engine: clusters that tests inspect with the real Docker CLI.
+"""Test environments for the fault engine: clusters that tests inspect with the real Docker CLI.
 
 If the CLI is not installed, the simulated engine is queried through the Docker SDK instead.
 """
@@ -26,7 +26,7 @@ from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.world import World
 from console.sim.server import SimServer
 
-from . import sdk_hand
+from . import docker_cli_emulation
 
 DOCKER = shutil.which("docker")
 STORES, MEMBERS, LOAD = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2"), "ycsb"
@@ -40,12 +40,12 @@ _LIMITS = (
 )  # fmt: skip
 
 
-class Bed:
+class LabEnv:
     """Base class for a test cluster on a container engine.
 
     Tests inject faults with the console and verify the results through this class, which uses `docker` rather than the
-    console's code. A typical test compares `snapshot_all` before the injection and after the revert. `SimBed` uses the
-    simulator, and `RealBed` uses a real engine.
+    console's code. A typical test compares `snapshot_all` before the injection and after the revert. `SimEnv` uses the
+    simulator, and `DockerEnv` uses a real engine.
     """
 
     kind = ""
@@ -326,11 +326,11 @@ class Bed:
         raise NotImplementedError
 
 
-class SimBed(Bed):
-    """A test bed backed by an in-process simulated cluster."""
+class SimEnv(LabEnv):
+    """A test environment backed by an in-process simulated cluster."""
 
     kind = "sim"
-    params = {**Bed.params, "flapping": {"on": 10, "off": 10}}
+    params = {**LabEnv.params, "flapping": {"on": 10, "off": 10}}
 
     def __init__(self, speed: float = 10.0, **more: Any) -> None:
         self.server = SimServer(seed=3, speed=speed, warmup=30.0, **more)
@@ -339,7 +339,7 @@ class SimBed(Bed):
 
     def _ask_docker(self, words: tuple[str, ...], stdin: Any) -> tuple[int, str]:
         """Fall back to the Docker SDK if the CLI is missing. The simulator's wire protocol is tested separately."""
-        return super()._ask_docker(words, stdin) if DOCKER else sdk_hand.run_docker(self.docker_host, words)
+        return super()._ask_docker(words, stdin) if DOCKER else docker_cli_emulation.run_docker(self.docker_host, words)
 
     async def list_traces(self, service: str, raw: Any = None) -> list[str]:
         """List fault rules from the simulated kernel."""

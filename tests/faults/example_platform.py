@@ -17,7 +17,7 @@ from console.util.structs import replace
 TRAITS = Traits(title="paper", commands={Action.START: "pencil write {container}"})
 
 
-class PaperLab(Lab):
+class ExampleLab(Lab):
     platform = "paper"
     is_embedded = True
 
@@ -31,7 +31,7 @@ class PaperLab(Lab):
     async def list_instances(self) -> list[InstanceFacts]:
         return list(self.rows.values())
 
-    def find_control(self, container: str) -> PaperLab:
+    def find_control(self, container: str) -> ExampleLab:
         return self
 
     async def kill(self, container: str) -> None:
@@ -56,13 +56,13 @@ class PaperLab(Lab):
         self.rows[container] = replace(self.rows[container], **changes)
 
 
-class PaperPlatform(Platform[PaperLab]):
+class ExamplePlatform(Platform[ExampleLab]):
     def owns(self, address: str) -> bool:
         return address.startswith("paper://")
 
-    def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> PaperLab:
-        return PaperLab(lab_id, address, project)
+    def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> ExampleLab:
+        return ExampleLab(lab_id, address, project)
 
 
-def build_platform() -> PaperPlatform:
-    return PaperPlatform(build_process_kinds("paper", {FaultType.KILL: "a pencil", FaultType.PAUSE: "a paper clip"}))
+def build_platform() -> ExamplePlatform:
+    return ExamplePlatform(build_process_kinds("paper", {FaultType.KILL: "a pencil", FaultType.PAUSE: "a paper clip"}))

@@ -18,7 +18,7 @@ from typing import IO, Any
 
 from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
 from console.util.structs import replace
-from tests.faults.bed import LOAD, STORES, Bed
+from tests.faults.environment import LOAD, STORES, LabEnv
 from tests.faults.fixtures import KINDS
 from tests.support.ports import reserve_port
 
@@ -33,8 +33,8 @@ _NETWORK_KINDS = [n for n, k in KINDS.items() if k.spec.family == "network" and 
 HELPER_KINDS = (*_NETWORK_KINDS, "cpu-stress", "disk-full", "disk-slow", "disk-hang")
 
 
-class RealBed(Bed):
-    """A test bed of three PD members, three stores and a load generator, in a uniquely named Compose project.
+class DockerEnv(LabEnv):
+    """A test environment of three PD members, three stores and a load generator, in a uniquely named Compose project.
 
     Call `prepare` and `start_cluster` once, `heal` before each test, and `close` at the end.
     """
@@ -44,9 +44,9 @@ class RealBed(Bed):
     load_options: tuple[str, ...] = ()
 
     kind = "real"
-    pace = replace(Bed.pace, undo_s=30, verify_s=60)
+    pace = replace(LabEnv.pace, undo_s=30, verify_s=60)
     lasting_s = 20.0  # a busy engine takes seconds to report the fault
-    params = {**Bed.params, "memory": {"megabytes": 48}}
+    params = {**LabEnv.params, "memory": {"megabytes": 48}}
 
     def __init__(self, docker_host: str) -> None:
         self.docker_host = docker_host
