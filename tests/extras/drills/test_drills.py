@@ -50,7 +50,7 @@ from console.storage.database import open_database
 from console.storage.drill_attempts import Attempt, add_attempt, delete_attempts, list_attempts
 from tests.support.builders import build_attempt
 from tests.ui.fakes import build_view
-from tests.ui.happenings import build_injection
+from tests.ui.kill_samples import build_injection
 
 SYMPTOM_DELAY_S = 40.0  # time until a slow disk, a cut between stores or a rolling restart shows
 QUICK_DRILLS = ("silent-store", "smallest", "abort", "refuted", "postmortem", "runbook")  # one per scoring method
