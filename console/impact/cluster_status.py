@@ -167,7 +167,11 @@ def build_cluster_status(view: View) -> ClusterStatus:
 
 def evaluate_shown_regions(view: View) -> list[RegionHealth]:
     """Evaluate the regions in a view. Lost stores never count as leaders, even if PD still lists them."""
-    return evaluate_regions(view.cluster, build_cluster_status(view).lost)
+    status = build_cluster_status(view)
+    lost = status.lost
+    if status.state.impact is Impact.STALLED and list(status.unhealthy_components.values()) == [RECOVERING]:
+        lost |= set(status.unhealthy_components)  # A restarted store leads nothing until the elections end.
+    return evaluate_regions(view.cluster, lost)
 
 
 def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
@@ -256,6 +260,9 @@ def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
             return State(level, value, f"load tool down for {format_duration(period.seconds)}", effect="tool down")
         if is_by_reads:
             return State(level, value, f"reads {effect}")
+        hung = cluster.workload.intervals[-1].hung if cluster.workload.intervals else 0
+        if impact_type is ImpactType.DEGRADED and hung:
+            effect += f", {hung} hung"
         return State(level, value, f"clients {effect}", effect=effect)
     return None
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from . import lab_env as lab_envs
+from . import environment
 from .environment import DOCKER, SERVICES, SimEnv
 
 
@@ -23,7 +23,7 @@ async def test_sdk_and_command_line_see_the_same_cluster(lab_env: SimEnv, monkey
 
     results: list[dict[str, Any]] = []
     for docker in (DOCKER, None):  # None makes the test environment use the SDK.
-        monkeypatch.setattr(lab_envs, "DOCKER", docker)
+        monkeypatch.setattr(environment, "DOCKER", docker)
         await lab_env.wait_for_status("tikv1", "exited")
         listed = await lab_env.run_docker(
             "ps", "-aq", "--filter", f"label=com.docker.compose.project={lab_env.project}"
@@ -45,7 +45,7 @@ async def test_sdk_and_command_line_see_the_same_cluster(lab_env: SimEnv, monkey
 
 @pytest.mark.thorough
 async def test_the_sdk_acts_as_the_command_line_does(lab_env: SimEnv, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lab_envs, "DOCKER", None)
+    monkeypatch.setattr(environment, "DOCKER", None)
     for command, status in (("pause", "paused"), ("unpause", "running"), ("restart", "running"), ("kill", "exited")):
         await lab_env.run_docker(command, lab_env.name("tikv1"))
         await lab_env.wait_for_status("tikv1", status)
@@ -59,7 +59,7 @@ async def test_the_sdk_acts_as_the_command_line_does(lab_env: SimEnv, monkeypatc
 async def test_command_line_only_calls_are_skipped_with_a_reason(
     lab_env: SimEnv, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(lab_envs, "DOCKER", None)
+    monkeypatch.setattr(environment, "DOCKER", None)
     for args in (("top", "tikv1"), ("ps", "--latest"), ("info", "--format", "{{.Name}}")):
         with pytest.raises(pytest.skip.Exception, match=f"SDK does not stand in for it: docker {args[0]}"):
             lab_env.run_docker_now(*args)

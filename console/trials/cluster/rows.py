@@ -33,8 +33,9 @@ _FAILURE_BY_CHECK = {
 }
 _SCOPE_BY_CHECK = {
     TRANSACTIONS_CHECK: "PD timestamps, not client requests",
-    WRITES_CHECK: "the data check's own writes, not client requests",
+    WRITES_CHECK: "the data check's writes, not client requests",
     READS_CHECK: "read probes to the stores, not client requests",
+    HANG_CHECK: "counts only requests that hung beyond the RTO",
 }
 
 
@@ -76,7 +77,7 @@ def build_row(result: ScenarioResult, report: ClusterReport) -> ChecklistRow:
 
 
 def _add_scope(check: CheckResult) -> CheckResult:
-    """Say what a storage check measures, because it can pass while clients are down."""
+    """Say what a check measures, because it can pass while clients are down."""
     return replace(check, explanation=check.explanation or _SCOPE_BY_CHECK.get(check.name, ""))
 
 
