@@ -476,7 +476,7 @@ def test_caption_and_result_follow_a_recovery_whose_wait_was_skipped() -> None:
             await asyncio.sleep(1)
 
             # Advance through the demo, and skip the wait for recovery in the second-to-last chapter.
-            while not session.view().chapter.caption.startswith("The fault is reverted, but"):
+            while not session.view().chapter.caption.startswith("The fault is reverted. "):
                 chapter = session.view().chapter
                 if chapter.waiting or chapter.number == chapter.total - 1:
                     demo.next_chapter()
