@@ -44,7 +44,8 @@ def _serve_dashboard(link: DashboardLink, descriptor: int, has_ended: threading.
     while not is_last:
         is_last = has_ended.wait(UPDATE_PERIOD_S)
         if link.checklist is not sent or link.view is not view:
-            sent, view = link.checklist, link.view
+            sent = link.checklist
+            view = link.view
             with contextlib.suppress(BrokenPipeError), open(descriptor, "wb", closefd=False) as pipe:
                 pipe.write(encode_line((sent, view)))
         is_running = not is_last and (sent is None or sent.is_running)

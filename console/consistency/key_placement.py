@@ -30,7 +30,9 @@ class KeyPlacement(Struct, frozen=True):
     def find_roles(self, regions: Sequence[RegionRoute], serving: Sequence[int]) -> StoreRoles:
         """Classify the stores that cannot lead any of these regions."""
         all_moves = [AllowedMoves(self.placement, region.start, self.barred) for region in regions]
-        nonleaders, nonvoters, followers = [], [], []
+        nonleaders = []
+        nonvoters = []
+        followers = []
         for store, name in self.names.items():
             if any(moves.can_lead(name) for moves in all_moves):
                 continue

@@ -69,7 +69,8 @@ def has_replaced_successes(window: SqlWindow, group: ErrorGroup) -> bool:
     for before in filter(None, (window.baseline.recent, window.baseline.normal)):
         new_errors = window.rates.sum_errors(group) - before.sum_errors(group)
         for metric in (SqlMetric.STATEMENTS, *(SqlMetric.COUNT_BY_TYPE + name for name in group.statement_types)):
-            count, usual = window.rates.get(metric), before.get(metric)
+            count = window.rates.get(metric)
+            usual = before.get(metric)
             lost = usual - (count - new_errors)
             is_replaced = min(new_errors / 2, MIN_TYPE_SHARE * usual) < lost <= 2 * new_errors
             if is_replaced and MIN_REPLACED_SHARE * usual <= new_errors <= 2 * count:
@@ -79,7 +80,8 @@ def has_replaced_successes(window: SqlWindow, group: ErrorGroup) -> bool:
 
 def has_failed_logins(window: SqlWindow) -> bool:
     """Health checks also fail to log in. The app may have left long ago, so this uses the long baseline."""
-    rates, normal = window.rates, window.baseline.normal
+    rates = window.rates
+    normal = window.baseline.normal
     usual = window.baseline.measure_usual(lambda each: each.get(SqlMetric.FAILED_LOGINS))
     if rates.get(SqlMetric.FAILED_LOGINS) < ERROR_RATE_RATIO * usual + MIN_FAILURES_PER_S:
         return False
@@ -90,7 +92,8 @@ def has_failed_logins(window: SqlWindow) -> bool:
 
 
 def has_late_statements(rates: SqlRates, baseline: SqlBaseline, *, was_slow: bool) -> bool:
-    recent, normal = baseline.recent or rates, baseline.normal or rates
+    recent = baseline.recent or rates
+    normal = baseline.normal or rates
     paused_jobs = max(baseline.backgrounds) - measure_background_time(recent)
     extra = min(measure_extra_time(rates, recent) - paused_jobs, measure_extra_time(rates, normal))
     share = measure_timely_share(rates, recent, baseline.windows)

@@ -210,7 +210,8 @@ class Timeline:
         template, tone = WORDING_BY_ACTION[event.action]
         line = f"{event.service} {template.format(signal=event.signal or '?')}"
         if event.exit_code == 0 and instance is not None and instance.role is Role.LOAD:
-            line, tone = f"{event.service} stopped", "info"
+            line = f"{event.service} stopped"
+            tone = "info"
         elif event.exit_code is not None:
             line += f" with code {event.exit_code}"
         if instance is not None and instance.host:

@@ -45,7 +45,8 @@ class SqlTrafficDetector(Detector):
             self._baseline.pending.clear()
         elif self._slow_since is None:
             self._baseline.add_healthy(rates)
-        ledger.sql_baseline, ledger.sql_recent = self._baseline.normal, self._baseline.recent
+        ledger.sql_baseline = self._baseline.normal
+        ledger.sql_recent = self._baseline.recent
 
         for symptom, seen in list(self._last_seen.items()):
             if cluster.t - seen >= HOLD_S:
@@ -73,7 +74,8 @@ class SqlTrafficDetector(Detector):
         return is_harmful and rules.has_new_errors(window, group)
 
     def _is_slow(self, rates: SqlRates) -> bool:
-        normal, recent = self._baseline.normal, self._baseline.recent
+        normal = self._baseline.normal
+        recent = self._baseline.recent
         if recent is None and rules.has_quota_queue(rates):
             return True
         if normal is None or recent is None or recent.successes < MIN_CLIENT_OPS:
