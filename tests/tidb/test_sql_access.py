@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import shutil
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
@@ -166,6 +167,14 @@ async def test_configured_address_is_not_tried_again_beside_another_cluster(log_
     for cluster_id in (7, 8):
         assert "was rejected" in await run_console(tmp_path, cluster_id=cluster_id, configured=ADDRESS)
     assert log_in.call_count == 1
+
+
+@pytest.mark.parametrize(("cluster_id", "configured"), [(7, ""), (8, ADDRESS)], ids=["same cluster", "same address"])
+async def test_rejection_survives_an_upgrade(log_in: AsyncMock, tmp_path: Path, cluster_id, configured) -> None:
+    """Version 0.9.0 wrote these files in `run_console(home, configured=ADDRESS)`."""
+    shutil.copytree(Path(__file__).with_name("sql-logins-0.9.0"), tmp_path / "sql-logins")
+    assert "was rejected" in await run_console(tmp_path, cluster_id=cluster_id, configured=configured)
+    log_in.assert_not_called()
 
 
 async def test_no_login_is_sent_if_its_rejection_cannot_be_recorded(log_in: AsyncMock, tmp_path: Path) -> None:

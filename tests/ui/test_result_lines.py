@@ -1,8 +1,10 @@
 """The text form of a result: stored results of 0.8.0, colors, and outside text."""
 
 import io
+import json
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from console.cli.main import cli
@@ -38,6 +40,36 @@ def test_released_result_opens_in_full(name, verdict):
     rows = [part for row in result.rows for part in (f"{row.name} {row.figure}", *row.details)]
     for stored in (summary.reason, summary.client_impact, summary.data, *summary.next_steps, *rows):
         assert stored in text
+
+
+@pytest.mark.parametrize(
+    ("name", "verdict"), [("cluster-test", "FAIL"), ("app-test", "FAIL"), ("tune", "INCONCLUSIVE")]
+)
+def test_released_result_keeps_its_advice_checks_and_charts(name, verdict):
+    """Expected values come from the raw JSON, because decoding would silently drop a renamed field."""
+    path = Path(__file__).parents[1] / "storage" / "results-0.9.0" / f"{name}.json"
+    stored = json.loads(path.read_bytes())
+    result = read_checklist(path)
+    assert set(list_leaves(stored)) <= set(list_leaves(msgspec.to_builtins(result)))
+
+    text = " ".join(" ".join(map(get_plain_text, draw_result(result, 116, 40))).split())
+    assert text.startswith(verdict)
+    for advice in stored["summary"]["advice"]:
+        for part in (advice["why"], advice["fix"], *advice["commands"]):
+            assert part in text.replace(" \\ ", " ")  # Long commands have line continuations.
+    for row in result.rows:
+        page = " ".join(map(get_plain_text, draw_row_page(row, 116, 40)))
+        assert "● reverted" in page
+        assert all(check.name in page for check in row.checks)
+
+
+def list_leaves(value, path=()):
+    """Return the (path, value) pair of every scalar in a JSON document."""
+    if isinstance(value, list | tuple):
+        value = dict(enumerate(value))
+    if not isinstance(value, dict):
+        return [(path, value)]
+    return [leaf for key, child in value.items() for leaf in list_leaves(child, (*path, key))]
 
 
 @pytest.mark.parametrize("columns", [1, 8, 20, 40])
