@@ -19,14 +19,18 @@ from console.storage import Database, runs
 @pytest.mark.thorough
 async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
     script = load_scripts()["store-pause"]
-    played = await asyncio.to_thread(play_demo, script, seed=2)
+    finished = await asyncio.to_thread(play_demo, script, seed=2)
     demo_run = DemoRun(script.name, script.title, script.blast_radius, "chaos-console demo")
-    for t, chapter, line in played.lines:
+    for t, chapter, line in finished.lines:
         demo_run.add_line(t, chapter.title, line)
 
     db = await Database.open_in(tmp_path)
     run = await store_demo_run(
-        db, played.session, tmp_path, demo_run, DemoEnd(played.code, played.demo.deviations, played.demo.reverts)
+        db,
+        finished.session,
+        tmp_path,
+        demo_run,
+        DemoEnd(finished.code, finished.demo.deviations, finished.demo.reverts),
     )
     (row,) = await runs.list_runs(db)
     await db.close()

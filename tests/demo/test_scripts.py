@@ -39,17 +39,17 @@ EXPECTED_LINES = {
 @pytest.mark.parametrize("name", EXPECTED_LINES)
 def test_script_plays_to_its_end(name: str) -> None:
     """The chapters come in order, without a deviation, and every fault is reverted."""
-    played = play_demo(load_scripts()[name], seed=2)
-    lines = [line for _, _, line in played.lines]
-    assert played.code == 0
+    finished = play_demo(load_scripts()[name], seed=2)
+    lines = [line for _, _, line in finished.lines]
+    assert finished.code == 0
     assert not [line for line in lines if line.startswith(("deviation", "the cluster is not healthy yet"))]
     assert any(line.startswith(EXPECTED_LINES[name]) for line in lines), lines
 
     # Every chapter starts with an empty line.
-    started_chapters = [chapter.number for _, chapter, line in played.lines if not line]
+    started_chapters = [chapter.number for _, chapter, line in finished.lines if not line]
     chapter_count = len(load_scripts()[name].chapter)
     assert started_chapters == list(range(1, chapter_count + 1))
-    assert not played.frames[-1].active  # A frame is a snapshot of the UI state, and `active` lists its faults.
+    assert not finished.frames[-1].active  # A frame is a snapshot of the UI state, and `active` lists its faults.
 
 
 def test_every_script_has_a_test_case() -> None:
@@ -74,13 +74,13 @@ def test_demo_compares_detection_with_pd_and_ends_on_summary() -> None:
 @pytest.mark.parametrize("seed", [1, 14, 20])
 def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
     """Its fault is detected while it is secret, and the report has the times."""
-    played = play_demo(load_scripts()["game-master"], seed=seed)
-    lines = [line for _, _, line in played.lines]
-    assert played.code == 0
+    finished = play_demo(load_scripts()["game-master"], seed=seed)
+    lines = [line for _, _, line in finished.lines]
+    assert finished.code == 0
     assert "the cluster has recovered" in lines
     assert any(line.startswith("diagnosis vs. injected fault: type ✓ component ✓") for line in lines), lines
 
-    records = [view.latest_record for view in played.frames if view.latest_record]
+    records = [view.latest_record for view in finished.frames if view.latest_record]
     hidden_fault = next(record for record in records if record.title == "a hidden fault" and record.diagnosed)
     assert any(detected_at for _, detected_at in hidden_fault.lanes)  # one lane per detection source
 
@@ -160,9 +160,9 @@ def test_example_script_in_manual_runs_to_completion(tmp_path: Path) -> None:
     path = tmp_path / "mine.toml"
     path.write_text(manual.partition("```toml\n")[2].partition("```")[0], encoding="utf-8")
 
-    played = play_demo(read_script(path), seed=1)
-    assert played.code == 0
-    assert played.demo.deviations == []
+    finished = play_demo(read_script(path), seed=1)
+    assert finished.code == 0
+    assert finished.demo.deviations == []
 
 
 @pytest.mark.parametrize("option", [["--live"], ["--project", "lab"]])
@@ -175,8 +175,8 @@ def test_tuning_demo_refuses_a_live_cluster(option: list[str]) -> None:
 def test_demo_runs_the_given_seed(option: list[str], seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """The default is 1, and 0 must not be taken for an unset seed."""
 
-    def report_seed(_script: object, played_seed: int, **_: object) -> None:
-        raise CommandError(f"seed {played_seed}", ExitCode.NOT_RUN)
+    def report_seed(_script: object, chosen_seed: int, **_: object) -> None:
+        raise CommandError(f"seed {chosen_seed}", ExitCode.NOT_RUN)
 
     monkeypatch.setattr("console.demo.tape.virtual_session.play_demo", report_seed)
     with pytest.raises(CommandError, match=f"^seed {seed}$"):

@@ -14,11 +14,11 @@ from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.settings import Settings
 from console.util.structs import replace
 
-TRAITS = Traits(title="paper", commands={Action.START: "pencil write {container}"})
+TRAITS = Traits(title="example", commands={Action.START: "examplectl start {container}"})
 
 
 class ExampleLab(Lab):
-    platform = "paper"
+    platform = "example"
     is_embedded = True
 
     def __init__(self, lab_id: str, address: str, project: str) -> None:
@@ -58,11 +58,11 @@ class ExampleLab(Lab):
 
 class ExamplePlatform(Platform[ExampleLab]):
     def owns(self, address: str) -> bool:
-        return address.startswith("paper://")
+        return address.startswith("example://")
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> ExampleLab:
         return ExampleLab(lab_id, address, project)
 
 
 def build_platform() -> ExamplePlatform:
-    return ExamplePlatform(build_process_kinds("paper", {FaultType.KILL: "a pencil", FaultType.PAUSE: "a paper clip"}))
+    return ExamplePlatform(build_process_kinds("example", {FaultType.KILL: "a flag", FaultType.PAUSE: "a flag"}))

@@ -1,7 +1,7 @@
 """Test that adding one file, `example_platform.py`, is enough to add a platform.
 
-That platform owns `paper://` addresses, and has three in-memory stores and no PD. It supports only kill and pause. The
-only repair command that it defines is `pencil write NAME`, which starts a store.
+That platform owns `example://` addresses, has three in-memory stores and no PD, and supports only kill and pause. The
+only repair command that it defines is `examplectl start NAME`, which starts a store.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 
-ADDRESS = "paper://desk"
+ADDRESS = "example://lab"
 DEADLINE_S = 60.0
 
 
@@ -33,12 +33,12 @@ DEADLINE_S = 60.0
 def example_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     folder = tmp_path / "platforms"
     folder.mkdir()
-    shutil.copy(Path(__file__).with_name("example_platform.py"), folder / "paper.py")
+    shutil.copy(Path(__file__).with_name("example_platform.py"), folder / "example.py")
     monkeypatch.setattr(console.platforms, "__path__", [*console.platforms.__path__, str(folder)])
     list_platform_names.cache_clear()
     yield
     list_platform_names.cache_clear()
-    sys.modules.pop("console.platforms.paper", None)
+    sys.modules.pop("console.platforms.example", None)
     load_traits.cache_clear()
 
 
@@ -51,7 +51,7 @@ async def session(example_platform: None, tmp_path: Path) -> AsyncIterator[Sessi
     await opened.close("the test is over")
 
 
-@pytest.mark.parametrize(("kind", "commands"), [("kill", ("pencil write tikv1",)), ("pause", ())])
+@pytest.mark.parametrize(("kind", "commands"), [("kill", ("examplectl start tikv1",)), ("pause", ())])
 async def test_plugin_platform_is_observed_injected_diagnosed_and_reverted(
     session: Session, kind: str, commands: tuple[str]
 ) -> None:
@@ -65,7 +65,7 @@ async def test_plugin_platform_is_observed_injected_diagnosed_and_reverted(
     assert diagnosis.fault == kind
     assert diagnosis.component == "tikv1"
     assert diagnosis.commands == commands
-    assert diagnosis.hypotheses[0].supporting[0].startswith("paper ")  # Evidence starts with its source.
+    assert diagnosis.hypotheses[0].supporting[0].startswith("example ")  # Evidence starts with its source.
     assert "docker" not in repr(diagnosis).lower()
 
     (result,) = await session.resources.actor.revert_all("enough", disarm=False)
@@ -81,7 +81,7 @@ async def test_unsupported_fault_is_refused(session: Session) -> None:
 
 def test_doctor_checks_the_platform(example_platform: None) -> None:
     checks = json.loads(CliRunner().invoke(doctor, ["--address", ADDRESS, "--json"]).output)
-    assert {"check": "paper", "ok": True, "said": f"3 components at {ADDRESS}", "remedy": None} in checks
+    assert {"check": "example", "ok": True, "said": f"3 components at {ADDRESS}", "remedy": None} in checks
 
 
 @pytest.mark.parametrize("address", ["", "unix:///run/docker.sock", "ssh://root@a", "a=ssh://root@a b=tcp://b:2376"])
@@ -90,7 +90,7 @@ def test_docker_addresses_resolve_to_docker_platform(example_platform: None, add
 
 
 async def test_an_address_that_no_platform_owns_is_an_error(tmp_path: Path) -> None:
-    """This test does not install the paper platform."""
-    with pytest.raises(OpenError, match="unknown platform scheme paper://") as raised:
+    """This test does not install the example platform."""
+    with pytest.raises(OpenError, match="unknown platform scheme example://") as raised:
         await open_session(Options(address=ADDRESS, home=tmp_path))
     assert raised.value.code is ExitCode.USAGE

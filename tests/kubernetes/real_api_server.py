@@ -156,15 +156,15 @@ class RealApiServer:
         while True:
             await asyncio.sleep(POLL_S)
             with contextlib.suppress(PlatformError):
-                played = {o["metadata"]["name"]: o for o in (await self._simulated.request("GET", CUTS))["items"]}
+                mocked = {o["metadata"]["name"]: o for o in (await self._simulated.request("GET", CUTS))["items"]}
                 for real in (await self.admin.request("GET", CUTS))["items"]:
                     name = real["metadata"]["name"]
-                    if name not in played:
+                    if name not in mocked:
                         await self._simulated.request("POST", CUTS, real)
-                    elif real["metadata"]["annotations"] != played[name]["metadata"]["annotations"]:
+                    elif real["metadata"]["annotations"] != mocked[name]["metadata"]["annotations"]:
                         await self._simulated.request("PATCH", f"{CUTS}/{name}", {"metadata": real["metadata"]})
-                    elif real.get("status") != played[name]["status"]:
-                        await self.admin.request("PATCH", f"{CUTS}/{name}", {"status": played[name]["status"]})
+                    elif real.get("status") != mocked[name]["status"]:
+                        await self.admin.request("PATCH", f"{CUTS}/{name}", {"status": mocked[name]["status"]})
 
     async def close(self) -> None:
         """Kill the processes and close the proxy and clients."""

@@ -52,10 +52,10 @@ def users() -> Iterator[list[User]]:
 class SharedHost(MockServers):
     """Mock servers owned by the first of two users. Only root can access the `private` directory."""
 
-    def __init__(self, folder: Path, owner: User, stranger: User) -> None:
+    def __init__(self, folder: Path, owner: User, other_user: User) -> None:
         super().__init__(folder)
         self.owner = owner
-        self.stranger = stranger
+        self.other_user = other_user
         subprocess.run(["chmod", "-R", "a+rX", folder], check=True)
         subprocess.run(["chown", "-R", f"{owner.uid}:{owner.gid}", folder / "data"], check=True)
         self.private = folder / "private"
@@ -122,7 +122,11 @@ def test_open_as_enforces_user_permissions(host: SharedHost) -> None:
     os.close(open_as(host.owner, str(own)))
 
     # `/proc/self/environ` would expose the root console's environment.
-    for user, path in ((host.stranger, own), (host.owner, host.private / "secret"), (host.owner, "/proc/self/environ")):
+    for user, path in (
+        (host.other_user, own),
+        (host.owner, host.private / "secret"),
+        (host.owner, "/proc/self/environ"),
+    ):
         with pytest.raises(PermissionError):
             open_as(user, str(path))
 
@@ -177,7 +181,13 @@ async def test_restart_preserves_process_settings(host: SharedHost) -> None:
     owner = host.owner
     wrapper = (
         *("prlimit", "--nofile=500:900", "--nproc=400", "nice", "-n", "8", "taskset", "-c", "0", "ionice", "-c", "3"),
-        *("setpriv", f"--reuid={owner.uid}", f"--regid={owner.gid}", f"--groups={host.stranger.gid}", "--no-new-privs"),
+        *(
+            "setpriv",
+            f"--reuid={owner.uid}",
+            f"--regid={owner.gid}",
+            f"--groups={host.other_user.gid}",
+            "--no-new-privs",
+        ),
     )
     files = [host.folder["tikv0"] / name for name in ("out", "err")]
     with files[0].open("a") as output, files[1].open("a") as errors:
@@ -204,7 +214,7 @@ async def test_restart_preserves_process_settings(host: SharedHost) -> None:
     assert settings.cores == (0,)
     assert settings.has_no_new_privileges is True
     assert process_settings.ResourceLimit("open files", soft=500, hard=900) in settings.limits
-    assert process_settings.read_user(after) == User(owner.uid, owner.gid, (host.stranger.gid,))
+    assert process_settings.read_user(after) == User(owner.uid, owner.gid, (host.other_user.gid,))
     assert os.readlink(f"/proc/{after.pid}/fd/1") == str(files[0])
     assert os.readlink(f"/proc/{after.pid}/fd/2") == str(files[1])
 
@@ -238,9 +248,11 @@ async def test_foreign_process_does_not_replace_a_killed_server(host: SharedHost
 
         # Another user starts a server with the same command line.
         (host.folder["tikv0"] / "tikv.log").chmod(0o666)
-        impostor = host.start_as(host.stranger, "tikv0")
+        impostor = host.start_as(host.other_user, "tikv0")
         assert [instance.service for instance in await lab.list_instances() if not instance.running] == ["tikv0"]
-        assert f"servers owned by {host.stranger.name} reference this cluster but are excluded" in lab.describe_start()
+        assert (
+            f"servers owned by {host.other_user.name} reference this cluster but are excluded" in lab.describe_start()
+        )
         assert lab.read_allowed_users() == {host.owner.uid}
 
     # The revert restarts the owner's server.
@@ -256,13 +268,13 @@ def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.C
     """`allow` covers the users who own the cluster's servers at the time it runs."""
     args = ["allow", "--local", host.id, "--yes", "--json"]
     assert run(args) == 0
-    assert host.stranger.name not in capsys.readouterr().out
+    assert host.other_user.name not in capsys.readouterr().out
 
     host.folder["tikv0"].chmod(0o777)
-    host.start_as(host.stranger, "tikv0")
+    host.start_as(host.other_user, "tikv0")
     assert run(args) == 0
-    assert f"(user {host.stranger.name})" in capsys.readouterr().out
-    assert LocalLab(host.id, "local", NO_TLS).read_allowed_users() == {host.owner.uid, host.stranger.uid}
+    assert f"(user {host.other_user.name})" in capsys.readouterr().out
+    assert LocalLab(host.id, "local", NO_TLS).read_allowed_users() == {host.owner.uid, host.other_user.uid}
 
 
 @pytest.mark.thorough

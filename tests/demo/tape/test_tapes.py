@@ -52,8 +52,8 @@ def render_last_screen(path: Path, size: tuple[int, int]) -> str:
 def test_demo_is_written_as_asciicast_v2(tmp_path: Path) -> None:
     script = load_scripts()["store-pause"]
     path = tmp_path / "x.cast"
-    played = play_demo(script, seed=3)
-    sampled = replace(played, frames=list(played.frames[::16]))  # Render fewer frames to save time.
+    finished = play_demo(script, seed=3)
+    sampled = replace(finished, frames=list(finished.frames[::16]))  # Render fewer frames to save time.
     record_demo(path, script, sampled, TapeFormat((80, 24)))
 
     header, events = read_events(path)
