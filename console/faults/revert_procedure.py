@@ -121,7 +121,10 @@ async def revert_one(
             await release_markers(lab, [injection.id])
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
         except ConcurrentUpdateError:  # the owning console has just started applying it, so revert it after all
-            injection = await recorder.reload_injection()
+            try:
+                injection = await recorder.reload_injection()
+            except StorageError as error:
+                return recorder.build_result(Outcome.FAILED, f"{error}; run `chaos-console revert` again")
         except StorageError:
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import re
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -21,6 +22,7 @@ from console.faults.lab import Lab
 from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.lab import DockerLab
+from console.storage import StorageError
 from console.storage.journal import Journal
 from console.util.structs import replace
 
@@ -100,6 +102,12 @@ async def test_intent_applied_concurrently_is_reverted(lab_env: LabEnv, lab: Doc
     """The injection starts between being read as an intent and being closed."""
     injection = await injector.inject_or_fail("pause", "tikv1")
     stale = replace(injection, state=InjectionState.INTENT)
+
+    with mock.patch.object(Journal, "get", side_effect=StorageError("disk I/O error")):
+        unreadable = await revert_procedure.revert_one(lab, injector.actor.journal, stale, pace=lab_env.pace)
+    assert unreadable.outcome == Outcome.FAILED
+    assert "disk I/O error" in unreadable.detail
+
     result = await revert_procedure.revert_one(lab, injector.actor.journal, stale, pace=lab_env.pace)
     assert result.detail == "reverted and verified"
     assert not (await lab_env.inspect("tikv1"))["State"]["Paused"]
