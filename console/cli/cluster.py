@@ -136,8 +136,8 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
     for option, seconds in (("--rto", args.rto_s), ("--client-timeout", args.client_timeout_s)):
         if seconds is not None and not MIN_RTO_S <= seconds <= MAX_RTO_S:
             raise CommandError(f"{option} must be {MIN_RTO_S:g}s to {MAX_RTO_S:g}s, got {seconds:g}s", ExitCode.USAGE)
-    is_harmless = args.dry_run or (cluster_args.sim and args.during is None)
-    if not (args.yes or is_harmless or sys.stdin.isatty()):
+    will_prompt = not args.dry_run and _choose_confirmation(args, sim=cluster_args.sim) == "prompt"
+    if will_prompt and not sys.stdin.isatty():
         raise CommandError("confirmation requires a terminal; pass --yes to skip it", ExitCode.USAGE)
     options = build_options(cluster_args, reverts_own_only=True, record=not args.dry_run)
     require_platform(options, "a test")
@@ -253,7 +253,7 @@ async def _run_test(
         click.echo(format_plan(test.report, test.plan, args.repeat, options) + "\n", err=True)
         if test.running_names and test.problem:
             raise CommandError(test.problem, ExitCode.NOT_RUN)
-        confirmed_by = _choose_confirmation(args, options)
+        confirmed_by = _choose_confirmation(args, sim=options.sim)
         if (
             test.running_names
             and confirmed_by == "prompt"
@@ -278,11 +278,11 @@ async def _run_test(
     return test.report
 
 
-def _choose_confirmation(args: _TestArgs, options: Options) -> str:
+def _choose_confirmation(args: _TestArgs, *, sim: bool | None) -> str:
     """A simulated test can harm nothing, unless it runs the user's maintenance command."""
     if args.yes:
         return "--yes"
-    return "--sim" if options.sim and args.during is None else "prompt"
+    return "--sim" if sim and args.during is None else "prompt"
 
 
 def _build_question(command: LoadCommand | None) -> str:
