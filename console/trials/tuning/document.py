@@ -115,7 +115,7 @@ def _describe_clients(side: TuningSide) -> str:
 def _build_advice(report: TuningReport) -> Advice:
     run_ids = [side.runs[0].id for side in (report.baseline, report.candidate) if side.runs]
     command = f"chaos-console experiment report {' '.join(run_ids)}"
-    config = format_snippet(report.candidate.settings, with_warnings=False) if report.snippet else ""
+    config = format_snippet(report.candidate.settings, has_steps=bool(report.rollout)) if report.snippet else ""
     return Advice(
         config=config,
         rollout=tuple(report.rollout),

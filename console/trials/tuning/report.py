@@ -211,8 +211,13 @@ class _ConfigKey(NamedTuple):
     name: str
 
 
-def format_snippet(settings: Sequence[str], *, with_warnings: bool = True) -> str:
-    """Return settings as TOML, with a comment that names each config file. For a repeated key, the last value wins."""
+def format_snippet(settings: Sequence[str], *, has_steps: bool = False) -> str:
+    """Return settings as TOML, with a comment that names each config file. For a repeated key, the last value wins.
+
+    Args:
+        has_steps: Rollout steps follow the snippet, so it refers to them instead of warning about each key.
+    """
+    note = ": final values; apply them as in the steps below" if has_steps else ""
     values = {}
     for setting in map(parse_setting, settings):
         table, _, name = setting.key.rpartition(".")
@@ -221,12 +226,12 @@ def format_snippet(settings: Sequence[str], *, with_warnings: bool = True) -> st
     files = []
     for servers, file_keys in groupby(sorted(values), key=lambda key: key.servers):
         file_name = _FILE_BY_SERVERS.get(servers, f"config file of {servers}")
-        lines = [f"# {file_name}"]
+        lines = [f"# {file_name}{note}"]
         for table, table_keys in groupby(file_keys, key=lambda key: key.table):
             if table:
                 lines.append(f"[{table}]")
             for key in table_keys:
-                if with_warnings and (comment := _COMMENT_BY_KEY.get(f"{table}.{key.name}")):
+                if not has_steps and (comment := _COMMENT_BY_KEY.get(f"{table}.{key.name}")):
                     lines.append(f"# {comment}")
                 lines.append(f"{key.name} = {json.dumps(values[key])}")
         files.append("\n".join(lines))

@@ -77,6 +77,7 @@ async def test_improvement_reports_speedup_cost_snippet_and_rollout(build_side: 
     page = build_page(Results("tune", document=add_comparison(create_checklist(Task.TUNE, "lab", "LIVE"), report)))
     assert page.count("<polyline") == 2  # one throughput curve per side
     assert "raft-store-max-leader-lease" in page
+    assert "final values; apply them as in the steps below" in page
 
 
 @pytest.mark.parametrize(
