@@ -42,13 +42,13 @@ async def test_fault_expires_automatically(lab_env: LabEnv, sessions: Sessions, 
     assert await lab_env.snapshot_service(target) != before
 
     async def is_reverted() -> bool:
-        return map_states(get_journal_path(session))[injection.id] == "reverted"
+        return any(": COMPLETE, reverted" in event.text for event in session.view().timeline)
 
-    await lab_env.wait_until(is_reverted, "the end of the injection")
+    await lab_env.wait_until(is_reverted, "the revert in the timeline")
+    assert map_states(get_journal_path(session))[injection.id] == "reverted"
     assert await lab_env.snapshot_service(target) == before
     texts = [event.text for event in session.view().timeline]
     assert f"{injection.kind} on {injection.component} expired" in texts
-    assert any(": COMPLETE, reverted" in text for text in texts)
 
 
 async def _do_nothing(session: Session) -> None:
