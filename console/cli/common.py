@@ -234,7 +234,7 @@ def cluster_options(command: Callback) -> Callback:
         click.option(
             "--speed",
             type=Number(0.1, 100),
-            help="Simulation speed multiplier. Without it, tests run as fast as possible.",
+            help="Simulation speed multiplier. Without it, cluster and app tests run at full speed.",
         ),
         click.option(
             "--stores",
