@@ -94,6 +94,7 @@ def format_unstaged() -> str:
 
 
 @pytest.mark.thorough
+@pytest.mark.timeout(600)
 def test_narratives_match_snapshot(request: pytest.FixtureRequest) -> None:
     text = "\n".join((*(format_case(*case) for case in CASES), format_unstaged())) + "\n"
     if request.config.getoption("--snapshot-update"):

@@ -26,6 +26,7 @@ from .read_probe_session import run_session
 MANUAL = Path(__file__).parents[2] / "docs" / "reference" / "security.md"
 PATH_PREFIX = re.compile(r"^/v1\.[0-9]+|^/api/v1/namespaces/[^/]+/pods/[^/]+/proxy")
 SIGKILL_EXIT_CODE = 137
+TLS_HANDSHAKE = "UNKNOWN /"  # aiohttp cannot parse it. The console tries one if its first request times out.
 
 
 def list_documented(pattern: str) -> set[str]:
@@ -78,7 +79,7 @@ async def test_http_requests_are_documented(platform: str, requests: set[str], t
             assert await session.wait_until(lambda: bool(session.diagnosed) and session.now() > 6, TIMEOUT_S)
 
     assert "GET /pd/api/v1/stores" in requests
-    assert list_undocumented(requests) == []
+    assert list_undocumented(requests - {TLS_HANDSHAKE}) == []
     open_channel.assert_not_called()
 
 
