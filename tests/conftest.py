@@ -15,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from console.util import secrets
+from tests.support.marks import defer_unsampled_cases
 from tests.tools.run import DEADLINE_VARIABLE, OUT_OF_TIME
 
 # Disable Hypothesis timing checks, so that a busy machine cannot fail a test. Use the same examples in every run, so
@@ -41,6 +42,11 @@ _HIDDEN_VARIABLES = (
 def pytest_collection() -> None:
     """Disable garbage collection during test collection, which only creates long-lived objects."""
     gc.disable()
+
+
+@pytest.hookimpl(tryfirst=True)  # before `-m` selects the tests
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    defer_unsampled_cases(items)
 
 
 def pytest_collection_finish() -> None:

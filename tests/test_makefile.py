@@ -42,6 +42,7 @@ def run_make(project):
     return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, check=True).stdout
 
 
+@pytest.mark.longest
 def test_broken_environment_is_repaired_and_a_working_one_is_kept(project):
     """`make run` installs into .venv if needed, records that in run.stamp, and starts the console."""
     venv = project / ".venv"

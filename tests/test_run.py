@@ -6,6 +6,7 @@ enforces an allowlist of skip reasons. That list has the entries "agg" ("no agg 
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -66,3 +67,24 @@ def test_each_file_is_in_exactly_one_shard() -> None:
     assert list_other_shards("1/1") == []
     ignored = list_other_shards("1/2") + list_other_shards("2/2")
     assert sorted(ignored) == sorted(Path(__file__).parent.rglob("test_*.py"))
+
+
+SAMPLED_TEST = """
+import pytest
+from tests.support.marks import parametrize_first_quick
+
+@parametrize_first_quick("seed", range(6))
+@pytest.mark.sampled(every=3)
+def test_seed(seed): ...
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("selection", "seeds"), [("not longest", "014"), ("longest", "235")])
+def test_unsampled_cases_run_with_the_longest_tests(selection: str, seeds: str, tmp_path: Path, capfd) -> None:
+    path = tmp_path / "test_sampled.py"
+    path.write_text(SAMPLED_TEST)
+
+    assert run_together([[str(path), "-p", "tests.conftest", "--collect-only", "-m", selection]]) == [0]
+
+    assert re.findall(r"test_seed\[(\d)\]", capfd.readouterr().out) == list(seeds)

@@ -24,7 +24,7 @@ jobs:
         job: >-
           ${{ fromJSON(github.event_name == 'schedule'
           && '["cov", "crash", "longest"]'
-          || '["quick", "platforms", "thorough-1", "thorough-2"]') }}
+          || '["quick", "platforms", "thorough-1", "thorough-2", "newest-python"]') }}
     steps:
       - uses: actions/checkout@v6
         with:

@@ -51,6 +51,7 @@ def read_audit(run):
     return [json.loads(line) for line in run("audit", "export").stdout.splitlines()]
 
 
+@pytest.mark.longest
 def test_a_demo_is_recorded(run_on_macos, tmp_path):
     result = run_on_macos("demo", "--record", str(tmp_path / "demo.cast"), "--seed", "1")
     assert result.returncode == 0, result.stderr

@@ -104,6 +104,7 @@ def run_check(tmp_path: Path) -> Check:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultType.ISOLATE_PEERS, *sorted(SIMULATED_FAULTS - {"isolate-peers"})])
+@pytest.mark.sampled(every=3)
 def test_faults_cause_no_false_positives(run_check: Check, fault: str) -> None:
     analysis = run_check(fault, zones=count_zones(fault)).state.analysis
     assert analysis.verdict == Verdict.VALID

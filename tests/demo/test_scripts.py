@@ -37,6 +37,7 @@ EXPECTED_LINES = {
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", EXPECTED_LINES)
+@pytest.mark.sampled(every=3)
 def test_script_plays_to_its_end(name: str) -> None:
     """The chapters come in order, without a deviation, and every fault is reverted."""
     finished = play_demo(load_scripts()[name], seed=2)
@@ -72,6 +73,7 @@ def test_demo_compares_detection_with_pd_and_ends_on_summary() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", [1, 14, 20])
+@pytest.mark.sampled(every=3)
 def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
     """Its fault is detected while it is secret, and the report has the times."""
     finished = play_demo(load_scripts()["game-master"], seed=seed)

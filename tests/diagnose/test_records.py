@@ -103,6 +103,7 @@ def test_faults_seen_only_in_operators_or_traffic_are_diagnosed(name: str, fault
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", RECORDINGS)
 @pytest.mark.parametrize("source", ALL_SOURCES)
+@pytest.mark.sampled(every=3)
 def test_hidden_signal_has_no_detection_time(name: str, source: str) -> None:
     report = replay_recording(name, without=(source,))
     assert all(source not in i["detected_s"] for i in report["incidents"])

@@ -163,6 +163,7 @@ def remove_repeats(call_log: list[str]) -> list[str]:
 
 
 @pytest.mark.parametrize("path", VALID_FILES, ids=lambda path: path.stem)
+@pytest.mark.sampled(every=3)
 async def test_corpus_file_runs_as_with_chaostoolkit(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -243,6 +244,7 @@ async def test_failed_continuous_probe_is_reported_and_does_not_end_the_run(
 
 
 @pytest.mark.parametrize("path", INVALID_FILES, ids=lambda path: path.stem)
+@pytest.mark.sampled(every=3)
 async def test_file_that_chaostoolkit_rejects_is_rejected(path: Path, tmp_path: Path) -> None:
     """The problem is reported with file, line and field."""
     file = add_console_block(path, tmp_path)

@@ -153,6 +153,7 @@ def test_a_crash_after_the_revert_rejects_the_experiment(
     assert json.loads((folder / "report.json").read_text())["chaos-console"]["crashes"][0]["place"] == "raft.rs:701"
 
 
+@pytest.mark.longest
 def test_a_crash_ends_an_exploration(buggy_cluster: tuple[SimServer, ConsoleRunner]) -> None:
     _, runner = buggy_cluster
     code, output = runner.run(

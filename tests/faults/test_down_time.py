@@ -125,7 +125,7 @@ def test_revert_restores_previous_settings(monkeypatch: pytest.MonkeyPatch, is_t
     run_in_virtual_time(scenario())
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_replica_repair_experiment_is_confirmed(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(stores=4, regions=8)) as session:

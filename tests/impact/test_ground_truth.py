@@ -68,6 +68,7 @@ def check_source(simulation: Simulation, name: str) -> None:
 
 
 @parametrize_first_quick("kind", KINDS)
+@pytest.mark.sampled(every=3)
 def test_the_impact_of_each_fault_type(kind: str) -> None:
     simulation = Simulation(seed=KINDS.index(kind))
     simulation.run(BASELINE_S)
@@ -85,6 +86,7 @@ def test_the_impact_of_each_fault_type(kind: str) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(25))
+@pytest.mark.sampled(every=3)
 def test_the_impact_of_overlapping_faults(seed: int) -> None:
     simulation = Simulation(seed)
     reverts = []

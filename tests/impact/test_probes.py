@@ -86,6 +86,7 @@ def test_reported_stall_matches_the_true_stall(fault_type: str) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(1, 5))
 @pytest.mark.parametrize("fault_type", ["kill", "pause", "partition", "isolate-peers", "flapping", "stop", "latency"])
+@pytest.mark.sampled(every=3)
 def test_reported_stall_matches_the_true_stall_with_any_seed(fault_type: str, seed: int) -> None:
     check_stall(fault_type, seed)
 

@@ -26,6 +26,7 @@ KINDS = ("kill", "pause", "partition", "isolate-pd", "isolate-peers", "loss", "l
 FAULTS = st.tuples(st.sampled_from(KINDS), st.sampled_from(["tikv0", "tikv2", "pd-leader"]), st.floats(1, 25))
 
 
+@pytest.mark.longest
 @settings(max_examples=12, phases=[Phase.generate])
 @given(seed=st.integers(0, 1000), blind=st.booleans(), faults=st.lists(FAULTS, min_size=1, max_size=2))
 def test_replay_finds_the_incidents_of_its_session(

@@ -56,7 +56,7 @@ def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
             assert bool(impact["errors"]) == bool(int(row["errors"])), scenario
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("health_check", ["tcp", "http"])
 def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) -> None:
@@ -108,7 +108,7 @@ def test_oracle_contradicts_only_wrong_verdicts(verdict: str, waited_s: float, i
     assert bool(observed.list_contradictions()) == is_contradicted
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_same_seed_gives_the_same_result_in_another_process() -> None:
     command = [
         sys.executable,
@@ -144,7 +144,7 @@ def test_app_test_tells_the_sql_apps_apart(app: str, results: list[str], exit_co
     assert "SIMULATED" in output
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.timeout(600)
 def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
     """`experiment tune domain-n-1 --sim` compares a store failure under default and faster election settings."""

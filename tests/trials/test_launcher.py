@@ -195,6 +195,7 @@ def test_commands_of_a_simulated_session_stay_on_the_simulator(run_in_session):
 
 
 @pytest.mark.parametrize("seed", range(2))
+@pytest.mark.sampled(every=2)
 def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
     rng = random.Random(seed)
     # These include the keys that start a task, fault, workload or check. Repeated keys are drawn more often.

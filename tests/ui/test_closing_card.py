@@ -124,6 +124,7 @@ def test_summary_marks_data_as_not_checked() -> None:
     assert "Data     not checked" in format_session(fakes.build_explained())
 
 
+@pytest.mark.thorough
 async def test_save_key_writes_svg_and_markdown(tmp_path) -> None:
     view = (await asyncio.to_thread(play, *STEPS))[-1]
     async with open_app(view=view, screenshot_dir=tmp_path / "cards") as ui:

@@ -338,7 +338,7 @@ def test_back_to_back_faults_have_the_same_times_everywhere(seed: int, strain: f
 @parametrize_first_quick(
     "name",
     ["tikv_bare_processes", "tikv_session_starved_host", "tikv_session_busy_host", "stand_ins_back_to_back"],
-    longest=["tikv_session_busy_host", "stand_ins_back_to_back"],
+    longest=["tikv_session_starved_host", "tikv_session_busy_host", "stand_ins_back_to_back"],
 )
 async def test_recordings_have_the_same_times_everywhere(name: str) -> None:
     record = read_record(RECORDS / f"{name}.jsonl.gz")

@@ -53,6 +53,7 @@ def strip_border(text: str) -> str:
         ("kill", "down", "×", 4),
     ],
 )
+@pytest.mark.sampled(every=3)
 async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word, mark, marked_links) -> None:
     view = await play_to_end(f"{fault} tikv1", 25)
     for size in ((80, 24), (120, 40), (160, 48)):

@@ -25,6 +25,7 @@ from .playing import play
         ("latency", "b", False, None),  # A slow zone is still up, so its summary is not checked.
     ],
 )
+@pytest.mark.sampled(every=3)
 def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool, summary: str | None) -> None:
     views = play(f"{kind} zone:{zone}", 30, "revert", 30, stores=6, zones=3, blind=blind)
     during, after = views[-31], views[-1]  # There is one view per second, so -31 is just before the revert.
@@ -45,6 +46,7 @@ def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool, summary: 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("zone", "abc")  # one of them holds the PD leader
+@pytest.mark.sampled(every=3)
 def test_zone_partition_is_diagnosed_despite_a_pd_failover(zone: str) -> None:
     """From 10s after the injection, the diagnosis never changes."""
     views = play(f"partition zone:{zone}", 45, stores=6, zones=3)

@@ -93,7 +93,7 @@ def test_record_is_written_as_asciicast_v3(tmp_path: Path) -> None:
     assert "REPLAY" in render_last_screen(path, (100, 30))
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
     """The two processes have different hash seeds, so their set iteration order differs."""
     outputs = [

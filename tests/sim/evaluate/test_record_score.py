@@ -154,7 +154,7 @@ LOST_POINTS = {
 
 
 RECORD_NAMES = sorted(p.name.removesuffix(".jsonl.gz") for p in RECORDS.glob("*.jsonl.gz"))
-LONG_RECORDS = [name for name in RECORD_NAMES if name.startswith("live_session") or name.endswith(("_host", "back"))]
+LONG_RECORDS = [name for name in RECORD_NAMES if "_session" in name or name.endswith(("_host", "back"))]
 
 
 @pytest.mark.thorough

@@ -20,7 +20,7 @@ MEMBERS = ("pd0", "pd1", "pd2")
 
 
 @pytest.mark.thorough
-@parametrize_first_quick("seed", range(200, 212), longest=range(204, 212))
+@parametrize_first_quick("seed", range(200, 212), longest=range(202, 212))
 def test_explicit_faults_are_diagnosed_without_false_incidents(seed: int) -> None:
     result = run_sequence(seed)
     assert result.correct[FaultClass.EXPLICIT] == result.injected[FaultClass.EXPLICIT], result.mistakes
