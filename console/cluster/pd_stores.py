@@ -223,7 +223,9 @@ def _build_pd_store(
 
     state_since = t
     restarts: tuple[float, ...] = ()
+    beat_after = None
     if old_store is not None:
+        beat_after = old_store.beat_after if beat == old_store.last_heartbeat_ns else old_store.at
         if old_store.state == state:
             state_since = old_store.state_since
         restarts = old_store.restarted_at
@@ -240,6 +242,7 @@ def _build_pd_store(
         slow_score=read_int(row.get("slow_score")),
         at=t,
         beat_at=_date_heartbeat(old_store, beat, clock_offset),
+        beat_after=beat_after,
         state_since=state_since,
         capacity=_read_size(row, "capacity"),
         available=_read_size(row, "available"),

@@ -171,6 +171,7 @@ class PdStore(Struct, frozen=True):
     slow_score: int | None
     at: float = 0.0
     beat_at: float | None = None  # time of the latest heartbeat, converted to the session clock
+    beat_after: float | None = None  # the last poll before that heartbeat; `beat_at` can be up to one poll too late
     state_since: float = 0.0
     capacity: str | None = None
     available: str | None = None

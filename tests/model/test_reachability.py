@@ -20,6 +20,7 @@ from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
 from console.model.health.component_health import Condition, list_failing
 from console.model.health.quorum import build_quorums
+from console.model.health.reachability import Reachability, evaluate_reachability
 from console.model.observation import DOCKER, Observation
 from console.model.placement import Placement
 from console.model.reads import READER
@@ -192,3 +193,20 @@ def test_cluster_without_a_tidb_server_is_not_serving(state: str, level: Level) 
     view = build_view(replace(cluster, instances={**cluster.instances, **servers}))
     assert view.level is level
     assert (build_cluster_status(view).state.summary == "all TiDB servers down") == (level is Level.ORANGE)
+
+
+@pytest.mark.parametrize(("silent_at", "expected"), [(19.5, Reachability.UNDECIDED), (16.5, Reachability.SEEN_BY_PD)])
+def test_only_a_heartbeat_after_the_silence_counts(silent_at: float, expected: Reachability) -> None:
+    """Every poll sees a new heartbeat 1.8s late, so the one at 19s is dated 20.8s."""
+    observations = []
+    for second in range(0, 26, 2):
+        beat_s = second // 10 * 10 - 1
+        store = {"id": 1, "addr": "tikv0:20160", "state": "Up", "last_heartbeat": (1_800_000_000 + beat_s) * 10**9}
+        observations.append(Observation(second + 0.8, "pd0", "stores", {"status": 200, "body": [store]}))
+    for second in range(1, 26):
+        success = {"status": 200, "rtt_ms": 1.0}
+        observations.append(Observation(second, "tikv1", "status", success))
+        observations.append(Observation(second, "tikv0", "status", TIMEOUT if second > silent_at else success))
+    cluster = replay(sorted(observations, key=lambda obs: obs.t))[-1]
+
+    assert evaluate_reachability(cluster, "tikv0", cluster.get_port_probe("tikv0")) is expected
