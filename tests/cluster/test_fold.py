@@ -388,7 +388,6 @@ def test_statistics_become_rates() -> None:
 
 
 @parametrize_first_quick("name", sorted(path.name for path in RECORDS.glob("*.jsonl.gz")))
-@pytest.mark.sampled(every=3)
 def test_recordings_fold_to_healthy_cluster(name: str) -> None:
     """Each recording is of three stores and three PD members under load. `sparse`: it omits repeated responses."""
     cluster = fold_all(read_record(RECORDS / name).observations, Cluster(sparse=True))
