@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TextIO, cast
 from console.boundary.thread_pool import install_thread_pool
 from console.log import LOG_FILE
 from console.util.installation import RESTART_MESSAGE, has_source_changed
-from console.util.own_process import calculate_beat_delay
+from console.util.own_process import calculate_beat_delay, keep_large_buffers_off_heap
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
 from .terminal.plain_characters import make_plain
@@ -76,6 +76,7 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
     exit code is 0 after a clean quit, 4 after an incomplete rollback, 128 + n after signal n, 129 after a terminal
     hangup and 1 after a crash.
     """
+    keep_large_buffers_off_heap()
     size = read_page_size(os.environ)
     for name in ("COLUMNS", "LINES"):  # If exported, these override the real terminal size.
         os.environ.pop(name, None)

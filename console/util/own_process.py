@@ -1,4 +1,4 @@
-"""Helpers for the current process: timer alignment, file limits, garbage collection, signals and subprocesses.
+"""Helpers for the current process: timer alignment, file limits, memory management, signals and subprocesses.
 
 In an idle process, waking up costs more than most periodic work, so timers are aligned to shared ticks (beats). Cluster
 polls start on half-second boundaries. All other periodic work runs between those, where it does not delay responses.
@@ -65,6 +65,23 @@ def pause_garbage_collection() -> Iterator[None]:
             gc.freeze()
         if was_enabled:
             gc.enable()
+
+
+_M_MMAP_THRESHOLD = -3  # from malloc.h
+LARGE_BUFFER_BYTES = 128 * 1024  # glibc's initial threshold
+
+
+def keep_large_buffers_off_heap() -> None:
+    """Make glibc map each large buffer separately, so that freeing it returns the memory to the system.
+
+    By default, glibc raises its threshold to the largest buffer freed so far. Metrics responses and TLS buffers then
+    fragment the heap, and resident memory grows although the amount in use does not.
+    """
+    import ctypes
+
+    libc = ctypes.CDLL(None)
+    if hasattr(libc, "gnu_get_libc_version"):
+        libc.mallopt(_M_MMAP_THRESHOLD, LARGE_BUFFER_BYTES)
 
 
 def list_termination_signals() -> list[signal.Signals]:
