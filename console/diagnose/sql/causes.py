@@ -144,7 +144,8 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
     )
     explanation = next(filter(None, (rule(facts) for rule in _RULES)), unlocated)
     suspects = [explanation.layer, Layer.PROXY if Symptom.SQL_ENDPOINT_DOWN in facts.symptoms else None]
-    if TIFLASH_OR_TIDB in explanation.headline:
+    may_wait_for_tiflash = any(wait.name == TIFLASH_OR_TIDB for wait in facts.waits)
+    if explanation.is_by_time and explanation.layer is None and may_wait_for_tiflash:
         suspects += (Layer.STORES, Layer.TIDB)
     ruled_out = [hop.clause for layer, hop in facts.hops.items() if hop.is_healthy and layer not in suspects]
     evidence = explanation.evidence
