@@ -20,6 +20,7 @@ from typing import Any
 from console.demo.script import load_scripts
 from console.demo.tape.camera import draw_svg
 from console.demo.tape.virtual_session import play_demo
+from console.model.experiment import Status
 from console.model.health.cluster_level import Level
 from console.model.view import View
 from console.sim.server import SimServer
@@ -168,6 +169,8 @@ async def _take_experiment(size: tuple[int, int]) -> None:
         await _wait_until(pilot, lambda: len(live.view().cluster.workload.intervals) >= 5)
         await pilot.press("e", "slash", *"n-1", "enter", "down", "enter", "enter")
         await _wait_until(pilot, lambda: live.view().experiment is not None and not live.view().experiment.running)
+        status = live.view().experiment.status
+        assert status == Status.CONFIRMED, f"the experiment ended with {status}; run this on an idle host"
         await _pause(pilot, 1.5)
         _save("experiment", app.export_screenshot(title="Chaos Console"))
         await live.close("the pictures are taken")
