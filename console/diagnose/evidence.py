@@ -99,7 +99,7 @@ def _find_load_client(cluster: Cluster) -> str:
     for instance in cluster.instances.values():
         if instance.role is Role.LOAD:
             return instance.service
-    return "ycsb"
+    return cluster.load_tool.name if cluster.load_tool is not None else "ycsb"
 
 
 def list_findings(incident: Incident, component: str) -> list[Finding]:

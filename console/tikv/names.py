@@ -110,6 +110,8 @@ def find_role(cluster: Cluster, component: str) -> Role:
     store = cluster.stores.get(component)
     if store is not None and store.pd is not None:
         return Role.STORE
+    if cluster.load_tool is not None and component == cluster.load_tool.name:
+        return Role.LOAD
     return guess_role(component)
 
 

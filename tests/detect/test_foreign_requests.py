@@ -13,9 +13,11 @@ import pytest
 from console.detect.detectors.load import ForeignLoadDetector
 from console.detect.fusion import Fusion
 from console.detect.ledger import Ledger
+from console.diagnose.rules import rank_hypotheses
 from console.model.cluster import Cluster, Store, StoreMetrics, TrafficSample, Workload
 from console.model.consistency import CheckPhase, CheckState, CheckTick
 from console.model.incident import DetectionSource, Finding
+from console.model.load_tool import LoadToolState, ToolPhase
 from console.model.vocabulary import Symptom
 from tests.support.builders import build_traffic
 
@@ -119,6 +121,16 @@ def test_a_sql_check_that_speeds_up_is_not_another_client(check_ops: int, is_for
     assert (ledger.find(Symptom.FOREIGN_LOAD, None) is not None) == is_foreign
 
 
+@pytest.mark.parametrize(
+    ("client_ops", "growth", "expected"), [(3, 1.6, None), (3, 2.5, EVEN_LOAD), (30, 1.6, EVEN_LOAD)]
+)
+def test_few_client_operations_need_a_larger_excess(client_ops: int, growth: float, expected: str | None) -> None:
+    """At 3 tps, sysbench alone raised the ratio 1.6 times for two scrapes."""
+    baseline = Scrape(client_ops, store_rps=(8 * client_ops,) * 3)
+    loaded = Scrape(client_ops, store_rps=(round(8 * client_ops * growth),) * 3)
+    assert find_foreign_load(loaded, loaded, baseline=baseline) == expected
+
+
 def test_a_store_that_always_serves_everything_is_not_hot() -> None:
     assert find_foreign_load(ONLY_TIKV0_OVERLOADED, ONLY_TIKV0_OVERLOADED, baseline=ONLY_TIKV0) == EVEN_LOAD
 
@@ -145,3 +157,17 @@ def test_foreign_load_does_not_inherit_start_of_much_older_slowdown(onset: float
     fusion.update_incidents(load.seen, [load])
 
     assert [incident.began for incident in fusion.incidents] == beginnings
+
+
+@pytest.mark.parametrize("tool", ["sysbench", "run.sh", "tidb-bench"])
+def test_overload_names_the_load_tool(tool: str) -> None:
+    findings = [
+        Finding(DetectionSource.PROBE, symptom, component=None, onset=30, seen=35, text="other clients")
+        for symptom in (Symptom.FOREIGN_LOAD, Symptom.ALL_BUSY)
+    ]
+    fusion = Fusion()
+    fusion.update_incidents(35, findings)
+
+    best, *_ = rank_hypotheses(fusion.incidents[0], Cluster(t=40, load_tool=LoadToolState(tool, ToolPhase.RUNNING)))
+
+    assert (best.fault, best.component) == ("overload", tool)

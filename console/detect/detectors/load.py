@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 from itertools import takewhile
@@ -26,6 +27,7 @@ REQUESTS_PER_OP = Tuning(ratio=1.5, run=2, adapts=True)
 BYTES_PER_BYTE = Tuning(ratio=1.6, run=3, window=40, adapts=True)
 MIN_TOTAL_GROWTH = 1.15  # total load must also grow, because a slower client alone raises the ratio
 MIN_INCREASE = 20.0
+NOISE_SIGMAS = 3  # A count of N random arrivals has a standard deviation of sqrt(N).
 SHARE_ROUNDS = 4  # PD moves leaders, so only recent rounds show a store's normal share
 MAX_COLD_SHARE = 0.3  # maximum fraction of their expected extra load that the other stores may get
 MAX_SHARE = 0.85  # a store above this share gets nearly all of any load
@@ -39,6 +41,7 @@ class _Round(Struct, frozen=True):
     ended: float
     client: float  # load from the monitored client
     served: Mapping[str, float]  # load received by each store
+    noise: float = 0.0  # the relative error of `client`, which is large if it counts few operations
 
     @property
     def total(self) -> float:
@@ -81,11 +84,13 @@ class _Meter:
             self._excess_rounds.clear()
 
     def _measure_ratio(self, latest: _Round) -> float:
-        """Return the ratio of store load to client load, or the normal ratio if only the client has slowed down."""
+        """Return the ratio of store load to client load, or the normal ratio if the client explains the excess."""
         ratio = latest.total / max(latest.client, 1.0)
-        if not self._has_total_grown(latest) and self._ratios.deviates(ratio):
-            return self._ratios.expected or ratio
-        return ratio
+        expected = self._ratios.expected
+        if not expected or not self._ratios.deviates(ratio):
+            return ratio
+        is_significant = self._ratios.is_unusual or ratio > expected * (1 + latest.noise)
+        return ratio if is_significant and self._has_total_grown(latest) else expected
 
     def _has_total_grown(self, latest: _Round) -> bool:
         normal_total = 0.0
@@ -222,7 +227,8 @@ def _read_request_round(cluster: Cluster, after_time: float) -> _Round | None:
     for server, rate in _measure_check_rates(cluster, scrapes[busiest]).items():
         if server not in cluster.stores:
             client_load += rate
-    return _Round(find_middle(scrapes[busiest]), ended_at, client_load, served_ops)
+    noise = NOISE_SIGMAS / math.sqrt(max(1.0, client_load * scrapes[busiest].seconds))
+    return _Round(find_middle(scrapes[busiest]), ended_at, client_load, served_ops, noise)
 
 
 def _measure_check_rates(cluster: Cluster, metrics: StoreMetrics) -> dict[str, float]:
