@@ -22,9 +22,11 @@ from pathlib import Path
 from typing import Any
 
 from console.faults import revert_procedure
+from console.faults.markers import read_markers, release_markers
 from console.model.component import PLAIN_ROLES
 from console.model.platform import OpenError
-from console.platforms.docker.engine import EngineError, find_endpoint
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session
 from console.session.offline_revert import revert_labs
 from console.session.options import Options
@@ -33,7 +35,7 @@ from tests.faults.crash_cases import Case, crash_console, snapshot_cluster, wait
 from tests.faults.crashing import CRASH_STEPS, MOMENTARY_STEPS
 from tests.faults.environment import LabEnv, SimEnv
 from tests.faults.fixtures import KINDS
-from tests.faults.journal_file import kill_watchdog
+from tests.faults.journal_file import kill_watchdog, map_states
 from tests.faults.shell import Shell
 
 REVERTER_WEIGHTS = {"console": 4, "revert": 4, "watchdog": 2}  # relative frequency of each revert method
@@ -71,8 +73,30 @@ async def run_crash(lab_env: LabEnv, home: Path, case: Case, way: str, was: tupl
         if way != "watchdog" or case[2] != "intent":  # at the intent step, no watchdog or fault exists yet
             await wait_until_reverted(lab_env, shell)
         await _wait_until_reverted(lab_env, case[0], (was[0], reported, was[1]))
+        await _check_markers(lab_env, shell.database)
     finally:
         kill_watchdog(shell.database)
+
+
+async def _check_markers(lab_env: LabEnv, database: Path) -> None:
+    """Wait until the markers of ended injections are gone.
+
+    A watched injection keeps its marker for two minutes, which would block the next crash, so that one is deleted here.
+    """
+    states = map_states(database)
+    engine = Engine(find_endpoint(lab_env.docker_host))
+    lab = await DockerLab.create(engine, lab_env.project)
+
+    async def are_deleted() -> bool:
+        markers, _ = await read_markers(lab)
+        return not any(marker.id in states for marker in markers)
+
+    try:
+        await release_markers(lab, [key for key, state in states.items() if state == "watched"])
+        await lab_env.wait_until(are_deleted, "the deletion of the fault markers", LATE_S)
+    finally:
+        await lab.close()
+        await engine.close()
 
 
 async def _wait_until_reverted(lab_env: LabEnv, kind: str, was: tuple[Any, ...]) -> None:
