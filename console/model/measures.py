@@ -239,6 +239,18 @@ def _measure_latency(cluster: Cluster) -> float | None:
     return None if last.percentile is None else last.percentile[1]
 
 
+def _choose_leader_counts(cluster: Cluster) -> Mapping[str, int]:
+    """Return the leader counts that can be compared with the number of regions.
+
+    The store list is polled separately, so a split or merge can change its sum. If that differs, use the counts that
+    PD sent with the number of regions.
+    """
+    counts = map_leader_counts(cluster)
+    if cluster.regions.leaders and sum(counts.values()) != cluster.regions.total:
+        return cluster.regions.leaders
+    return counts
+
+
 def _count_leaderless(cluster: Cluster) -> float | None:
     """Count the regions without a working leader.
 
@@ -246,7 +258,7 @@ def _count_leaderless(cluster: Cluster) -> float | None:
     healthy to PD for longer than an election takes, and only the read probes show that its regions are unavailable.
     """
     total = cluster.regions.total
-    leader_counts = map_leader_counts(cluster)
+    leader_counts = _choose_leader_counts(cluster)
     if total is None or not leader_counts:
         return None
     leaders = sum(count for name, count in leader_counts.items() if not is_unable_to_lead(cluster, name))
@@ -272,7 +284,7 @@ def _measure_coverage(cluster: Cluster) -> float | None:
 def measure_reported_coverage(cluster: Cluster) -> float | None:
     """Return the percentage of regions for which PD lists a leader, even one that is lost and not yet replaced."""
     total = cluster.regions.total
-    leader_counts = map_leader_counts(cluster)
+    leader_counts = _choose_leader_counts(cluster)
     if not total or not leader_counts:
         return None
     return 100 * min(total, sum(leader_counts.values())) / total

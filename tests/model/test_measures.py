@@ -53,6 +53,20 @@ def test_coverage_is_the_share_of_regions_that_have_a_leader() -> None:
     assert measure_cluster("coverage", Cluster(stores=stores)) is None  # the region count is unknown
 
 
+@pytest.mark.parametrize(
+    ("listed_leaders", "counted_leaders", "coverage"),
+    [
+        pytest.param(3, 4, 100, id="the store list predates a split or follows a merge"),
+        pytest.param(3, 3, 75, id="both responses lack leaders"),
+        pytest.param(4, 3, 100, id="the store list shows the new leaders first"),
+    ],
+)
+def test_coverage_allows_for_separate_polls(listed_leaders: int, counted_leaders: int, coverage: int) -> None:
+    stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store(n, "", leaders=listed_leaders)) for n in range(3)}
+    regions = Regions(total=12, leaders=dict.fromkeys(stores, counted_leaders))
+    assert measure_cluster("coverage", Cluster(t=9, stores=stores, regions=regions)) == coverage
+
+
 def test_rebalance_is_measured() -> None:
     """With 9, 10 and 11 regions per store, the spread is 20% of the mean."""
     stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store(n, "", leaders=3, regions=8 + n)) for n in range(1, 4)}
