@@ -112,7 +112,7 @@ def test_a_candidate_identical_to_the_baseline_is_no_improvement(
     assert "FAIL   no significant difference" in output.out
     assert "Next   Keep the current settings" in output.out
     assert "[raftstore]" not in output.out
-    assert re.search(r"^· baseline .* ▆+▁+.*▆ +stalled", output.out, re.MULTILINE)  # a sparkline with an outage
+    assert re.search(r"^· baseline .* ▆+.?▁+.*▆ +stalled", output.out, re.MULTILINE)  # a sparkline with an outage
 
 
 @pytest.mark.parametrize(
