@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import os
 import select
 import signal
@@ -68,11 +69,18 @@ def _become_program(user: str, command: list[str], stdin: int) -> None:
             os.setgid(int(gid))
             os.setuid(int(uid))
         _control_process(_PR_SET_PDEATHSIG, signal.SIGKILL)  # set last, because changing the user clears it
+        _require_on_path(command[0])
         os.execvp(command[0], command)  # noqa: S606 - the user's own command, without a shell
     except OSError as error:
         os.write(2, f"{command[0]}: {error.strerror}\n".encode(errors="replace"))
     finally:
         os._exit(NOT_STARTED)
+
+
+def _require_on_path(name: str) -> None:
+    """Raise FileNotFoundError for a missing program. `execvp` would report an unreadable directory on PATH instead."""
+    if os.sep not in name and not any(os.path.exists(os.path.join(folder, name)) for folder in os.get_exec_path()):
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
 
 
 def _wait_for_end(program: int, signals: int, *, is_service: bool) -> int:

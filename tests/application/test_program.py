@@ -64,7 +64,9 @@ async def test_program_gets_unexpanded_arguments_and_environment() -> None:
     assert program.output.list_last_lines() == ("a:1,b:2",)
 
 
-async def test_missing_program_and_fatal_signal_are_reported() -> None:
+async def test_missing_program_and_fatal_signal_are_reported(tmp_path, monkeypatch) -> None:
+    (tmp_path / "unreadable").symlink_to("unreadable")  # Even root cannot search a symlink loop.
+    monkeypatch.setenv("PATH", str(tmp_path / "unreadable"), prepend=":")
     missing = await run_to_end("no-such-shop")
     assert missing.output.list_last_lines() == ("no-such-shop: No such file or directory",)
     assert describe_exit(missing.exit_code) == "exit code 127"
