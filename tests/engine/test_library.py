@@ -22,7 +22,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings
 from tests.experiments.stored_runs import has_run_files, load_experiment
-from tests.faults.journal_file import kill_watchdog
+from tests.faults.journal_file import stop_watchdog
 from tests.support.relaxed_timeouts import relax_deadlines
 
 from .shipped import Shipped
@@ -54,7 +54,7 @@ async def _run_experiment(name: str, lab: Shipped, home: Path) -> Run:
         )
     finally:
         await session.close("the test is over")
-        kill_watchdog(home / "console.db")
+        await stop_watchdog(home / "console.db")
 
 
 @pytest.mark.parametrize("name", EXPERIMENT_NAMES)

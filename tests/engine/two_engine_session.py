@@ -15,7 +15,7 @@ from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 from console.util.structs import replace
-from tests.faults.journal_file import kill_watchdog
+from tests.faults.journal_file import stop_watchdog
 from tests.support.relaxed_timeouts import relax_deadlines
 
 from .two_engines import TwoEngineEnv
@@ -32,7 +32,7 @@ async def session(two: TwoEngineEnv, tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert await opened.wait_until(lambda: is_well(opened), TIMEOUT_S), opened.view().cluster
     yield opened
     await opened.close("the test is over")
-    kill_watchdog(tmp_path / "console.db")
+    await stop_watchdog(tmp_path / "console.db")
 
 
 def is_well(session: Session) -> bool:

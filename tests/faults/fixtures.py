@@ -26,7 +26,7 @@ from console.session.options import Options
 from console.storage import Database
 
 from .environment import LabEnv
-from .journal_file import kill_watchdog
+from .journal_file import stop_watchdog
 from .shell import Shell, open_shell
 
 PLATFORMS = {name: load_platform(name) for name in list_platform_names()}
@@ -121,7 +121,7 @@ async def sessions(lab_env: LabEnv, tmp_path: Path) -> AsyncIterator[Sessions]:
     yield make
     for session in reversed(opened):
         await session.close("the test is over")
-    kill_watchdog(tmp_path / "state" / "console.db")
+    await stop_watchdog(tmp_path / "state" / "console.db")
 
 
 @pytest_asyncio.fixture

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import signal
 import sqlite3
 from pathlib import Path
+
+STOP_TIMEOUT_S = 20.0
 
 
 def list_steps(database: Path, injection: str) -> list[str]:
@@ -43,6 +46,25 @@ def kill_watchdog(database: Path, number: int = signal.SIGKILL) -> bool:
     if pid is not None:
         os.kill(pid, number)
     return pid is not None
+
+
+async def stop_watchdog(database: Path) -> None:
+    """Let the watchdog finish its current engine calls and exit. Kill it if that takes too long.
+
+    Use this on an engine that later tests share. The engine completes the `create` call of a killed watchdog, so its
+    helper container can appear after the teardown has looked for leftovers.
+    """
+    pid = find_watchdog(database)
+    if pid is None:
+        return
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGTERM)
+        try:
+            async with asyncio.timeout(STOP_TIMEOUT_S):
+                while _read_command_line(pid):  # noqa: ASYNC110 - it is not our child, so it cannot be awaited
+                    await asyncio.sleep(0.02)
+        except TimeoutError:
+            os.kill(pid, signal.SIGKILL)
 
 
 def _read_command_line(pid: int) -> bytes:

@@ -16,7 +16,7 @@ from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
 from tests.cli.console_process import NO_ENGINE
 
 from .environment import LabEnv
-from .journal_file import kill_watchdog
+from .journal_file import stop_watchdog
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMAND_S = 90.0
@@ -80,8 +80,8 @@ class Shell:
 
 @asynccontextmanager
 async def open_shell(lab_env: LabEnv, home: Path) -> AsyncIterator[Shell]:
-    """Yield a shell, and on exit kill any watchdog that its commands started."""
+    """Yield a shell, and on exit stop any watchdog that its commands started."""
     try:
         yield Shell(lab_env, home)
     finally:
-        kill_watchdog(home / "console.db")
+        await stop_watchdog(home / "console.db")

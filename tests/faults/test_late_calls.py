@@ -31,7 +31,7 @@ from . import crashing
 from .engine_proxy import EngineProxy
 from .environment import LabEnv
 from .fixtures import Injector, Sessions
-from .journal_file import map_states
+from .journal_file import map_states, stop_watchdog
 from .shell import Shell
 
 
@@ -150,6 +150,24 @@ async def test_helper_created_too_late_is_removed(
     assert [orphan.name for orphan, _ in await orphans.sweep_helpers(lab, ())] == [late]
     assert await lab_env.list_helpers() == []
     await engine.close()
+
+
+@pytest.mark.thorough
+async def test_terminated_watchdog_removes_its_helper(lab_env: LabEnv, shell: Shell, proxy: EngineProxy) -> None:
+    """SIGTERM arrives while the engine is creating the helper that checks for a dead console's fault."""
+    proxy.hold('["show"')
+    args = [str(shell.database), proxy.url, lab_env.project, "disk-full", "tikv1", "applying", "{}", "watched"]
+    crashed = await shell.run(*args, module=crashing.__name__)
+    assert crashed.code == -signal.SIGKILL, crashed
+    async with asyncio.timeout(60):
+        await proxy.holds.wait()
+
+    stopping = asyncio.create_task(stop_watchdog(shell.database))
+    await asyncio.sleep(0)  # The task sends its signal.
+    proxy.let_go()
+    await stopping
+
+    assert await lab_env.list_helpers() == []
 
 
 @pytest.mark.thorough

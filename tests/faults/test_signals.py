@@ -18,7 +18,7 @@ from tests.ui.terminal import Terminal
 
 from .environment import LabEnv
 from .fixtures import Sessions
-from .journal_file import find_watchdog, kill_watchdog, map_states
+from .journal_file import find_watchdog, kill_watchdog, map_states, stop_watchdog
 from .shell import Shell
 
 PAUSE_COMMAND = b":inject pause tikv1\r"
@@ -59,7 +59,7 @@ async def test_signalled_console_reverts_and_restores_the_terminal(
         console.signal(signum)
         assert await asyncio.to_thread(console.wait, 60) == 128 + signum
         assert console.restored
-    kill_watchdog(home / "console.db")
+    await stop_watchdog(home / "console.db")
 
     assert await lab_env.snapshot_all() == before
     assert await lab_env.list_helpers() == []
@@ -88,7 +88,7 @@ async def test_watchdog_reverts_for_a_killed_console(lab_env: LabEnv, tmp_path: 
 
     await lab_env.wait_until(is_reverted, "the watchdog", seconds=60)
     assert await lab_env.snapshot_all() == before
-    kill_watchdog(home / "console.db")
+    await stop_watchdog(home / "console.db")
 
 
 @pytest.mark.thorough

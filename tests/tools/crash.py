@@ -35,7 +35,7 @@ from tests.faults.crash_cases import Case, crash_console, snapshot_cluster, wait
 from tests.faults.crashing import CRASH_STEPS, MOMENTARY_STEPS
 from tests.faults.environment import LabEnv, SimEnv
 from tests.faults.fixtures import KINDS
-from tests.faults.journal_file import kill_watchdog, map_states
+from tests.faults.journal_file import map_states, stop_watchdog
 from tests.faults.shell import Shell
 
 REVERTER_WEIGHTS = {"console": 4, "revert": 4, "watchdog": 2}  # relative frequency of each revert method
@@ -75,7 +75,7 @@ async def run_crash(lab_env: LabEnv, home: Path, case: Case, way: str, was: tupl
         await _wait_until_reverted(lab_env, case[0], (was[0], reported, was[1]))
         await _check_markers(lab_env, shell.database)
     finally:
-        kill_watchdog(shell.database)
+        await stop_watchdog(shell.database)
 
 
 async def _check_markers(lab_env: LabEnv, database: Path) -> None:
