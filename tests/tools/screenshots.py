@@ -54,7 +54,6 @@ TASK_COMMANDS = {
 }
 # Screenshots of the store kill demo. Each one uses the first view that satisfies its condition.
 DEMO_PICTURES: dict[str, tuple[tuple[int, int], Wanted]] = {
-    "overview": (WIDE_SIZE, lambda v: len(v.cluster.workload.intervals) >= 11),
     "detected": (
         WIDE_SIZE,
         lambda v: v.latest_record is not None and all(at is not None for _, at in v.latest_record.lanes),
@@ -108,7 +107,7 @@ async def main() -> int:
     """Capture the screenshots that require a running console."""
     for name, command in TASK_COMMANDS.items():
         await _take_result(name, command)
-    await _take_preview(WIDE_SIZE)
+    await _take_overview_and_preview(WIDE_SIZE)
     await _take_experiment(WIDE_SIZE)
     await _take_detection("kubernetes", WIDE_SIZE, address="kube:///", sim=True)
     with SimServer(seed=SEED, hosts=3) as server:
@@ -135,11 +134,12 @@ async def _take_result(name: str, command: str) -> None:
         await live.close("the picture is taken")
 
 
-async def _take_preview(size: tuple[int, int]) -> None:
+async def _take_overview_and_preview(size: tuple[int, int]) -> None:
     app, session = await _create_app()
     async with app.run_test(size=size) as pilot:
         live = await session()
         await _wait_until(pilot, lambda: len(live.view().cluster.workload.intervals) >= 25)
+        _save("overview", app.export_screenshot(title="Chaos Console"))
         await pilot.press("j", "f")
         await _pause(pilot, 0.8)
         await pilot.press("enter")
