@@ -8,6 +8,7 @@ from google.protobuf.message import DecodeError
 from grpclib.client import Channel
 from grpclib.config import Configuration
 from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
+from h2.connection import H2Connection
 from h2.exceptions import H2Error
 from msgspec import Struct
 
@@ -15,6 +16,11 @@ from .address import join_address
 from .tls import TlsAccess
 
 CALL_ERRORS = (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError)  # includes timeouts
+
+# h2 remembers 65,536 closed streams per connection, in case a frame arrives for one that was reset. Each call is a
+# stream, so the read probes would fill that for hours. Our clients close the channel after a timeout, and need few.
+MAX_CLOSED_STREAMS = 256
+H2Connection.MAX_CLOSED_STREAMS = MAX_CLOSED_STREAMS  # grpclib offers no way to set it for one connection
 
 
 class Endpoint(Struct, frozen=True):
