@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from console.model.checks import CheckStatus, check_rollback
 from console.model.consistency import Verdict, format_analysis
-from console.model.experiment import CriterionVerdict, GateResult
+from console.model.experiment import NOT_CHECKED, CriterionVerdict, GateResult
 from console.model.run_values import Gate
 
 from .run_state import RunState
@@ -121,9 +121,9 @@ def _evaluate_data(state: RunState, run_ending: RunEnding | None) -> _GateVerdic
 
 def _evaluate_canary(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
     if not state.experiment.canary:
-        return True, "not checked: canary records are disabled by the file or `--no-canary`"
+        return True, f"{NOT_CHECKED}: canary records are disabled by the file or `--no-canary`"
     if state.canary_skip_reason:
-        return True, f"not checked: {state.canary_skip_reason}"
+        return True, f"{NOT_CHECKED}: {state.canary_skip_reason}"
     if run_ending is not None:
         return state.canary if state.began is not None else (True, "nothing was injected")
     passed, message = state.canary

@@ -346,6 +346,9 @@ class CriterionVerdict(Struct, frozen=True):
     meaning: str = ""
 
 
+NOT_CHECKED = "not checked"  # starts the message of a gate that was waived: it passes, but proves nothing
+
+
 class GateResult(Struct, frozen=True):
     """The result of one gate, a condition required for a valid run."""
 

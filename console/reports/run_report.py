@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from console.model.consistency import CheckState, format_counts
-from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, RunMark, Status, StoreEffect
+from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, NOT_CHECKED, Run, RunMark, Status, StoreEffect
 from console.model.health.component_health import Condition
 from console.model.impact_periods import Source
 from console.model.incident import DetectionSource
@@ -21,6 +21,7 @@ from console.util.safe_output import clean_line, escape_markdown, escape_markdow
 from .finding_archive import ARCHIVE_NAME
 
 MAX_ROWS = 20
+MAX_ADVICE_CHARS = 2000  # enough for a rollout procedure, which ends with its warnings
 LANE_CELLS = 100
 AXIS_STEP = 20
 LANES_LEGEND = (
@@ -360,7 +361,7 @@ def _build_unexpected(run: Run) -> list[str]:
 
 
 def _build_advice(run: Run) -> list[str]:
-    lines = [f"{n}. {escape_markdown(text)}" for n, text in enumerate(run.advice, 1)]
+    lines = [f"{n}. {escape_markdown(text, MAX_ADVICE_CHARS)}" for n, text in enumerate(run.advice, 1)]
     empty_text = "none: all checks passed" if run.exit_code == 0 else "none"
     return ["## Recommendations", "", *(lines or [empty_text]), ""]
 
@@ -410,7 +411,8 @@ def _build_gates(run: Run) -> list[str]:
     for gate in run.gates:
         kind = "mandatory" if gate.mandatory else "optional"
         message = escape_markdown_cell(gate.message)
-        rows.append(f"| {Gate.find_label(gate.name)} | {kind} | {_PASS_WORDS[gate.passed]} | {message} |")
+        passed = None if gate.message.startswith(NOT_CHECKED) else gate.passed
+        rows.append(f"| {Gate.find_label(gate.name)} | {kind} | {_PASS_WORDS[passed]} | {message} |")
     return ["## Gates", "", *format_table_head("gate", "", "passed", "why"), *rows, ""]
 
 

@@ -20,7 +20,7 @@ from .command_line import read_ycsb_properties
 
 RECORD_COUNT = 8
 NOT_WRITTEN = "failed to write the canary records"
-NO_CLIENT = "canary records require a running load generator"
+NO_CLIENT = "canary records require a running go-ycsb container"
 _SAFE_ADDRESS = re.compile(r"[\w.,:\[\]/-]+")
 
 

@@ -183,6 +183,7 @@ async def test_run_without_load_generator_skips_canary_check() -> None:
     (gate,) = [gate for gate in run.gates if gate.name == "No Data Corruption"]
     assert gate.passed is True
     assert gate.message == "not checked: no load generator is running"
+    assert "| No Data Corruption | mandatory | NOT CHECKED |" in build_report(run)
 
 
 @pytest.mark.parametrize(
@@ -347,6 +348,7 @@ async def test_settings_are_recommended_only_for_a_stall_that_they_account_for(d
     (text,) = advise_on_outage(ImpactSummary(periods=run.periods), ElectionSettings({"tikv0": store} if store else {}))
     assert advice in text
     assert ("=200ms" in text) == ("=200ms" in advice)
+    assert text in build_report(replace(run, advice=(text,))), "a rollout procedure ends with its warnings"
 
 
 async def test_missing_metric_fails_run_without_rejecting_it() -> None:

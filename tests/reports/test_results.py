@@ -101,6 +101,16 @@ def test_each_run_outcome_has_its_junit_element(
     assert not run.outage or run.outage in page.texts  # a sentence about the outage, if the run has one
 
 
+@pytest.mark.parametrize("has_client", [True, False])
+def test_data_gate_is_skipped_if_nothing_was_checked(has_client: bool, tmp_path: Path) -> None:
+    world = FakeWorld() if has_client else FakeWorld(canary_missing="no go-ycsb container", has_client=False)
+    root, _ = report_run(asyncio.run(run_experiment(world)), tmp_path)
+    (gate,) = root.findall(".//testcase[@name='No Data Corruption']")
+
+    assert [child.tag for child in gate] == ["system-out" if has_client else "skipped"]
+    assert (root.get("failures"), root.get("errors")) == ("0", "0")
+
+
 def test_markup_is_escaped_in_junit_and_html(tmp_path: Path) -> None:
     run = asyncio.run(run_experiment(FakeWorld()))
     text = f"\x1b[31m\x00\uffff{MARKUP}"

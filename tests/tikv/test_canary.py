@@ -95,7 +95,7 @@ def test_client_flags_default_to_the_known_pd() -> None:
 @pytest.mark.parametrize(
     ("access", "reason"),
     [
-        (FakeClientAccess(None), "require a running load generator"),
+        (FakeClientAccess(None), "require a running go-ycsb container"),
         (FakeClientAccess(build_client(pd=())), "the PD address is unknown"),
         (FakeClientAccess(build_client(), code=127), "no shell or no go-ycsb in ycsb"),
         (FakeClientAccess(build_client(), error="the engine is away"), "the engine is away"),

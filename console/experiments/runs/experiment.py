@@ -164,7 +164,7 @@ class SessionContext:
         failure = ""
         try:
             if await access.find_load_client() is None:
-                return None, f"{NOT_WRITTEN}: {NO_CLIENT}"
+                return None, NO_CLIENT
             self._canary_cluster = await lab.wait_for("PD").retry(lambda: request_cluster_id(lab.pd))
             consent = await wait_for_consent(lab, Writer.CANARY, is_raw=self._harness.settings.safety.raw)
             if consent.refusal:
