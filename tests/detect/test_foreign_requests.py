@@ -131,6 +131,23 @@ def test_few_client_operations_need_a_larger_excess(client_ops: int, growth: flo
     assert find_foreign_load(loaded, loaded, baseline=baseline) == expected
 
 
+@pytest.mark.parametrize(("final_rps", "is_foreign"), [(200, False), (600, True)], ids=["alone", "second client"])
+def test_scrapes_from_before_the_client_started_are_not_a_baseline(final_rps: int, is_foreign: bool) -> None:
+    """A client starts 14s into the session, at 200 ops/s. Its first report is compared with an earlier scrape."""
+    detector = ForeignLoadDetector()
+    ledger = Ledger()
+
+    for number, requests in enumerate([0, 40, 200, 200, 200, final_rps, final_rps], 2):
+        t = 5.0 * number
+        intervals = tuple(build_traffic(t=float(second), ops=200) for second in range(15, int(t) + 6))
+        store = Store("tikv0", metrics=StoreMetrics(t, {}, {"grpc_n": requests}, 5.0))
+        run_detector(
+            detector, ledger, Cluster(t=t + 5, stores={"tikv0": store}, workload=Workload(intervals=intervals))
+        )
+
+    assert (ledger.find(Symptom.FOREIGN_LOAD, None) is not None) == is_foreign
+
+
 def test_a_store_that_always_serves_everything_is_not_hot() -> None:
     assert find_foreign_load(ONLY_TIKV0_OVERLOADED, ONLY_TIKV0_OVERLOADED, baseline=ONLY_TIKV0) == EVEN_LOAD
 

@@ -217,6 +217,8 @@ def _read_request_round(cluster: Cluster, after_time: float) -> _Round | None:
     seconds = sum(i.seconds for i in intervals)
     if seconds <= 0 or intervals[-1].t < ended_at - 1.0:
         return None
+    if intervals[0].t - intervals[0].seconds > began + MOMENT_S:
+        return None  # The client started during the scrape, so the ratio would be too low to learn from.
     # Bias toward the peak rate, because the scrapes may cover only the client's busiest seconds.
     client_load = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
     served_ops = {}
