@@ -346,7 +346,12 @@ class CriterionVerdict(Struct, frozen=True):
     meaning: str = ""
 
 
-NOT_CHECKED = "not checked"  # starts the message of a gate that was waived: it passes, but proves nothing
+NOT_CHECKED = "not checked"  # starts the message of a waived gate
+
+
+def is_waived(passed: bool | None, message: str) -> bool:
+    """Return whether a gate passed only because its check was skipped. Stored runs record this only in the message."""
+    return bool(passed) and message.startswith(NOT_CHECKED)
 
 
 class GateResult(Struct, frozen=True):

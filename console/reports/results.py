@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from console.model.campaign import CampaignState
 from console.model.checklist import Checklist
 from console.model.exit_codes import ExitCode
-from console.model.experiment import NOT_CHECKED
+from console.model.experiment import is_waived
 from console.storage.runs import StoredRun
 
 from .campaign_report import CampaignRecord, choose_exit_code, get_exit_code
@@ -144,7 +144,7 @@ def build_case(suite: str, name: str, *content: Element | None, seconds: float =
 
 
 def _build_check_case(suite: str, check: RunCheck) -> Element:
-    if check.passed is None or (check.passed and check.measured.startswith(NOT_CHECKED)):
+    if check.passed is None or is_waived(check.passed, check.measured):
         return build_case(suite, check.name, tag("skipped", message=check.measured))
     failure = None if check.passed else build_problem(ExitCode.CHECK_FAILED, check.measured)
     return build_case(suite, check.name, failure, tag("system-out", check.measured))
