@@ -362,6 +362,11 @@ class GateResult(Struct, frozen=True):
     passed: bool | None  # None if it cannot be evaluated, which fails a mandatory gate
     message: str
 
+    @property
+    def checked_result(self) -> bool | None:
+        """The result to display. It is None for a waived gate, which does not fail the run but proves nothing."""
+        return None if is_waived(self.passed, self.message) else self.passed
+
 
 class RunMark(Struct, frozen=True):
     """An event of a run, for the timeline and the plot."""

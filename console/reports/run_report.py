@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from console.model.consistency import CheckState, format_counts
-from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, RunMark, Status, StoreEffect, is_waived
+from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, RunMark, Status, StoreEffect
 from console.model.health.component_health import Condition
 from console.model.impact_periods import Source
 from console.model.incident import DetectionSource
@@ -411,8 +411,7 @@ def _build_gates(run: Run) -> list[str]:
     for gate in run.gates:
         kind = "mandatory" if gate.mandatory else "optional"
         message = escape_markdown_cell(gate.message)
-        passed = None if is_waived(gate.passed, gate.message) else gate.passed
-        rows.append(f"| {Gate.find_label(gate.name)} | {kind} | {_PASS_WORDS[passed]} | {message} |")
+        rows.append(f"| {Gate.find_label(gate.name)} | {kind} | {_PASS_WORDS[gate.checked_result]} | {message} |")
     return ["## Gates", "", *format_table_head("gate", "", "passed", "why"), *rows, ""]
 
 

@@ -168,7 +168,11 @@ def _build_verdict_rows(verdicts: Sequence[CriterionVerdict]) -> tuple[tuple[str
 
 
 def _build_gate_rows(gates: Sequence[GateResult]) -> tuple[tuple[str, str, bool | None], ...]:
-    return tuple((Gate.find_label(g.name), clean_line(g.message, 200), g.passed) for g in gates if g.mandatory)
+    return tuple(
+        (Gate.find_label(gate.name), clean_line(gate.message, 200), gate.checked_result)
+        for gate in gates
+        if gate.mandatory
+    )
 
 
 @cache

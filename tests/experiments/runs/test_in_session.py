@@ -101,6 +101,7 @@ class Execution:
             raise self.error
         gates = (
             GateResult("Rollback Complete", mandatory=True, passed=True, message="COMPLETE"),
+            GateResult("No Data Corruption", mandatory=True, passed=True, message="not checked: no client"),
             GateResult("Repeatability", mandatory=False, passed=True, message="again"),
         )
         return Run(
@@ -180,7 +181,10 @@ async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> No
     assert run.status == "HYPOTHESIS_CONFIRMED"
     assert run.result.summary.verdict.startswith("PASS")
     assert run.verdicts == (("stores >= 2", "3", True),)
-    assert run.gates == (("Rollback Complete", "COMPLETE", True),), "only mandatory gates are listed"
+    assert run.gates == (
+        ("Rollback Complete", "COMPLETE", True),
+        ("No Data Corruption", "not checked: no client", None),
+    ), "only mandatory gates are listed, and a waived one is not shown as passed"
     assert run.report == str(HOME_FOLDER / "experiments" / "r1" / "report.md")
 
 
