@@ -333,7 +333,7 @@ def _describe_steady_state(value: bool | None) -> str:
 
 
 def _build_behaviour(run: Run) -> list[str]:
-    """Return the medians before, during and after the fault, with their differences."""
+    """Return the medians of each phase. Recovery ends at the steady state, which can precede a store heartbeat."""
     rows = []
     for medians in summarize_behaviour(run.samples):
         measure = medians.measure
@@ -341,7 +341,7 @@ def _build_behaviour(run: Run) -> list[str]:
         values = " | ".join(format_number(value) for value in (medians.baseline, medians.fault, medians.after))
         delta = "" if medians.delta is None else format_number(medians.delta, signed=True)
         rows.append(f"| {name} | {values} | {delta} |")
-    head = ["## Behavior", "", *format_table_head("median of", "baseline", "fault", "after", "delta")]
+    head = ["## Behavior", "", *format_table_head("median of", "baseline", "fault", "recovery", "delta")]
     return [*head, *rows, "", *_describe_gap(run), "![throughput and level](plot.svg)", ""]
 
 

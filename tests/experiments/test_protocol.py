@@ -60,6 +60,7 @@ async def test_confirmed_run_has_all_phases_and_consistent_metrics() -> None:
     report = build_report(run)
     for section in ("Hypothesis", "Execution Summary", "Results", "Unexpected Behaviors", "Recommendations", "Gates"):
         assert f"## {section}" in report
+    assert "| median of | baseline | fault | recovery | delta |" in report
     for verdict in run.verdicts:
         assert verdict.meaning
         assert f"{verdict.meaning} | " in report
