@@ -19,6 +19,7 @@ from typing import Any
 from msgspec import to_builtins
 
 from console.model.experiment import HypothesisState, ProbeResult, Runtime, Sample
+from console.util.child_input import write_input
 from console.util.own_process import build_own_command, build_own_environment
 from console.util.safe_output import clean_line
 from console.util.secrets import register_secret
@@ -153,7 +154,7 @@ class ToolkitProcess:
         self._pending_requests[request_id] = pending_reply
         assert process.stdin is not None, "it was started with a pipe"
         try:
-            process.stdin.write(json.dumps({"id": request_id, **fields}, default=str).encode() + b"\n")
+            write_input(process.stdin, json.dumps({"id": request_id, **fields}, default=str).encode() + b"\n")
             async with asyncio.timeout(seconds + _TIMEOUT_GRACE_S):
                 with contextlib.suppress(ConnectionError):  # `_read_responses` reports the process exit.
                     await process.stdin.drain()

@@ -21,6 +21,7 @@ from console.boundary import caps
 from console.model.checklist import Checklist, Facts
 from console.model.exit_codes import ExitCode
 from console.model.view import View
+from console.util.child_input import write_input
 from console.util.own_process import build_own_command, build_own_environment
 from console.util.safe_output import clean_line
 
@@ -77,7 +78,7 @@ async def run_in_background(arguments: Sequence[str], home: Path, show: UpdateLi
     assert process.stderr is not None
     output = asyncio.gather(_read_updates(process.stdout, show), _read_last_line(process.stderr), process.wait())
     try:
-        process.stdin.write(encode_line(link))
+        write_input(process.stdin, encode_line(link))
         has_result, error, code = await asyncio.shield(output)
     finally:
         process.stdin.close()

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from console.boundary import caps
 from console.boundary.revert_priority import is_reverting
+from console.util.child_input import write_input
 
 ScriptResult = tuple[int, str, str]  # exit code, stdout, stderr
 
@@ -66,7 +67,7 @@ async def _start_process(command: list[str], script: str) -> asyncio.subprocess.
     )
     assert process.stdin is not None
     with _kill_on_error(process):
-        process.stdin.write(script.encode())
+        write_input(process.stdin, script.encode())
         process.stdin.close()
     return process
 

@@ -19,6 +19,7 @@ from typing import Any
 
 from console.boundary import caps, json_text
 from console.boundary.shapes import read_mapping
+from console.util.child_input import write_input
 from console.util.safe_output import clean_line
 
 from .endpoint import get_config_folder, read_cli_config
@@ -138,7 +139,7 @@ async def _run_helper(program: str, registry: str) -> tuple[int, bytes]:
     assert process.stdout is not None
     try:
         async with asyncio.timeout(HELPER_TIMEOUT_S):
-            process.stdin.write(registry.encode())
+            write_input(process.stdin, registry.encode())
             process.stdin.close()
             try:
                 await process.stdout.readexactly(caps.SECRET_FILE.most_bytes)
