@@ -23,12 +23,14 @@ from .thresholds import (
     BASELINE_S,
     CATCH_UP_S,
     DEGRADED_SHARE,
+    HOLD_S,
     IMMEDIATE_ONSET_S,
     MAX_JITTER_S,
     MAX_MISSING_SAMPLES,
     MIN_BASELINE_INTERVALS,
     MIN_BASELINE_S,
     MIN_BASELINE_SAMPLES,
+    MIN_BURST_SIGMAS,
     MIN_CLIENT_OPS,
     RELEARN_S,
     STALL_SHARE,
@@ -85,6 +87,7 @@ class _BaselineLearner(Struct):
     _updated_at: float = -math.inf
     _fault_ended: float = -math.inf
     _is_recovering: bool = False
+    _unsettled_at: float = -math.inf  # the end of the last sample in a fault, its recovery or a catch-up burst
     _resumed_ops: float | None = None  # becomes the baseline once servers count traffic, since a client may start later
     _former: Baseline = Baseline()  # from before a gap in the samples
     _load_changed: float = -math.inf
@@ -125,7 +128,7 @@ class _BaselineLearner(Struct):
         if len(normal) < MIN_BASELINE_SAMPLES:
             return
         ops = median(sample.ops for sample in normal)
-        self._fault_ended = start
+        self._fault_ended = self._unsettled_at = start
         if not self._source.is_server_side:
             self.baseline = Baseline(ops=ops or None)
             self._is_recovering = True
@@ -158,6 +161,9 @@ class _BaselineLearner(Struct):
 
         Once there is a baseline, this excludes a fault, the low throughput until clients recover from it, the burst in
         which they catch up, and any stall that a client reports.
+
+        A burst excludes the samples that follow it, whatever their rates. Skipping only the high samples would lower
+        the baseline of noisy traffic with every fault.
         """
         is_stalled = sample.share < STALL_SHARE and not self._source.is_server_side
         if self.baseline.ops is None:
@@ -165,13 +171,16 @@ class _BaselineLearner(Struct):
         if sample.ended <= self._harmless_until:
             return is_stalled
         if sample.is_in_fault:
-            self._fault_ended = sample.ended
+            self._fault_ended = self._unsettled_at = sample.ended
             self._is_recovering = True
             return True
         if sample.share > DEGRADED_SHARE:
             self._is_recovering = False
-        is_catching_up = sample.share > 1 / DEGRADED_SHARE and sample.ended - self._fault_ended < CATCH_UP_S
-        return self._is_recovering or is_stalled or is_catching_up
+        is_settling = sample.began - self._unsettled_at < HOLD_S
+        is_catching_up = _is_burst(sample) and sample.ended - self._fault_ended < CATCH_UP_S
+        if self._is_recovering or is_catching_up:
+            self._unsettled_at = sample.ended
+        return self._is_recovering or is_stalled or is_settling
 
     def _drop_idle_samples(self) -> None:
         """Keep only the latest continuous traffic, so that a client gets a baseline soon after it starts."""
@@ -202,6 +211,14 @@ class _BaselineLearner(Struct):
         self.baseline = Baseline(
             ops, median(latencies) if latencies else None, errors / seconds, _measure_dispersion(samples, ops)
         )
+
+
+def _is_burst(sample: RatedSample) -> bool:
+    """Return whether throughput is well above the baseline, and the baseline's own variation does not explain it."""
+    if sample.share <= 1 / DEGRADED_SHARE or not sample.baseline.ops:
+        return False
+    deviation_ops = math.sqrt(sample.baseline.dispersion * sample.baseline.ops / sample.seconds)
+    return sample.ops - sample.baseline.ops > MIN_BURST_SIGMAS * deviation_ops
 
 
 def measure_deviation(rates: Iterable[float]) -> float:
