@@ -91,7 +91,7 @@ def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
     for service, instance in instances.items():
         if service not in listed_names and instance.state != "removed" and not is_load_run(instance.id):
             instances[service] = replace(instance, state="removed", since=obs.t)
-    return replace(cluster, instances=instances)
+    return replace(cluster, instances=instances, listed_at=obs.t)
 
 
 def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], service: str, t: float) -> Instance:

@@ -13,6 +13,7 @@ from console.util.structs import replace
 
 # Assumed duration of a timed-out request if the recording has none (docs/reference/recording-format.md).
 SILENCE_S = 2.0
+PATH_JUMP_MS = 100.0  # enough to make a probe miss the deadline that it had before
 NEW_RTT_WEIGHT = 0.05  # weight of a new sample in the round-trip time moving average
 MAX_DETAIL_LENGTH = 200
 # How long requests must fail, without a response from any server, before contact is lost.
@@ -76,6 +77,8 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
 
     resent = probe.resent + response.resent
     path_ms = probe.path_ms if response.path_ms is None else response.path_ms
+    has_path_grown = path_ms is not None and probe.path_ms is not None and path_ms > probe.path_ms + PATH_JUMP_MS
+    disturbed_at = t if response.resent or has_path_grown else probe.disturbed_at
     if response.reach is Reach.OK:
         return Probe(
             reach=response.reach,
@@ -90,6 +93,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
             missed_at=probe.missed_at,
             resent=resent,
             path_ms=path_ms,
+            disturbed_at=disturbed_at,
         )
     return Probe(
         reach=response.reach,
@@ -104,6 +108,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
         missed_at=t,
         resent=resent,
         path_ms=path_ms,
+        disturbed_at=disturbed_at,
     )
 
 

@@ -11,6 +11,7 @@ from console.model.cluster import Cluster, Probe
 from console.model.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.model.health.cluster_level import is_cluster_unreachable, is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
+from console.model.health.reachability import MIN_DOWN_SILENCE_S
 from console.model.incident import Finding
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom, Trait
@@ -34,6 +35,7 @@ class NoiseReason(Enum):
     NO_CONTACT = "the cluster is unreachable from this host"
     CONSOLE_DELAYED = "the console is CPU-starved"
     ALL_SILENT = "most processes are timing out, which suggests a host or network problem"
+    BAD_LINK = "the link to other servers is also lossy, or has just slowed down"
     SCRAPE = "the single-threaded status port may be busy with a metrics scrape"
     PD_UNREACHABLE = "the PD leader is not responding"
     PD_NEW = "a new PD leader starts with stale heartbeats"
@@ -110,6 +112,8 @@ class Noise:
             yield NoiseReason.CONSOLE_DELAYED
         if signal is Signal.TIMEOUT and self._is_silence_common:
             yield NoiseReason.ALL_SILENT
+        if signal is Signal.TIMEOUT and self._may_be_lost_on_link(name):
+            yield NoiseReason.BAD_LINK
         if signal is Signal.TIMEOUT and name not in self._suspects and self._may_be_busy_with_scrape(name):
             yield NoiseReason.SCRAPE
         if signal in (Signal.PD, Signal.HEARTBEATS) and not self._is_pd_answering:
@@ -135,6 +139,17 @@ class Noise:
             return True
         is_delay = signal in (*_NETWORK_SIGNALS, Signal.WAITS, Signal.SCORES)
         return is_delay and min(since_saturated_s, now - self._surged_at) < SQL_LOAD_S
+
+    def _may_be_lost_on_link(self, name: str) -> bool:
+        """Return whether the console's link can explain a short silence. A direct address is not behind that link."""
+        cluster = self._cluster
+        silent = cluster.get_path_probe(name)
+        if silent is not cluster.get_port_probe(name) or silent.down_since is None:
+            return False
+        others = (probe for other, probe in list_published_probes(cluster) if other != name)
+        since = silent.down_since - RETRYING_S
+        is_shared = any(probe.disturbed_at is not None and probe.disturbed_at > since for probe in others)
+        return is_shared and silent.at - silent.down_since < MIN_DOWN_SILENCE_S
 
     def _is_pd_leader_new(self) -> bool:
         cluster = self._cluster

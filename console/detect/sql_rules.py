@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from console.impact.thresholds import DEGRADED_SHARE, ERROR_RATE_RATIO, MIN_CLIENT_OPS
 from console.model.database_time import (
+    list_statement_types,
     measure_background_time,
     measure_extra_time,
     measure_late_share,
@@ -101,11 +102,15 @@ def has_late_statements(rates: SqlRates, baseline: SqlBaseline, *, was_slow: boo
     if is_new_job:  # Its quota waits are intended, and any lost statements were never sent.
         extra -= measure_quota_time(rates, recent)
         share *= max(1.0, recent.successes / rates.successes)
+    elif rates.successes < MIN_CLIENT_OPS:  # The app may have gone quiet while a job runs.
+        extra -= _measure_new_scans(rates, recent)
     return extra >= MIN_HARMFUL_EXTRA and share < (1.0 if was_slow else DEGRADED_SHARE)
 
 
 def has_general_slowdown(rates: SqlRates, normal: SqlRates) -> bool:
     extra = measure_extra_time(rates, normal) - measure_quota_time(rates, normal)
+    if not list_statement_types(normal):  # Without histograms, a job's few scans would pass for every statement.
+        extra -= _measure_new_scans(rates, normal)
     is_same_workload = rates.successes < NEW_WORKLOAD_RATIO * normal.successes
     return is_same_workload and extra >= MIN_HARMFUL_EXTRA and measure_late_share(rates, normal) >= MIN_OUTAGE_SHARE
 
@@ -120,8 +125,7 @@ def has_backlog(rates: SqlRates, normal: SqlRates) -> bool:
 
 def has_hung_statements(rates: SqlRates, baseline: SqlBaseline) -> bool:
     """Long batch statements keep completing store requests, and hung ones do not."""
-    reading = sum(rate for _, rate in rates.list_by_label(SqlMetric.READ_SECONDS))
-    waiting = rates.min_in_flight - max([reading + rates.throttled, *baseline.backgrounds])
+    waiting = rates.min_in_flight - max([_measure_read_time(rates) + rates.throttled, *baseline.backgrounds])
     return waiting >= max(MIN_HUNG_SESSIONS, MIN_HUNG_LATENCY_S * rates.successes)
 
 
@@ -133,6 +137,16 @@ def is_endpoint_failing(rounds: Sequence[SqlProbeRound]) -> bool:
     failures = sum(each.has_failed for each in rounds)
     is_hung = sum(each.seconds for each in rounds[-2:] if each.has_failed) >= MIN_ENDPOINT_HUNG_S
     return failures >= (2 if is_hung else MIN_FAILED_PROBES)
+
+
+def _measure_read_time(rates: SqlRates) -> float:
+    """Return the time in finished read requests to stores, in sessions."""
+    return sum(rate for _, rate in rates.list_by_label(SqlMetric.READ_SECONDS))
+
+
+def _measure_new_scans(rates: SqlRates, before: SqlRates) -> float:
+    """Return how many sessions may be new ones that keep completing reads."""
+    return max(0.0, min(rates.connections - before.connections, _measure_read_time(rates) - _measure_read_time(before)))
 
 
 def _are_errors_frequent(window: SqlWindow, group: ErrorGroup) -> bool:

@@ -17,7 +17,7 @@ from console.impact.thresholds import MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster, Store, format_source
 from console.model.component import Role
 from console.model.health.cluster_level import is_host_busy
-from console.model.health.component_health import is_waiting_for_scrape
+from console.model.health.component_health import MAX_EVENT_DELAY_S, is_waiting_for_scrape
 from console.model.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
 from console.model.vocabulary import Symptom, Trait, list_symptoms
@@ -56,6 +56,7 @@ class Evidence:
     impossible: set[str] = field(default_factory=set)  # clues that cannot appear despite an available signal
     platform: str = DOCKER  # display name of the platform source
     impact_mismatch: str = ""  # why the clues cannot account for the client impact; empty if they can
+    is_unverified: bool = False  # the observation that tells this outage from similar ones is still due
 
     def add_clue(self, clue: str, line: str = "") -> None:
         """Add a clue. If it is already present, keep the existing line."""
@@ -163,6 +164,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     _weaken_approximate_cap(evidence, incident)
     _add_healthy_signs(evidence, cluster, incident.began)
     _add_throughput_pattern(evidence, incident, cluster, incident.began + evidence.elapsed)
+    evidence.is_unverified = _is_unverified(evidence, incident, cluster)
     evidence.impact_mismatch = _find_impact_mismatch(incident, cluster, component)
 
     # Some clues make others meaningless, so those count neither as present nor as missing.
@@ -172,6 +174,19 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
                 evidence.clues.pop(other_clue, None)
                 evidence.impossible.add(other_clue)
     return evidence
+
+
+def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> bool:
+    """A closed port may be an exit that the platform has yet to list. A silent one may be a pause or a partition."""
+    name = evidence.component
+    onsets = [each.onset for each in list_findings(incident, name) if each.symptom in _OUTAGE_SYMPTOMS and each.active]
+    if not onsets or cluster.sparse or cluster.traits.is_proxied:
+        return False
+    if Clue.ALIVE_BUT_REFUSED in evidence.clues:
+        return cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
+    has_direct_result = Symptom.HANGS in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues
+    direct = cluster.get_probe(name, "direct")
+    return Symptom.SILENT in evidence.clues and direct.last_ok is not None and not direct.lost and not has_direct_result
 
 
 def may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:

@@ -40,6 +40,7 @@ MAX_PROBABILITY = 0.99
 SURE_CONFIDENCE = 0.9  # a diagnosis with this confidence is not replaced by a weaker one
 MAX_UNSETTLED = 0.85
 MAX_UNSURE_CONFIDENCE = 0.5  # cap for a brief symptom seen by one source
+MAX_UNVERIFIED_CONFIDENCE = 0.55  # enough to name a cause, but only as "most likely"
 # Confidence caps by the number of sources with a strong finding (docs/internals/evaluation.md, "Confidence").
 _CAP_BY_SOURCE_COUNT = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # a hypothesis must score higher to beat `unknown`
@@ -201,6 +202,8 @@ def _explain_components(
             is_settled=not is_open_to_change,
             may_be_contention=may_be_contention(incident, cluster, scored.evidence.component),
         )
+        if scored.evidence.is_unverified:
+            confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
         hypotheses.append(_build_hypothesis(scored, confidence, cluster))
     alternatives = [h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE]
     return (hypotheses[0], *alternatives)

@@ -95,6 +95,7 @@ class Probe(Struct, frozen=True):
     missed_at: float | None = None  # time of the latest failure
     resent: int = 0  # TCP retransmissions in this session; 0 if the OS does not report them
     path_ms: float | None = None  # minimum TCP round-trip time of the latest connection (network latency only)
+    disturbed_at: float | None = None  # when TCP last retransmitted, or its round-trip time jumped
 
     @property
     def lost(self) -> bool:
@@ -493,6 +494,7 @@ class Cluster(Struct, frozen=True):
     schedulers: tuple[str, ...] = ()
     config: Mapping[str, Any] = EMPTY_MAPPING
     sparse: bool = False  # the recording omits repeated responses, so gaps do not mean stale data
+    listed_at: float = 0.0  # when the platform last listed `instances`
 
     def get_probes(self, name: str) -> Mapping[str, Probe]:
         """Return the probes of a component by endpoint."""

@@ -1,11 +1,14 @@
 """Test that background work neither opens a SQL incident nor takes the blame for one."""
 
+import random
+
 import pytest
 
+from console.diagnose.pipeline import DiagnosisPipeline
 from console.impact.sql_text import describe_lead_statement
 from console.model.sql_evidence import RunningStatements, StatementHistory
 from tests.detect.busy_tidb import JOBS, App, run_busy_tidb
-from tests.detect.sql_metrics import DUPLICATE_KEY, NO_SUCH_TABLE, READ_ONLY_MODE
+from tests.detect.sql_metrics import DUPLICATE_KEY, IDLE, NO_SUCH_TABLE, READ_ONLY_MODE, TidbFeed
 
 STOPPED = App(is_connected=False)
 WRONG_PASSWORD = App(is_connected=False, failed_logins=2)
@@ -62,6 +65,21 @@ def test_diagnosis_beside_each_job(request, case: str, qps: int, job: str, job_s
 @pytest.mark.parametrize("job", JOBS)
 def test_job_on_an_idle_cluster_opens_no_incident(job: str, job_start_s: int) -> None:
     assert run_busy_tidb([STOPPED] * 60, 20, job, job_start_s) == []
+
+
+@pytest.mark.parametrize("has_histograms", [True, False])
+def test_scans_that_start_as_the_app_goes_quiet_open_no_incident(has_histograms: bool) -> None:
+    pipeline = DiagnosisPipeline()
+    tidb = TidbFeed(pipeline)
+    rng = random.Random(1)
+    for t in range(1, 100):
+        metrics = App(traffic=1 if t < 60 else 0).count_second(200, rng)
+        if t >= 60:
+            metrics.update({"sql_in_flight": 3, "sql_connections": 3, "sql_read_s/2": 3})
+        tidb.add_second(
+            t, IDLE | {key: value for key, value in metrics.items() if has_histograms or "within" not in key}
+        )
+    assert list(pipeline.diagnosed) == []
 
 
 def test_batch_statements_are_not_the_lead() -> None:

@@ -5,6 +5,7 @@ These signals do not depend on process speed or host load (docs/facts/diagnosis.
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -33,9 +34,15 @@ MIN_DEVIATING_SHARE = 0.3
 class _Path:
     length: Baseline = field(default_factory=lambda: Baseline(PATH_LENGTH))
     resent: int = 0
+    shortest_ms: float = math.inf
     excess_ms: float = 0.0  # by how much the latest response exceeded the usual round-trip time
     resends: deque[float] = field(default_factory=deque)  # time of each retransmission
     long_lengths: list[float] = field(default_factory=list)  # distinct samples since the round-trip time rose
+
+    @property
+    def usual_ms(self) -> float:
+        """The learned round-trip time, or until then the shortest one."""
+        return self.length.expected or self.shortest_ms
 
 
 class PathDetector(Detector):
@@ -64,7 +71,8 @@ class PathDetector(Detector):
                 continue
             if len(path.resends) >= MIN_RESENT:
                 self._report_loss(name, is_direct, ledger)
-            path.excess_ms = (probe.rtt_ms or 0.0) - (path.length.expected or probe.path_ms)
+            path.shortest_ms = min(path.shortest_ms, probe.path_ms)
+            path.excess_ms = (probe.rtt_ms or 0.0) - path.usual_ms
             if is_direct or not self._is_delay_shared(name, probe.path_ms):
                 _evaluate_length(name, path, probe.at, probe.path_ms, ledger)
 
@@ -77,10 +85,10 @@ class PathDetector(Detector):
             ledger.report(Symptom.RESENDS, name, resends[0], is_strong=is_direct or own_count >= MIN_REMOTE_RESENT)
 
     def _is_delay_shared(self, name: str, path_ms: float) -> bool:
-        length = self._paths[name].length
-        if length.expected is None or not length.deviates(path_ms):
+        usual_ms = self._paths[name].usual_ms
+        if path_ms <= PATH_LENGTH.ratio * usual_ms or path_ms - usual_ms < PATH_LENGTH.least:
             return False
-        return self._find_typical(name, lambda other: other.excess_ms) > (path_ms - length.expected) / 2
+        return self._find_typical(name, lambda other: other.excess_ms) > (path_ms - usual_ms) / 2
 
     def _find_typical(self, name: str, measure: Callable[[_Path], float]) -> float:
         """Return the median over the paths to all other servers."""

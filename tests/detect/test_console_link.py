@@ -1,0 +1,54 @@
+"""Test that a bad link between the console and a healthy cluster is not blamed on a server."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.detect import Detection
+from console.model.vocabulary import Symptom
+
+from .builders import MEMBERS, OK_ANSWER, SILENT_ANSWER, STORES, Stream
+
+PROBES = [*((name, "status") for name in STORES), *((name, "ping") for name in MEMBERS)]
+
+
+def feed(detection: Detection, stream: Stream, start: float, end: float) -> set[tuple[str, Symptom]]:
+    for obs in stream.run(start, end):
+        detection.feed(obs)
+    return {(each.component, each.symptom) for incident in detection.incidents for each in incident.findings}
+
+
+def respond(path_ms: float, resent: int = 0) -> dict[str, object]:
+    return {**OK_ANSWER, "rtt_ms": path_ms + 1, "path_ms": path_ms, "resent": resent}
+
+
+@pytest.mark.parametrize(
+    ("is_link_lossy", "silent_s", "is_reported"),
+    [(False, 4, True), (True, 4, False), (True, 9, True)],
+    ids=["good link", "lossy link", "long silence on a lossy link"],
+)
+def test_short_silence_counts_only_on_a_good_link(is_link_lossy: bool, silent_s: int, is_reported: bool) -> None:
+    detection, stream = Detection(), Stream()
+    stream.broken = dict.fromkeys(PROBES, respond(20))
+    feed(detection, stream, 0, 15)
+    stream.broken = dict.fromkeys(PROBES, respond(20, resent=int(is_link_lossy)))
+    feed(detection, stream, 15, 15.25)
+    stream.broken = {**dict.fromkeys(PROBES, respond(20)), ("tikv1", "status"): SILENT_ANSWER}
+
+    findings = feed(detection, stream, 15.25, 15.25 + silent_s)
+
+    assert (("tikv1", Symptom.SILENT) in findings) is is_reported
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_delay_is_compared_with_servers_that_have_no_baseline_yet(is_shared: bool) -> None:
+    detection, stream = Detection(), Stream()
+    stream.broken = {**dict.fromkeys(PROBES, OK_ANSWER), ("tikv1", "status"): respond(1)}
+    feed(detection, stream, 0, 29)
+    stream.broken = dict.fromkeys(PROBES, respond(1))
+    feed(detection, stream, 29, 30)
+    stream.broken = {**dict.fromkeys(PROBES, respond(200 if is_shared else 1)), ("tikv1", "status"): respond(200)}
+
+    findings = feed(detection, stream, 30, 36)
+
+    assert findings == set() if is_shared else ("tikv1", Symptom.FAR) in findings
