@@ -25,7 +25,7 @@ from .common import (
     print_table,
     run_async,
 )
-from .option_groups import ClusterArgs
+from .option_groups import Callback, ClusterArgs
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
@@ -56,16 +56,26 @@ def format_outcome(r: Revert) -> str:
     return f"{r.injection}: {r.kind} on {r.component}: {r.outcome.value}, {r.detail}"
 
 
+def _lab_options(command: Callback) -> Callback:
+    """Add the options that select where to look for other users' faults, as `cluster_args`."""
+    options = (
+        click.option("--project", metavar="NAME", help="Docker Compose project of the cluster."),
+        address_option,
+        platform_options(),
+        click.option("--live", is_flag=True, hidden=True, expose_value=False),  # accepted like `inject --live`
+        group_cluster_options,
+    )
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
 @click.command()
 @click.argument("injection", required=False)
 @click.option("--keep-armed", is_flag=True, help="Revert everything without disarming.")
 @click.option("--forget", is_flag=True, help="Stop reporting an overdue INJECTION that you have reverted manually.")
-@click.option("--project", metavar="NAME", help="Docker Compose project of the cluster.")
-@address_option
-@platform_options()
-@click.option("--live", is_flag=True, hidden=True, expose_value=False)  # accepted like `inject --live`; always true
+@_lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
-@group_cluster_options
 def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """Revert one INJECTION, or all your faults from any console. Reverting all faults disarms each affected lab.
 
@@ -114,6 +124,18 @@ def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool,
 
 def _check_labs(report: RevertReport, injection: str | None, forget: bool, cluster_args: ClusterArgs) -> LabCheck:
     """Look for other users' faults: all of them, or the one with this ID."""
+    check = _find_foreign_faults(report, cluster_args, forget=injection if injection and forget else "")
+    if injection is not None:
+        check.faults = [fault for fault in check.faults if fault.id == injection]
+        check.notes = []
+    if forget and check.faults and not check.errors:
+        check.notes.append("--forget applies only after the fault has expired")
+    return check
+
+
+def _find_foreign_faults(
+    report: RevertReport, cluster_args: ClusterArgs, *, forget: str = "", only_lists: bool = False
+) -> LabCheck:
     from console.session.offline_check import check_labs
 
     cluster_values = {**cluster_args.platform, "project": cluster_args.project, "docker_host": cluster_args.docker_host}
@@ -123,15 +145,10 @@ def _check_labs(report: RevertReport, injection: str | None, forget: bool, clust
         address=build_platform_address(**cluster_values) or texts.get("docker_host", ""),
         project=texts.get("project"),
         cluster=texts.get("cluster", ""),
-        forget=injection if injection and forget else "",
+        forget=forget,
+        only_lists=only_lists,
     )
-    check = _run_with_journal(work)
-    if injection is not None:
-        check.faults = [fault for fault in check.faults if fault.id == injection]
-        check.notes = []
-    if forget and check.faults and not check.errors:
-        check.notes.append("--forget applies only after the fault has expired")
-    return check
+    return _run_with_journal(work)
 
 
 def _print_check(report: RevertReport, check: LabCheck, *, is_kill_switch: bool) -> None:
@@ -207,13 +224,20 @@ def _revert_to_data(result: Revert) -> dict[str, Any]:
 
 @click.command()
 @click.option("--all", "everything", is_flag=True, help="Include past injections.")
+@_lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
-def injections(everything: bool, as_json: bool) -> int:
-    """List active injections in all known labs."""
-    from console.session.offline_revert import list_injections, read_damage_warnings
+def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
+    """List your active injections in all known labs, and other users' faults with their owner and expiry.
+
+    The cluster options select only where to look for other users' faults.
+    """
+    from console.session.offline_revert import RevertReport, list_injections, read_damage_warnings
 
     rows = [to_data(injection) for injection in _run_with_journal(list_injections(everything))]
     damages = _run_with_journal(read_damage_warnings())
+    check = _find_foreign_faults(RevertReport(), cluster_args, only_lists=True)
+    rows += map(_foreign_to_row, check.faults)
+    warnings = [*damages, *check.errors, *check.notes]
     if as_json:
         emit_json(rows)
     elif rows:
@@ -222,10 +246,16 @@ def injections(everything: bool, as_json: bool) -> int:
             ("id", "fault", "target", "state", "note"),
         )
     elif not damages:
-        click.echo("no active faults")
-    for damage in damages:
-        click.echo(f"chaos-console: {clean_line(damage, 600)}", err=True)
+        click.echo("no active faults in this data directory" if warnings else "no active faults")
+    for warning in warnings:
+        click.echo(f"chaos-console: {clean_line(warning, 600)}", err=True)
     return ExitCode.CHECK_FAILED if damages else ExitCode.OK
+
+
+def _foreign_to_row(fault: ForeignFault) -> dict[str, Any]:
+    """Return the keys of `to_data`, left empty where only the owner's journal has the value."""
+    unknown: dict[str, Any] = {"host": None, "domain": None, "containers": [], "params": {}, "verified": []}
+    return {**fault.to_data(), **unknown, "began": fault.began_wall, "note": fault.origin}
 
 
 @click.command()

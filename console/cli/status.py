@@ -15,7 +15,6 @@ from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Store
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.exit_codes import ExitCode
-from console.model.fault import InjectionState
 from console.model.health.cluster_level import (
     Level,
     describe_console_delay,
@@ -133,6 +132,7 @@ async def _observe_cluster(options: Options, least_s: float, timeout_s: float, w
         if workload:
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), _WORKLOAD_WAIT_S)
         await wait_for_reachability(session, 3 * timeout_s)  # By default, long enough to miss a heartbeat.
+        await session.wait_until(lambda: session.foreign_faults.has_result, timeout_s)
         return session.view(), complete
 
 
@@ -182,10 +182,15 @@ def to_data(view: View) -> dict[str, Any]:
         "measured": _measure_cluster(view),
         "throughput": {"ops": latest_ops, "counted_by": cluster.workload.counted_by},
         "incidents": incidents,
-        "injections": injections,
+        "injections": [*injections, *(fault.to_data() for fault in view.foreign_faults)],
+        "injections_warning": _describe_unread_markers(view) or None,
         "disarmed": view.disarmed or None,
         "machine": describe_console_delay(view.cluster) or None,
     }
+
+
+def _describe_unread_markers(view: View) -> str:
+    return view.foreign_faults_doubt and f"other users' faults are unknown: {view.foreign_faults_doubt}"
 
 
 def _describe_incident(view: View, incident: Incident) -> dict[str, Any]:
@@ -285,6 +290,7 @@ def _print_status(view: View) -> None:
     click.echo(f"{data['project']}  {data['mode']}  {health}  PD leader {data['pd']['leader'] or 'unknown'}")
     _print_component_tables(view, data)
     _print_findings(view, data)
+    _print_faults(view, data)
 
 
 def _print_component_tables(view: View, data: Mapping[str, Any]) -> None:
@@ -331,7 +337,7 @@ def _build_server_row(name: str, server: dict[str, Any]) -> tuple[object, ...]:
 
 
 def _print_findings(view: View, data: Mapping[str, Any]) -> None:
-    """Print the incidents, problems, notes and active faults, one per line."""
+    """Print the incidents, problems and notes, one per line."""
     incidents = [] if is_cluster_unreachable(view.cluster) else list_open(view.incidents)
     for incident in incidents:
         verdict = view.verdicts.get(incident.id)
@@ -350,9 +356,15 @@ def _print_findings(view: View, data: Mapping[str, Any]) -> None:
             click.echo(f"no response: {error}")
     if data["machine"]:
         click.echo(data["machine"])
-    for injection in data["injections"]:
-        state = InjectionState.find_label(injection["state"])
-        click.echo(f"injected: {injection['kind']} on {injection['target']} ({injection['id']}, {state})")
+
+
+def _print_faults(view: View, data: Mapping[str, Any]) -> None:
+    for injection in view.active:
+        click.echo(f"injected: {injection.kind} on {injection.component} ({injection.id}, {injection.state.label})")
+    for fault in view.foreign_faults:
+        click.echo(f"fault: {fault.title} ({fault.id}), {fault.origin}")
+    if data["injections_warning"]:
+        click.echo(data["injections_warning"])
     if data["disarmed"]:
         click.echo(f"disarmed: {data['disarmed']}")
 

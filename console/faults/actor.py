@@ -28,7 +28,8 @@ from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
 from .apply import Applier
-from .foreign_faults import check_lab, claim_targets
+from .foreign_faults import check_lab, claim_targets, is_transient
+from .guard import depends_on_quorum
 from .injection_planner import ClusterReader, InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
@@ -38,6 +39,7 @@ from .revert_procedure import Progress, RevertPace, find_worst_outcome
 from .revert_scheduler import RevertScheduler, UndoneListener
 
 MAX_PLAN_DELAY_S = 2.0  # On a busy host, monitoring may be fresh only briefly.
+_KILL_SWITCH_REFUSAL = Refusal(RefusalCode.DISARMED, "the kill switch was pressed in the meantime")
 
 
 class Actor(LabControl):
@@ -134,25 +136,18 @@ class Actor(LabControl):
         await self.is_ready.wait()
         async with self._inject_lock:
             try:
-                plan = await backoff.retry(partial(self._planner.plan, request, read_cluster), describe_transient)
+                prepare = partial(self._prepare_plan, request, read_cluster, kill_switch)
+                plan = await backoff.retry(prepare, describe_transient)
             finally:
                 self._planner.end_request()
-            if kill_switch.is_set() and isinstance(plan, InjectionPlan | TransientRefusal):
-                plan = Refusal(RefusalCode.DISARMED, "the kill switch was pressed in the meantime")
+            if kill_switch.is_set() and isinstance(plan, TransientRefusal):
+                plan = _KILL_SWITCH_REFUSAL
             if isinstance(plan, Refusal):
                 await self.record_action("refused", **audit_fields, code=plan.code, why=plan.reason)
                 return plan
 
             injections = plan.injections
-            if (refusal := await self._write_intents(injections)) is not None:
-                return refusal
             ids = [i.id for i in injections]
-            conflict = await self._claim_targets(plan)
-            if conflict:
-                await self._withdraw(injections)
-                await release_markers(self.lab, ids)
-                await self.record_action("refused", **audit_fields, code=RefusalCode.CONFLICT, why=conflict)
-                return Refusal(RefusalCode.CONFLICT, conflict)
             targets = [i.component for i in injections]
             if plan.exceeded_limit is not None:
                 domain = injections[0].place
@@ -167,17 +162,39 @@ class Actor(LabControl):
             await release_markers(self.lab, [each.id for each in applied if not each.state.live])  # one-shot faults
             return applied
 
-    async def _claim_targets(self, plan: InjectionPlan) -> str:
-        """Mark the targets in the lab, and describe the conflict if another console was first.
+    async def _prepare_plan(
+        self, request: InjectionRequest, read_cluster: ClusterReader, kill_switch: asyncio.Event
+    ) -> InjectionPlan | Refusal:
+        """Plan the request, journal it and mark its targets. A refusal leaves no live injection."""
+        plan = await self._planner.plan(request, read_cluster)
+        if isinstance(plan, Refusal):
+            return plan
+        if kill_switch.is_set():
+            return _KILL_SWITCH_REFUSAL
+        if (refusal := await self._write_intents(plan.injections)) is not None:
+            return refusal
+        if plan.markers and (refusal := await self._claim_targets(plan, read_cluster)) is not None:
+            await self._withdraw(plan.injections)
+            await release_markers(self.lab, [marker.id for marker in plan.markers])
+            return refusal
+        return plan
 
-        A failure is only a warning, because faults must also work while PD is down or blocks etcd's API.
+    async def _claim_targets(self, plan: InjectionPlan, read_cluster: ClusterReader) -> Refusal | None:
+        """Mark the targets in the lab, and repeat the guard, because another console may have been first.
+
+        Faults must also work while PD is down or blocks etcd's API, so a failure is only a warning. The exception is a
+        fault whose safety depends on the other users' faults, on a PD that they may have been able to mark.
         """
         try:
-            return await claim_targets(self.lab, self.journal, plan.markers)
+            earlier = await claim_targets(self.lab, self.journal, plan.markers)
+            return await self._planner.check_again(plan, earlier, read_cluster)
         except (PlatformError, StorageError) as error:
+            if depends_on_quorum(plan.guard_input) and (isinstance(error, StorageError) or is_transient(error)):
+                reason = f"failed to mark the fault in PD, so other users' faults could cost quorum: {error}"
+                return TransientRefusal(RefusalCode.CANNOT_CHECK, reason)
             self.lab.report_wait(f"other users cannot see this fault, because it could not be marked in PD: {error}")
             await self.record_action("unmarked", ids=[marker.id for marker in plan.markers], why=str(error))
-            return ""
+            return None
 
     async def _withdraw(self, planned: Sequence[Injection]) -> None:
         for injection in planned:
@@ -262,7 +279,7 @@ class Actor(LabControl):
 
     async def check_lab(self) -> LabCheck:
         """Find and audit the faults that the kill switch cannot revert, because this journal does not have them."""
-        check = await check_lab(self.lab, self.journal)
+        check = await check_lab(self.lab, self.journal, is_read_only=bool(self.policy.read_only))
         for fault in check.faults:
             await self.record_action(
                 "foreign-fault", id=fault.id, kind=fault.kind, target=fault.target, owner=fault.owner

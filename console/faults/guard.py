@@ -20,6 +20,7 @@ from console.model.health.cluster_level import is_cluster_unreachable
 from console.model.health.health_problems import describe_unlisted, list_unlisted
 from console.model.health.membership import is_in_other_cluster
 from console.model.health.quorum import QuorumLoss, Quorums, build_quorums
+from console.model.lab_check import ForeignFault
 from console.model.placement import Placement, RegionPeers
 from console.model.refusal_code import RefusalCode
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
@@ -31,6 +32,13 @@ MIN_DURATION_S = 1.0
 MAX_MISSED_PERIODS = 3
 DEFAULT_PERIOD_S = 2.0
 LATE_ANSWER_S = 2.0  # extra time allowed for a response that is still in flight
+
+
+class ForeignRisk(Struct, frozen=True):
+    """A server that counts as lost because of a fault from another data directory."""
+
+    service: str  # empty if this console does not list the server
+    fault: ForeignFault
 
 
 class GuardInput(Struct, frozen=True):
@@ -60,6 +68,8 @@ class GuardInput(Struct, frozen=True):
     alongside: tuple[str, ...] = ()  # the faulted components that the confirmation covers
     specs: Mapping[str, Fault] = field(default_factory=dict)  # the platform's fault types; by default, the catalog's
     foreign_conflict: str = ""  # describes a conflicting fault from another data directory
+    foreign_risks: Sequence[ForeignRisk] = ()
+    silent: Sequence[str] = ()  # voters that have not responded to their latest probe, but are not yet unreachable
     extra: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -79,13 +89,22 @@ def _lacks_response(situation: GuardInput, code: RefusalCode) -> bool:
         return isinstance(situation.availability, UnansweredPreflight)
     if code is RefusalCode.QUORUM and situation.placement.is_stale:
         placement = replace(situation.placement, doubt="")
-        return not _check_quorum(replace(situation, placement=placement, peers=RegionPeers()))
+        return not _check_quorum(replace(situation, placement=placement, peers=RegionPeers(), silent=()))
+    if code is RefusalCode.QUORUM:
+        return not _check_quorum(replace(situation, silent=()))
     return code is RefusalCode.STALE_MONITORING
 
 
-def is_refused_only_for_replicas(situation: GuardInput) -> bool:
-    """Return whether the request is refused only because of lagging or misplaced replicas."""
-    return find_refusal(situation) is not None and find_refusal(replace(situation, peers=RegionPeers())) is None
+def may_be_allowed_soon(situation: GuardInput) -> bool:
+    """Return whether the request is refused only because of lagging or misplaced replicas, or a missed probe."""
+    settled = replace(situation, peers=RegionPeers(), silent=())
+    return find_refusal(situation) is not None and find_refusal(settled) is None
+
+
+def depends_on_quorum(situation: GuardInput) -> bool:
+    """Return whether the request takes away a voter, and is allowed only because the others keep quorum."""
+    has_voter = any(target.role in VOTING_ROLES for target in situation.targets)
+    return has_voter and situation.fault.risks_target(situation.params) and not situation.allow_quorum_loss
 
 
 def describe_disarmed(reason: str) -> str:
@@ -342,7 +361,8 @@ def _check_quorum(situation: GuardInput) -> str | None:
 
 def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: Sequence[InstanceFacts]) -> str | None:
     """Return a refusal message if quorum would or might be lost while all these targets are down."""
-    losses = quorums.find_losses([target.service for target in targets])
+    names = [target.service for target in targets]
+    losses = quorums.find_losses(names)
     if losses:
         if situation.domain and not situation.fault.one_by_one:
             return _describe_domain_loss(situation, losses[0])
@@ -350,8 +370,17 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
 
     # The active faults may be too recent for monitoring to show their effect.
     removed = list_at_risk(situation)
-    if removed and (losses := quorums.find_losses([*removed, *(target.service for target in targets)])):
-        return _describe_loss(situation, losses[0])
+    roles = {target.role for target in targets}
+    for loss in quorums.find_losses([*removed, *names]):
+        if loss.role in roles:
+            return _describe_loss(situation, loss)
+    for risk in situation.foreign_risks:
+        if not risk.service and not roles.isdisjoint(VOTING_ROLES):
+            return f"{_describe_risk(risk)}; this console cannot see that server, so quorum is unknown"
+    for loss in quorums.find_losses([*removed, *names, *situation.silent]):
+        if loss.role in roles:
+            silent = [name for name in loss.holders if name in situation.silent]
+            return f"no response from {format_names(silent)}: {loss.subject} may lose quorum"
 
     stores = [target.service for target in targets if target.role is Role.STORE]
     if not stores:
@@ -363,10 +392,21 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
 
 
 def list_at_risk(situation: GuardInput) -> list[str]:
-    """Return the servers that the active faults make unavailable, or impair severely."""
+    """Return the servers that any user's faults make unavailable, or impair severely.
+
+    A reverted fault counts for as long as its platform call may still take effect.
+    """
     specs = situation.specs or FAULTS
-    risky = [each for each in situation.live if each.kind not in specs or specs[each.kind].risks_target(each.params)]
-    return [target.service for target in _list_faulted_targets(risky)]
+    services = [risk.service for risk in situation.foreign_risks if risk.service]
+    for injection in situation.live:
+        is_risky = injection.kind not in specs or specs[injection.kind].risks_target(injection.params)
+        if injection.state.live and is_risky:
+            services += [target.service for target in injection.targets]
+    return services
+
+
+def _describe_risk(risk: ForeignRisk) -> str:
+    return f"{risk.fault.title} ({risk.fault.id}) was {risk.fault.detail}"
 
 
 def _explain_severe_faults(situation: GuardInput) -> str:
@@ -391,12 +431,17 @@ def _describe_outcome(loss: QuorumLoss) -> str:
 
 
 def _describe_loss(situation: GuardInput, loss: QuorumLoss) -> str:
+    risks = [risk for risk in situation.foreign_risks if risk.service in (*loss.holders, *loss.unavailable)]
+    for risk in risks:
+        if risk.fault.is_hidden:  # The servers would give it away.
+            return f"quorum would be lost, because {_describe_risk(risk)}"
     clauses = (
         f"{format_names(loss.holders)}: {loss.subject} {_describe_outcome(loss)}",
         f"at most {loss.tolerance} of {loss.voter_count} may be lost",
         *loss.describe_unavailable(),
         _explain_severe_faults(situation),
         describe_unlisted(situation.cluster, loss.role),
+        *map(_describe_risk, risks[:1]),
     )
     return "; ".join(filter(None, clauses))
 

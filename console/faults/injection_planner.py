@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -25,12 +25,14 @@ from console.model.fault import (
     Effect,
     Injection,
     InjectionRequest,
+    InjectionState,
     Preview,
     Refusal,
     Target,
     TransientRefusal,
 )
 from console.model.fault_catalogue import FAULTS
+from console.model.health.component_health import list_unconfirmed
 from console.model.locations import apply_hierarchy, map_locations
 from console.model.measures import describe_load
 from console.model.placement import RegionPeers
@@ -48,7 +50,7 @@ from . import guard, revert_procedure
 from .builtin_load import BUILTIN_LOAD_KINDS, BuiltinLoadKind, find_builtin_load
 from .expected_clients import predict_client_impact
 from .expected_effect import predict_effect, read_use
-from .foreign_faults import build_markers, describe_conflict, list_resources, read_claims
+from .foreign_faults import build_markers, describe_conflict, list_resources, list_risks, read_claims, select_claims
 from .guard import GuardInput
 from .kind import PREVIEW_ID, FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab import Lab
@@ -63,7 +65,7 @@ from .store_status import read_reserve
 from .target_selection import SelectorError, find_selected_domain, parse_region, select_sides, select_targets
 
 CALL_AFTER_GRACE_S = 20.0  # time to kill the process, restart it and observe the restart
-REPLICA_WAIT_S = 10.0  # how long to wait for lagging replicas, which are common while PD rebalances
+REPLICA_WAIT_S = 10.0  # for a silent server's next probe, and for replicas, which often lag while PD rebalances
 _SETTINGS_KEYS = SettingsUndo.__optional_keys__  # all keys of `SettingsUndo`, since none is required
 _OVERRIDABLE_REFUSALS = (RefusalCode.BLAST_RADIUS, RefusalCode.QUORUM)
 
@@ -74,6 +76,7 @@ class InjectionPlan(Struct, frozen=True):
     """An allowed request, with one injection for each target."""
 
     injections: list[Injection]
+    guard_input: GuardInput  # what the guard allowed
     exceeded_limit: int | None = None  # the blast radius limit, if the user confirmed exceeding it
     markers: Sequence[Marker] = ()
 
@@ -114,7 +117,7 @@ class InjectionPlanner:
         if kind is None:
             return build_refused_preview(request.kind, self._refuse_unknown_kind(request.kind))
         try:
-            guard_input = await self._wait_for_replicas(kind, request, read_cluster)
+            guard_input = await self._read_settled_input(kind, request, read_cluster)
         except SelectorError as error:
             refused = build_refused_preview(request.kind, Refusal(RefusalCode.BAD_SELECTOR, str(error)))
             return replace(refused, mechanism=kind.spec.mechanism, signature=kind.spec.signature)
@@ -212,7 +215,7 @@ class InjectionPlanner:
         try:
             await self._control.refresh()
             await self._close_removed()
-            guard_input = await self._wait_for_replicas(kind, request, read_cluster)
+            guard_input = await self._read_settled_input(kind, request, read_cluster)
         except SelectorError as error:
             return Refusal(RefusalCode.BAD_SELECTOR, str(error))
         except (PlatformError, StorageError) as error:
@@ -230,8 +233,43 @@ class InjectionPlanner:
         # Planning can take seconds per remote target. Timestamp the injections afterward so they group as one fault.
         injections = [self._build_injection(guard_input, planned) for planned in planned_targets]
         exceeded_limit = guard_input.limit if guard.is_over_limit(guard_input) else None
-        markers = build_markers(self._lab, guard_input.fault, injections, guard_input.targets)
-        return InjectionPlan(injections, exceeded_limit=exceeded_limit, markers=markers)
+        markers = build_markers(
+            self._lab, guard_input.fault, injections, guard_input.targets, is_secret=request.is_secret
+        )
+        return InjectionPlan(injections, guard_input, exceeded_limit=exceeded_limit, markers=markers)
+
+    async def check_again(
+        self, plan: InjectionPlan, earlier: Sequence[Marker], read_cluster: ClusterReader
+    ) -> Refusal | None:
+        """Repeat the guard once a plan is marked, with the latest observations. Raises StorageError.
+
+        Args:
+            earlier: The markers that came first, from any data directory. Later requests will count this one.
+        """
+        journal = self._control.journal
+        claims = await select_claims(self._lab, journal, earlier)
+        own_ids = {injection.id for injection in plan.injections}
+        earlier_ids = {marker.id for marker in earlier}
+        others = [each for each in await journal.list_live() if each.id not in own_ids]
+        live = [each for each in others if each.id in earlier_ids or each.state is not InjectionState.INTENT]
+
+        async def read_guard_input() -> GuardInput:
+            return self._add_latest_state(replace(plan.guard_input, live=live), claims, *read_cluster())
+
+        return guard.find_refusal(await _wait_until_settled(read_guard_input))
+
+    def _add_latest_state(
+        self, guard_input: GuardInput, claims: Sequence[Marker], cluster: Cluster, now: float
+    ) -> GuardInput:
+        resources = list_resources(guard_input.fault, guard_input.params, guard_input.targets)
+        return replace(
+            guard_input,
+            cluster=apply_hierarchy(cluster, guard_input.placement),
+            now=now,
+            silent=list_unconfirmed(cluster, self._control.is_probed),
+            foreign_conflict=describe_conflict(self._lab, claims, resources),
+            foreign_risks=list_risks(self._lab, claims, guard_input.instances),
+        )
 
     async def _plan_settings_undo(self, guard_input: GuardInput) -> SettingsUndo:
         """Return the part of the revert plan that all targets share: the cluster settings to restore."""
@@ -258,17 +296,10 @@ class InjectionPlanner:
         for closed_injection in await revert_procedure.close_removed(self._lab, self._control.journal, stuck):
             self._control.registry.put(closed_injection)
 
-    async def _wait_for_replicas(
+    async def _read_settled_input(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, read_cluster: ClusterReader
     ) -> GuardInput:
-        """Build the guard input, retrying for up to `REPLICA_WAIT_S` while only lagging replicas block the request."""
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + REPLICA_WAIT_S
-        guard_input = await self._read_guard_input(kind, request, *read_cluster())
-        while guard.is_refused_only_for_replicas(guard_input) and loop.time() < deadline:
-            await asyncio.sleep(SHARED_RESPONSE_S)
-            guard_input = await self._read_guard_input(kind, request, *read_cluster())
-        return guard_input
+        return await _wait_until_settled(lambda: self._read_guard_input(kind, request, *read_cluster()))
 
     async def _read_guard_input(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, cluster: Cluster, now: float
@@ -278,7 +309,7 @@ class InjectionPlanner:
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
         rng = random.Random(f"{self._seed}:{self._request_count}")
         # Read these first. Otherwise, the limit of a foreign fault that is just ending could pass for the original.
-        claims = await read_claims(self._lab, control.journal, kind.spec)
+        claims = await read_claims(self._lab, control.journal, kind.spec, is_read_only=bool(control.read_only))
         lab_instances, lookup, general_availability, live, placement = await asyncio.gather(
             self._lab.list_instances(),
             self._look_up_selector(request.selector),
@@ -287,7 +318,7 @@ class InjectionPlanner:
             self._lab.pd_queries.read_placement(),
         )
 
-        cluster = apply_hierarchy(cluster, placement)
+        located_cluster = apply_hierarchy(cluster, placement)
         is_builtin_load = isinstance(kind, BuiltinLoadKind)
         instances = self._substitute_builtin_load(lab_instances) if is_builtin_load else lab_instances
         if request.servers:
@@ -295,8 +326,8 @@ class InjectionPlanner:
             far_side = list[InstanceFacts]()
             domain = request.selector
         else:
-            targets, far_side = _resolve_selector(kind, request, instances, cluster, lookup, rng)
-            domain = "" if far_side else find_selected_domain(request.selector, targets, instances, cluster)
+            targets, far_side = _resolve_selector(kind, request, instances, located_cluster, lookup, rng)
+            domain = "" if far_side else find_selected_domain(request.selector, targets, instances, located_cluster)
         if is_builtin_load:
             availability = general_availability
         else:
@@ -311,8 +342,7 @@ class InjectionPlanner:
         if duration_s is None:
             duration_s = kind.choose_duration(targets)
         removes_store = fault.risks_target(request.params) and any(target.role is Role.STORE for target in targets)
-        resources = list_resources(fault, {**defaults, **request.params}, targets)
-        return GuardInput(
+        guard_input = GuardInput(
             fault=fault,
             params={**defaults, **request.params},
             duration_s=duration_s,
@@ -330,14 +360,13 @@ class InjectionPlanner:
             missing_permission=self._lab.missing_permission,
             placement=placement,
             peers=await self._lab.pd_queries.read_region_peers() if removes_store else RegionPeers(),
-            now=now,
             far_side=far_side,
             domain=domain,
             exceed_limit=request.exceed_limit and request.limit is None,
             alongside=request.alongside,
-            foreign_conflict=describe_conflict(self._lab, claims, resources),
             specs={name: each.spec for name, each in self._kinds.items()},
         )
+        return self._add_latest_state(guard_input, claims, cluster, now)
 
     def _substitute_builtin_load(self, instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:
         """Return the instances with the built-in workload in place of the lab's load generators."""
@@ -418,6 +447,17 @@ class InjectionPlanner:
             expires_boot=read_boot_clock() + lifetime_s,
             undo=planned.undo,
         )
+
+
+async def _wait_until_settled(read_guard_input: Callable[[], Awaitable[GuardInput]]) -> GuardInput:
+    """Read the guard input, retrying for up to `REPLICA_WAIT_S` while the request may be allowed soon."""
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + REPLICA_WAIT_S
+    guard_input = await read_guard_input()
+    while guard.may_be_allowed_soon(guard_input) and loop.time() < deadline:
+        await asyncio.sleep(SHARED_RESPONSE_S)
+        guard_input = await read_guard_input()
+    return guard_input
 
 
 def _refuse_failed_plan(error: PlatformError) -> Refusal:

@@ -106,6 +106,7 @@ class LabControl:
         self.db = db
         self.policy = policy
         self.lease_conflict = ""  # describes the other console, if one holds the lease
+        self.is_probed: Callable[[str], bool] = lambda _: False  # set by whoever observes the cluster
         lab.folder = db.path.parent
         self.journal = Journal(db, lab.id)
         self.registry = Registry(self.journal)

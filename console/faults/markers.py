@@ -16,6 +16,7 @@ import msgspec
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.platform import PlatformError
+from console.tikv.pd_client import PdClient
 from console.util.finite_number import parse_int
 from console.util.structs import replace
 
@@ -46,23 +47,33 @@ class Marker(msgspec.Struct, frozen=True):
     resources: frozenset[str]  # what the fault changes; two faults that share one conflict
     limits: dict[str, int]  # the target's limits before the fault
     revision: int = 0  # set when read; etcd's order of creation decides a race
+    # Version 0.10.0 neither writes nor reads the following fields.
+    params: dict[str, float] | None = None
+    starts_by: _UnixSeconds = 0  # A platform call that was not answered can take effect until then.
+    role: str = ""  # of the target
+    is_secret: bool = False  # A game master injected it, so its type and target must not be shown.
 
 
 async def write_marker(lab: Lab, marker: Marker) -> None:
     """Raises PlatformError."""
     value = msgspec.json.encode(marker).decode()
-    await _request_etcd(lab, "put", {"key": _encode(KEY_PREFIX + marker.id), "value": _encode(value)})
+    await _request_etcd(lab.pd, "put", {"key": _encode(KEY_PREFIX + marker.id), "value": _encode(value)})
 
 
 async def read_markers(lab: Lab) -> tuple[list[Marker], int]:
     """Return the valid markers, and the number of keys that could not be read. Raises PlatformError."""
     if lab.is_embedded:  # no other console can open it
         return [], 0
+    return await request_markers(lab.pd)
+
+
+async def request_markers(pd: PdClient) -> tuple[list[Marker], int]:
+    """Do the same as `read_markers`, with any PD client."""
     query = {"key": _encode(KEY_PREFIX), "range_end": _encode(_KEYS_END), "limit": MAX_MARKERS}
     try:
-        response = await _request_etcd(lab, "range", query)
+        response = await _request_etcd(pd, "range", query)
     except PlatformError:  # A fault may have cost PD its quorum, but each member can still read its own copy.
-        response = await _request_etcd(lab, "range", {**query, "serializable": True})
+        response = await _request_etcd(pd, "range", {**query, "serializable": True})
     rows = read_list(response.get("kvs"))
     parsed = [_parse_marker(read_mapping(row)) for row in rows[:MAX_MARKERS]]
     markers = [marker for marker in parsed if marker is not None]
@@ -71,7 +82,7 @@ async def read_markers(lab: Lab) -> tuple[list[Marker], int]:
 
 async def delete_marker(lab: Lab, injection_id: str) -> None:
     """Raises PlatformError."""
-    await _request_etcd(lab, "deleterange", {"key": _encode(KEY_PREFIX + injection_id)})
+    await _request_etcd(lab.pd, "deleterange", {"key": _encode(KEY_PREFIX + injection_id)})
 
 
 async def release_markers(lab: Lab, injection_ids: Collection[str]) -> None:
@@ -88,8 +99,8 @@ async def release_markers(lab: Lab, injection_ids: Collection[str]) -> None:
         LOG.warning("failed to delete the fault marker of %s: %s", ", ".join(injection_ids), str(error) or "timed out")
 
 
-async def _request_etcd(lab: Lab, operation: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
-    response = await lab.pd.request_any("POST", f"/v3/kv/{operation}", body, api="")
+async def _request_etcd(pd: PdClient, operation: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
+    response = await pd.request_any("POST", f"/v3/kv/{operation}", body, api="")
     if not response.ok or not isinstance(response.body, dict):
         raise PlatformError(response.failure, response.status or None)
     return response.body

@@ -24,6 +24,7 @@ from console.model.platform import (
     list_platform_names,
     load_traits,
 )
+from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 from console.util.installation import preload_modules
 from console.util.safe_output import clean_line
@@ -191,6 +192,13 @@ class Platform(ABC, Generic[LabT]):
         This is a faster alternative to `sweep` that covers only what a single query can find. Raises PlatformError.
         """
         return []
+
+    async def has_traces(self, lab: LabT, injection_id: str, kind: str, target: InstanceFacts) -> bool:
+        """Return whether anything may remain of a fault with its own timer. Raises PlatformError.
+
+        This is for another user's fault, so there is no revert plan. False requires evidence that the timer has worked.
+        """
+        return True
 
     async def find_drift(self, lab: LabT) -> list[str]:
         """Return a message for each way in which the cluster differs from its normal state, such as a paused instance.

@@ -40,6 +40,10 @@ class Param(Struct, frozen=True):
     severe_from: float | None = None
     severe_up_to: float | None = None
 
+    @property
+    def can_be_severe(self) -> bool:
+        return self.severe_from is not None or self.severe_up_to is not None
+
     def is_severe(self, value: float) -> bool:
         if self.severe_from is not None:
             return value >= self.severe_from
@@ -164,6 +168,7 @@ class InjectionRequest(Struct, frozen=True):
     exceed_limit: bool = False  # the user confirmed that this one host or zone may have more targets than the limit
     alongside: tuple[str, ...] = ()  # extends `exceed_limit`: the faulted components that the user saw when confirming
     servers: tuple[str, ...] = ()  # the members of a site from `model/sites.py`, which the selector cannot resolve
+    is_secret: bool = False  # other users are not shown the fault's type and targets
 
 
 HIDDEN_NAME = "hidden"  # replaces the type and targets of a fault that participants must guess

@@ -1,4 +1,4 @@
-"""What the kill switch finds in a lab besides the faults in its own journal."""
+"""What a console finds in a lab besides the faults in its own journal."""
 
 from __future__ import annotations
 
@@ -6,6 +6,9 @@ from dataclasses import dataclass, field
 
 from msgspec import Struct
 
+from .fault import HIDDEN_NAME, HIDDEN_TITLE
+
+FOREIGN_STATE = "foreign"  # in JSON, because only the owner's journal has the `InjectionState`
 NOTHING_OWN = "nothing to revert in this data directory"
 
 
@@ -20,9 +23,25 @@ class ForeignFault(Struct, frozen=True):
     command: str
     detail: str  # the owner, the expiry and what to do
     is_lost: bool = False  # it came from this data directory, whose journal has lost it
+    began_wall: int = 0  # Unix seconds
+    origin: str = ""  # the owner and the expiry
+
+    @property
+    def is_hidden(self) -> bool:
+        """Whether a game master keeps its type and target secret."""
+        return self.kind == HIDDEN_NAME
+
+    @property
+    def title(self) -> str:
+        return HIDDEN_TITLE if self.is_hidden else f"{self.kind} on {self.target}"
+
+    def to_data(self) -> dict[str, object]:
+        """Return the JSON keys that `status` and `injections` share."""
+        identity = {"id": self.id, "kind": self.kind, "target": self.target, "state": FOREIGN_STATE}
+        return {**identity, "owner": self.owner, "expires": self.expires_wall, "command": self.command}
 
     def __str__(self) -> str:
-        return f"{self.kind} on {self.target} is still active: {self.detail}"
+        return f"{self.title} is still active: {self.detail}"
 
 
 @dataclass

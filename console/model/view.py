@@ -14,6 +14,7 @@ from .fault import Availability, Fault, Injection, InjectionState, Revert
 from .fault_record import FaultRecord
 from .health.cluster_level import Level
 from .incident import Incident
+from .lab_check import ForeignFault
 from .labeled_enum import LabeledEnum
 from .result_summary import ResultSummary
 from .traffic_history import TrafficHistory
@@ -222,6 +223,8 @@ class View(Struct, frozen=True):
 
     # Fault injection
     injections: tuple[Injection, ...] = ()
+    foreign_faults: tuple[ForeignFault, ...] = ()  # from other data directories, as last read
+    foreign_faults_doubt: str = ""  # why that list may be outdated or incomplete
     limit: int = 1  # maximum number of targets with an active fault
     faults: tuple[FaultEntry, ...] = ()  # the fault types
 

@@ -107,8 +107,9 @@ class Sources:
         return self._pace.poll_rate is PollRate.IDLE
 
     def is_probed(self, component: str) -> bool:
-        """Return whether a store's status port is probed at least every few seconds."""
-        return component in self.directory.status_urls and not self.uses_round_robin
+        """Return whether a store or PD member is probed at least every few seconds."""
+        is_probed_store = component in self.directory.status_urls and not self.uses_round_robin
+        return is_probed_store or component in self.directory.pd_urls
 
     def start_load_log(self) -> None:
         """Start following the load generator's log."""

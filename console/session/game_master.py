@@ -111,7 +111,8 @@ class GameMaster:
         refusal = Refusal(RefusalCode.UNAVAILABLE, "no fault could be injected")
         for fault in self._rng.sample(candidates, min(MAX_TRIES, len(candidates))):
             selector = _choose_selector(fault) if request.selector == RANDOM_SELECTOR else request.selector
-            result = await inject(replace(request, kind=fault.kind, selector=selector, params={}, duration_s=duration))
+            choice = replace(request, kind=fault.kind, selector=selector, params={}, duration_s=duration)
+            result = await inject(replace(choice, is_secret=True))
             if not isinstance(result, Refusal):
                 return result
             refusal = result

@@ -22,6 +22,8 @@ def start_background_tasks(parts: SessionParts) -> None:
     if has_sockets:
         parts.sources.start_load_log()
     parts.application.begin()
+    if not parts.resources.embedded:
+        parts.tasks.start("foreign faults", parts.foreign_faults.run())
     if parts.resources.monitors_sql:
         parts.tasks.start("SQL monitor", parts.sql_monitor.run())
     if has_sockets and not parts.resources.is_short:

@@ -1,4 +1,4 @@
-"""Chooses the labs that `revert` checks for other users' faults, after its own reverts have finished."""
+"""Chooses the labs in which `revert` and `injections` look for other users' faults."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from console.faults.foreign_faults import CHECK_TIMEOUT_S, check_lab, describe_unchecked
+from console.faults.foreign_faults import CHECK_TIMEOUT_S, check_lab, describe_unchecked, list_foreign_faults
 from console.faults.lab import Lab
 from console.faults.markers import delete_marker
+from console.model.component import SERVER_ROLES
 from console.model.lab_check import LabCheck
 from console.model.platform import (
     EmptyPlatformError,
@@ -35,7 +36,13 @@ _Inspect = Callable[[Lab], Awaitable[LabCheck]]
 
 
 async def check_labs(
-    report: RevertReport, *, address: str = "", project: str | None = None, cluster: str = "", forget: str = ""
+    report: RevertReport,
+    *,
+    address: str = "",
+    project: str | None = None,
+    cluster: str = "",
+    forget: str = "",
+    only_lists: bool = False,
 ) -> LabCheck:
     """Check the named lab. Raises StorageError.
 
@@ -45,11 +52,13 @@ async def check_labs(
     Args:
         report: The preceding reverts. Labs that they could not reach are not tried again.
         forget: The ID of an overdue fault whose marker is deleted.
+        only_lists: Only read the markers. Nothing is audited or deleted, and the servers are not checked.
     """
     settings = load_revert_settings(report)
     options = Options(address=address, project=project, cluster=cluster, settings=settings)
     async with open_database(get_state_dir()) as db:
-        inspect = partial(_inspect_once, db, set(), forget)
+        inspect_lab = partial(_list_faults, db) if only_lists else partial(_inspect_and_audit, db, forget)
+        inspect = partial(_inspect_once, db, set(), inspect_lab)
         if address or project:
             return await _check_wanted(options, inspect)
 
@@ -104,11 +113,25 @@ def _proves_absence(error: BaseException) -> bool:
     return isinstance(error, NoClusterError | EmptyPlatformError)
 
 
-async def _inspect_once(db: Database, seen_ids: set[str], forget: str, lab: Lab) -> LabCheck:
+async def _inspect_once(db: Database, seen_ids: set[str], inspect: _Inspect, lab: Lab) -> LabCheck:
     if lab.id in seen_ids:
         return LabCheck()
     seen_ids.add(lab.id)
     lab.folder = db.path.parent
+    return await inspect(lab)
+
+
+async def _list_faults(db: Database, lab: Lab) -> LabCheck:
+    try:
+        async with asyncio.timeout(CHECK_TIMEOUT_S * lab.timeout_factor):
+            if not any(each.running and each.role in SERVER_ROLES for each in await lab.list_reachable()):
+                return LabCheck(notes=[describe_unchecked(lab.project, "no server is running")])
+            return LabCheck(await list_foreign_faults(lab.pd, lab, Journal(db, lab.id)), has_servers=True)
+    except (PlatformError, TimeoutError) as error:
+        return LabCheck(errors=[describe_unchecked(lab.project, str(error) or "no response")])
+
+
+async def _inspect_and_audit(db: Database, forget: str, lab: Lab) -> LabCheck:
     check = await check_lab(lab, Journal(db, lab.id))
     trail = AuditTrail(db, describe_operator())
     for fault in tuple(check.faults):

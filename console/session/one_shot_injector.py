@@ -43,6 +43,7 @@ class OneShotInjector:
         plan = Plan(instances=actor.lab, poll_s=poll_s, tls=actor.lab.pd.tls)
         self.sources = Sources(plan, clock, self._feed, lambda: self.cluster.leader)
         actor.lab.pd.deadlines = self.sources.deadlines
+        actor.is_probed = self.sources.is_probed
 
     def _feed(self, obs: Observation) -> None:
         self.cluster = fold(self.cluster, clean_observation(obs, max(obs.t, self.cluster.t)))

@@ -23,6 +23,7 @@ from .deciding_tests import DecidingTests
 from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
 from .flight_recorder import Recording
+from .foreign_fault_feed import ForeignFaultFeed
 from .instance_details import ComponentInspector, UsageHistory
 from .load_controller import LoadController
 from .load_tool_controller import LoadToolController
@@ -67,6 +68,7 @@ class SessionParts:
     application: ApplicationController
     repositories: RepositoryFeed
     unsent_alerts: UnsentAlertFeed
+    foreign_faults: ForeignFaultFeed
     model_tools: ModelTools
     policy: DiagnosisPolicy  # decides when incidents are diagnosed
     deciding_tests: DecidingTests

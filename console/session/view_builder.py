@@ -5,8 +5,10 @@ from __future__ import annotations
 from console.model.cluster import Cluster
 from console.model.health.cluster_level import evaluate_level
 from console.model.health.component_health import is_load_running
+from console.model.lab_check import ForeignFault
 from console.model.view import Chapter, View
 from console.util.private_text import hide_private
+from console.util.structs import replace
 
 from .parts import SessionParts
 from .records.rendering import apply_records
@@ -44,6 +46,8 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         journal=journal_error,
         unsent_alert=parts.unsent_alerts.message,
         injections=parts.list_shown_injections(),
+        foreign_faults=_list_foreign_faults(parts, is_presented=is_presented),
+        foreign_faults_doubt=parts.foreign_faults.doubt,
         limit=limit,
         faults=parts.operations.faults,
         incidents=incidents,
@@ -62,6 +66,13 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         experiment=experiment,
     )
     return apply_records(parts.operations.launcher.add_to_view(view), parts.tracker.records)
+
+
+def _list_foreign_faults(parts: SessionParts, *, is_presented: bool) -> tuple[ForeignFault, ...]:
+    faults = parts.foreign_faults.faults
+    if not is_presented:
+        return faults
+    return tuple(replace(fault, owner="another user", command="", detail="", origin="") for fault in faults)
 
 
 def _describe_disarming(parts: SessionParts, *, is_presented: bool) -> str:

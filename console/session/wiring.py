@@ -17,6 +17,7 @@ from .check_controller import CheckController
 from .deciding_tests import DecidingTests
 from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
+from .foreign_fault_feed import ForeignFaultFeed
 from .instance_details import ComponentInspector, UsageHistory
 from .live import Session
 from .load_controller import LoadController
@@ -84,6 +85,7 @@ def build_session(resources: SessionResources) -> Session:
     )
     if resources.actor is not None:
         resources.actor.lab.pd.deadlines = sources.deadlines
+        resources.actor.is_probed = sources.is_probed
     sql_monitor = SqlMonitor(resources, sources, feed, sinks.emit)
     usage = UsageHistory()
     inspector = ComponentInspector(resources.plan.instances, pipeline, usage)
@@ -161,6 +163,7 @@ def build_session(resources: SessionResources) -> Session:
         application=application,
         repositories=repositories,
         unsent_alerts=unsent_alerts,
+        foreign_faults=ForeignFaultFeed(resources, sources.pd, changes),
         model_tools=tools,
         policy=policy,
         deciding_tests=deciding_tests,

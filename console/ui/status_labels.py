@@ -149,6 +149,8 @@ def choose_console_word(view: View, failed: bool = False) -> tuple[str, str]:
         return ("NO JOURNAL", "chip-bad")
     if view.disarmed:
         return ("DISARMED", "chip-warn")
+    if view.foreign_faults:
+        return ("FAULT ACTIVE", "chip-act")
     if view.playback is not None:
         return ("PLAYING", "chip-info") if view.playback.playing else ("PAUSED", "badge")
     if view.drill is not None and view.drill.points is None:  # The drill's fault is hidden.

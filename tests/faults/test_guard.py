@@ -9,12 +9,13 @@ from hypothesis import strategies as st
 from console.faults.expected_clients import predict_client_impact
 from console.faults.guard import (
     REFUSAL_CODES,
+    ForeignRisk,
     GuardInput,
     assume_confirmed,
     describe_quorum_effect,
     find_refusal,
     is_over_limit,
-    is_refused_only_for_replicas,
+    may_be_allowed_soon,
 )
 from console.model.cluster import Cluster, Contact, Instance, Member, Probe, SourceHealth, Store
 from console.model.fault import (
@@ -26,6 +27,7 @@ from console.model.fault import (
     TransientRefusal,
     UnansweredPreflight,
 )
+from console.model.lab_check import ForeignFault
 from console.model.observation import Reach
 from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
@@ -529,9 +531,9 @@ def test_refusal_for_a_missing_response_is_transient(facts: dict, is_transient: 
 
 
 def test_waiting_for_replicas_helps_only_if_no_other_rule_fails() -> None:
-    assert is_refused_only_for_replicas(build_situation(peers=TWO_REPLICAS))
-    assert not is_refused_only_for_replicas(build_situation(peers=TWO_REPLICAS, disarmed="kill switch"))
-    assert not is_refused_only_for_replicas(build_situation())
+    assert may_be_allowed_soon(build_situation(peers=TWO_REPLICAS))
+    assert not may_be_allowed_soon(build_situation(peers=TWO_REPLICAS, disarmed="kill switch"))
+    assert not may_be_allowed_soon(build_situation())
 
 
 STORES = ("tikv0", "tikv1", "tikv2")
@@ -607,7 +609,7 @@ def test_blast_radius_refusal_suggests_what_would_help(situation: GuardInput, re
     [
         pytest.param(build_situation(), False, id="within the limit"),
         pytest.param(ROLLING_RESTART, False, id="one at a time"),
-        pytest.param(build_situation(live=(REVERTED_LOSS,)), False, id="after a revert"),
+        pytest.param(build_situation(targets=("pd0",), live=(REVERTED_LOSS,)), False, id="after a revert"),
         pytest.param(ZONE_KILL, True, id="one zone"),
         pytest.param(build_situation(live=(PD_PAUSE,)), True, id="second fault"),
     ],
@@ -679,3 +681,26 @@ def test_unmonitored_stores_never_make_a_fault_safe(targets: tuple, live: tuple,
 )
 def test_preview_of_a_fault_that_keeps_quorum(situation: GuardInput, preview: str) -> None:
     assert describe_quorum_effect(situation) == preview
+
+
+def test_silent_voter_makes_the_guard_wait() -> None:
+    situation = build_situation(silent=("tikv0",))
+    refusal = find_refusal(situation)
+    assert isinstance(refusal, TransientRefusal)
+    assert refusal.reason == "no response from tikv0: a region may lose quorum"
+    assert may_be_allowed_soon(situation)
+    assert find_refusal(build_situation(silent=("pd0",))) is None
+
+
+def test_reverted_fault_counts_while_its_call_may_arrive() -> None:
+    assert find_refusal_code(build_situation(live=(REVERTED_LOSS,))) == "QUORUM"
+
+
+@pytest.mark.parametrize(("service", "is_refused"), [("tikv0", True), ("pd0", False), ("", True)])
+def test_hidden_foreign_fault_counts_without_being_named(service: str, is_refused: bool) -> None:
+    fault = ForeignFault("ab12", "hidden", "hidden", "alice@lab", 0, "", "injected by alice@lab")
+    refusal = find_refusal(build_situation(foreign_risks=(ForeignRisk(service, fault),)))
+    assert (refusal is not None) == is_refused
+    if is_refused:
+        assert "a hidden fault (ab12) was injected by alice@lab" in refusal.reason
+        assert "tikv0" not in refusal.reason

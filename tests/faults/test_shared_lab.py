@@ -12,20 +12,21 @@ import pytest
 
 from console.cli.main import run
 from console.faults.actor import Actor
-from console.faults.foreign_faults import read_claims
+from console.faults.foreign_faults import check_lab, read_claims
 from console.faults.lab_control import Policy
 from console.faults.markers import read_markers, write_marker
 from console.model.exit_codes import ExitCode
-from console.model.fault import Outcome, Refusal
+from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
+from console.util.own_process import describe_account
 from console.util.structs import replace
 
 from .environment import LabEnv
-from .fixtures import Injector, InjectorFactory
+from .fixtures import Injector, InjectorFactory, read_monitored_cluster
 from .shell import Shell
 
 pytestmark = pytest.mark.thorough
@@ -171,3 +172,82 @@ def test_absent_cluster_differs_from_unreachable_one(tmp_path: Path, capsys: pyt
     with mock.patch("console.platforms.docker.search._is_engine_listening", side_effect=PermissionError):
         assert run(["revert"]) == ExitCode.UNREACHABLE
     assert "no active faults" not in capsys.readouterr().out
+
+
+async def inject_guarded(injector: Injector, kind: str, target: str, **more: object) -> object:
+    return await injector.actor.inject(InjectionRequest(kind, target, **more), read_monitored_cluster)
+
+
+@pytest.mark.parametrize(
+    ("kind", "params", "is_from_0_10", "is_refused"),
+    [
+        ("isolate-peers", {}, False, True),
+        ("isolate-peers", {}, True, True),
+        ("loss", {"percent": 60}, False, True),
+        ("loss", {"percent": 1}, False, False),
+        ("loss", {"percent": 1}, True, True),  # Its marker has no parameters, so it may be severe.
+        ("eviction", {}, True, False),
+    ],
+)
+async def test_guard_counts_another_users_fault(
+    injector: Injector, second: Injector, lab: DockerLab, kind: str, params: dict, is_from_0_10: bool, is_refused: bool
+) -> None:
+    injection = await injector.inject_or_fail(kind, "tikv2", **params)
+    if is_from_0_10:
+        (marker,), _ = await read_markers(lab)
+        await write_marker(lab, replace(marker, params=None, role="", starts_by=0))
+
+    preview = await second.actor.preview(InjectionRequest("kill", "tikv1"), read_monitored_cluster)
+
+    assert (preview.refusal is not None) == is_refused
+    if is_refused:
+        assert preview.refusal.code == "QUORUM"
+        assert f"{kind} on tikv2 ({injection.id}) was injected by" in preview.refusal.reason
+    assert (await second.actor.preview(InjectionRequest("kill", "pd0"), read_monitored_cluster)).refusal is None
+
+
+async def test_race_for_two_voters_has_one_winner(injector: Injector, second: Injector) -> None:
+    both_planned = asyncio.Barrier(2)
+    injector.actor.renew_lease = second.actor.renew_lease = both_planned.wait
+    results = await asyncio.gather(inject_guarded(injector, "pause", "tikv1"), inject_guarded(second, "pause", "tikv2"))
+    await second.actor.revert_all("test", disarm=False)
+    assert [result.code for result in results if isinstance(result, Refusal)] == ["QUORUM"]
+
+
+async def test_voter_is_not_taken_away_without_a_marker(injector: Injector) -> None:
+    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("unavailable", 503)):
+        assert (await inject_guarded(injector, "pause", "tikv1")).code == "CANNOT_CHECK"
+    assert not injector.actor.live
+
+
+async def test_overdue_marker_is_deleted_only_if_nothing_is_left(
+    injector: Injector, second: Injector, lab: DockerLab
+) -> None:
+    injection = await injector.inject_or_fail("isolate-peers", "tikv2")
+    (marker,), _ = await read_markers(lab)
+    overdue = replace(marker, began=1, starts_by=1, expires=1)
+    await write_marker(lab, overdue)
+    assert (await inject_guarded(second, "kill", "tikv1")).code == "QUORUM"
+    assert (await second.actor.check_lab()).faults
+
+    await injector.actor.revert_injections([injection.id])
+    await write_marker(lab, overdue)  # as if the timer had removed the fault
+    assert (await check_lab(second.actor.lab, second.actor.journal, is_read_only=True)).faults
+    assert not (await second.actor.check_lab()).faults
+    assert await read_markers(lab) == ([], 0)
+
+
+@pytest.mark.parametrize(("is_secret", "shown"), [(False, ("pause", "tikv1")), (True, ("hidden", "hidden"))])
+async def test_commands_list_another_users_fault(injector: Injector, shell: Shell, is_secret: bool, shown) -> None:
+    (injection,) = await inject_guarded(injector, "pause", "tikv1", is_secret=is_secret)
+
+    (row,) = (await shell.run("injections", "--json", *shell.cluster_options)).data
+    (status_row,) = (await shell.run("status", "--json", *shell.cluster_options)).data["injections"]
+    refusal = await shell.run("inject", "kill", "tikv2", *shell.cluster_options)
+    revert = await shell.run("revert", *shell.cluster_options)
+
+    assert (row["kind"], row["target"], row["state"]) == (*shown, "foreign")
+    assert (row["owner"], row["expires"]) == (describe_account(), int(injection.expires_wall))
+    assert status_row.items() <= row.items()
+    assert (refusal.code, revert.code) == (ExitCode.REFUSED, ExitCode.ROLLBACK)
+    assert ("pause on tikv1" in refusal.err + revert.out) != is_secret

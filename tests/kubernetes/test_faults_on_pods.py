@@ -16,6 +16,7 @@ from console.experiments.runs.experiment import SessionContext
 from console.experiments.runs.harness import RunHarness
 from console.faults import apply
 from console.faults.foreign_faults import check_lab
+from console.faults.platform import get_platform
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.vocabulary import Symptom
 from console.observe.record import read_record
@@ -264,3 +265,13 @@ async def test_fault_is_visible_without_its_journal(session: Session, kind: str)
     assert [fault.id for fault in (await check_lab(session.actor.lab, other_journal)).faults] == [injection]
     await session.operations.revert(injection)
     assert (await check_lab(session.actor.lab, other_journal)).list_messages() == []
+
+
+async def test_chaos_object_is_a_trace_until_it_is_gone(session: Session) -> None:
+    lab = session.actor.lab
+    injection = await inject(session, "latency")
+    (target,) = [each for each in await lab.list_instances() if each.service == "tikv1"]
+    assert await get_platform(lab).has_traces(lab, injection, "latency", target)
+    assert not await get_platform(lab).has_traces(lab, "another", "latency", target)
+    await session.operations.revert(injection)
+    assert not await get_platform(lab).has_traces(lab, injection, "latency", target)

@@ -10,6 +10,7 @@ import os
 import re
 import resource
 import subprocess
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -27,6 +28,7 @@ from console.platforms.processes import host_fault
 from console.platforms.processes.control_groups import MOUNT
 from console.platforms.processes.local_choice import find_local_lab
 from console.platforms.processes.shell import Shell
+from console.storage.leases import is_process_running
 from console.tikv.tls import NO_TLS
 from tests.faults.prior_state import PROCESS_KINDS, check_state_is_restored
 
@@ -267,3 +269,25 @@ async def test_v2_limit_is_refused_if_it_would_change_own_settings(
 )
 async def test_unrelated_v2_settings_do_not_block_a_limit(tmp_path: Path, files: dict, unit_properties: str) -> None:
     assert (await UnifiedHost(tmp_path, files, unit_properties).plan("cpu", percent=10))["limit"] == "10000 100000"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("script", "is_killed", "has_timer"), [("true", False, False), ("false", False, True), ("true", True, True)]
+)
+async def test_only_a_successful_timer_leaves_no_sign(
+    tmp_path: Path, script: str, is_killed: bool, has_timer: bool
+) -> None:
+    owner, other_user = Shell("127.0.0.1"), Shell()
+    injection = uuid.uuid4().hex[:8]
+    pid_file = tmp_path / "pid"
+    step = "kill -9 $$" if is_killed else script
+    revert_script = host_fault._TIMED_REVERT.format(script=f"echo $$ >{pid_file}\n{step}")
+    try:
+        await owner.arm_timer(injection, 2, revert_script, as_root=False)
+        await asyncio.to_thread(wait_until, lambda: pid_file.exists() and pid_file.read_text())
+        await asyncio.to_thread(wait_until, lambda: not is_process_running(int(pid_file.read_text() or os.getpid())))
+        assert await other_user.has_timer(injection) == has_timer
+    finally:
+        await owner.cancel_timer(injection, as_root=False)
+    assert not await other_user.has_timer(injection)

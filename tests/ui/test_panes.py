@@ -25,6 +25,7 @@ from console.model.cluster import ClientErrorBurst, Cluster
 from console.model.component import Role
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault_record import FaultRecord
+from console.model.lab_check import ForeignFault
 from console.model.view import TimelineEvent, View
 from console.model.vocabulary import ClientErrorKind
 from console.ui.panes.diagnosis import build_other_incidents
@@ -558,3 +559,20 @@ def test_every_server_fits_with_its_role(height: int, last_row: str) -> None:
     lines = draw_usage(servers, 60, height)
     assert len(lines) <= height
     assert get_plain_text(lines[-1]).split() == f"{last_row} disk 5% latency 1.0ms".split()
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
+async def test_faults_pane_lists_another_users_fault(size: tuple[int, int]) -> None:
+    view = fakes.build_view()
+    fault = ForeignFault("ab12", "isolate-peers", "tikv2", "[b]ann@lab", int(view.wall) + 100, "", "")
+    async with open_app(view=fakes.build_view(foreign_faults=(fault,)), size=size) as ui:
+        text = ui.read_text("Faults")
+        for part in ("isolate-peers tikv2", "by [b]ann@lab", " left"):
+            assert part in text
+        assert "No active faults" not in text
+        assert "FAULT ACTIVE" in ui.read_text("Header")
+
+
+async def test_faults_pane_claims_nothing_about_unread_markers() -> None:
+    async with open_app(view=fakes.build_view(foreign_faults_doubt="PD has not responded")) as ui:
+        assert "No faults from this console" in ui.read_text("Faults")

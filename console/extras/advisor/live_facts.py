@@ -378,6 +378,8 @@ def describe_injections(request: AdviceRequest) -> list[Fact]:
         source = format_live_source("injections")
         if _list_open(view):
             return [Fact("This console has no active faults.", source), *describe_repair(request)]
+        if view.foreign_faults or view.foreign_faults_doubt:
+            return [Fact("This console has no active faults. See the Faults pane for other users' faults.", source)]
         return [Fact(NOTHING_INJECTED, source)]
     injection_lines = [f"{i.kind} on {i.component} {_describe_end(i, view)} (id {i.id})" for i in view.active]
     return [

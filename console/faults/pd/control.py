@@ -253,17 +253,22 @@ async def list_evicted_stores(lab: Lab) -> set[int]:
     return {int(store_id) for store_id in ranges}
 
 
-async def _require_no_temporary_values(lab: Lab, names: Collection[str]) -> None:
-    """Raise PlatformError if one of the settings has a value with a TTL, as BR and TiDB Lightning set them.
-
-    PD keeps one temporary value per setting and does not report its remaining time, so it could not be restored.
-    """
+async def list_temporary_settings(lab: Lab) -> list[str]:
+    """Return the names of the settings that have a value with a TTL. Raises PlatformError."""
     response = await lab.pd.request_any("POST", "/v3/kv/range", build_temporary_limits_query(), api="")
     if not response.ok or "header" not in read_mapping(response.body):
         raise PlatformError(
             f"failed to read PD's temporary settings: {response.failure}", retryable=not response.status
         )
-    for name in reduce_temporary_limits(response.body):
+    return list(reduce_temporary_limits(response.body))
+
+
+async def _require_no_temporary_values(lab: Lab, names: Collection[str]) -> None:
+    """Raise PlatformError if one of the settings has a value with a TTL, as BR and TiDB Lightning set them.
+
+    PD keeps one temporary value per setting and does not report its remaining time, so it could not be restored.
+    """
+    for name in await list_temporary_settings(lab):
         if name in names:
             raise PlatformError(f"PD has a temporary {name}, which could not be restored; retry after it expires")
 

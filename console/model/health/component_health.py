@@ -11,13 +11,13 @@ displayed as unreachable, until `reachability.py` concludes that it is down.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, PdStore, Probe, Store
-from console.model.component import SERVER_ROLES, Role
+from console.model.component import SERVER_ROLES, VOTING_ROLES, Role
 from console.model.crash import EndReason
 from console.model.labeled_enum import LabeledEnum
 from console.model.observation import Reach
@@ -30,6 +30,7 @@ from .reachability import (
     MAX_RESPONSE_TRAVEL_S,
     Reachability,
     evaluate_reachability,
+    find_last_response,
     is_disconnected,
 )
 
@@ -448,6 +449,21 @@ def list_failing(cluster: Cluster) -> list[ComponentHealth]:
     for role in SERVER_ROLES:
         failing += [health for health in evaluate_components(cluster, role, voters=False) if health.failing]
     return failing
+
+
+def list_unconfirmed(cluster: Cluster, is_probed: Callable[[str], bool]) -> list[str]:
+    """List the voters that count as healthy only for now: they have missed their latest probe, or await their first."""
+    names = []
+    for role in VOTING_ROLES:
+        for health in evaluate_components(cluster, role):
+            probe = _choose_probe(cluster, health.name)
+            if probe.down_since is None:
+                is_silent = not probe.at and is_probed(health.name)
+            else:
+                is_silent = find_last_response(cluster, health.name) <= probe.down_since + MAX_RESPONSE_TRAVEL_S
+            if is_silent and not health.failing:
+                names.append(health.name)
+    return names
 
 
 def list_unreachable(cluster: Cluster, doubt: Reachability) -> set[str]:

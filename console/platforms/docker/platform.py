@@ -16,6 +16,7 @@ from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.version_check import check_versions
 from console.model.platform import NoClusterError, OpenError, PlatformError
 from console.model.vocabulary import FaultType
+from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 from console.tikv.tls import TlsError
 from console.util.structs import replace
@@ -119,6 +120,11 @@ class DockerPlatform(Platform[DockerLab]):
             return [(o, "") for o in await orphans.list_orphans(host_lab, live_ids, containers)]
 
         return await _request_hosts(lab, look)
+
+    async def has_traces(self, lab: DockerLab, injection_id: str, kind: str, target: InstanceFacts) -> bool:
+        if kind == FaultType.DISK_SLOW:  # A cgroup limit carries no tag.
+            return True
+        return await orphans.has_traces(lab.at_host(target.host), injection_id, target)
 
     async def find_drift(self, lab: DockerLab) -> list[str]:
         return await drift.find_drift(lab)

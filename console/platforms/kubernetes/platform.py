@@ -157,6 +157,12 @@ class KubePlatform(Platform[KubeLab]):
     async def find_orphans(self, lab: KubeLab, live_ids: Collection[str], containers: Collection[str]) -> Sweep:
         return [(orphan, "") for _, orphan in await _list_orphans(lab, live_ids)]
 
+    async def has_traces(self, lab: KubeLab, injection_id: str, kind: str, target: InstanceFacts) -> bool:
+        for chaos in await chaos_objects.list_objects(lab.pods):
+            if _read_injection_id(chaos) == injection_id and not chaos_objects.is_recovered(chaos):
+                return True
+        return not target.running
+
 
 async def _require_one_cluster(lab: KubeLab) -> None:
     """Raise OpenError unless the lab's pods form exactly one cluster."""
@@ -176,11 +182,16 @@ async def _require_one_cluster(lab: KubeLab) -> None:
         )
 
 
+def _read_injection_id(chaos: Mapping[str, Any]) -> str:
+    labels = read_mapping(read_mapping(chaos.get("metadata")).get("labels"))
+    return str(labels.get(chaos_objects.INJECTION_LABEL, ""))
+
+
 async def _list_orphans(lab: KubeLab, live_ids: Collection[str]) -> list[tuple[Mapping[str, Any], Orphan]]:
     orphans = []
     for chaos in await chaos_objects.list_objects(lab.pods):
         metadata = read_mapping(chaos.get("metadata"))
-        injection = str(read_mapping(metadata.get("labels")).get(chaos_objects.INJECTION_LABEL, ""))
+        injection = _read_injection_id(chaos)
         if injection not in live_ids and not chaos_objects.is_of_another(
             lab, read_mapping(metadata.get("annotations"))
         ):

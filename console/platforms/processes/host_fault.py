@@ -123,6 +123,11 @@ async def check_needs(lab: ProcessLab, needs: tuple[str, ...]) -> Availability:
     return Availability(ok=True)
 
 
+# If a step fails, this runs the remaining ones, and exits before the timer removes its directory. Other users take that
+# directory as a sign that the fault may be active.
+_TIMED_REVERT = "(set -e; {script}\n)\n[ $? = 0 ] || {{ {script}\nexit 1; }}"
+
+
 class HostFault(FaultKind[ProcessLab, HostUndoT]):
     """A fault that is applied, inspected and reverted by root scripts on each affected host."""
 
@@ -156,7 +161,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
     async def apply(self, lab: ProcessLab, undo: HostUndoT) -> None:
         await require_same_process(lab, undo)
         shells = _list_shells(lab, undo)
-        revert_script = self.build_revert_script(undo)
+        revert_script = _TIMED_REVERT.format(script=self.build_revert_script(undo))
         # Set all timers before applying anything, so that the fault is reverted even if the console dies midway.
         for shell in shells:
             await shell.arm_timer(

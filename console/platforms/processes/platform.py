@@ -150,6 +150,10 @@ class ProcessPlatform(Platform[ProcessLab]):
     def __init__(self) -> None:
         super().__init__(KINDS, MISSING_KINDS)
 
+    async def has_traces(self, lab: ProcessLab, injection_id: str, kind: str, target: InstanceFacts) -> bool:
+        """Check every host, because a network fault also has rules on the hosts that connect to its target."""
+        return any([await lab.get_shell(host).has_timer(injection_id) for host in lab.hosts])
+
     def owns(self, address: str) -> bool:
         return address.startswith((LOCAL_SCHEME, TIUP_SCHEME))
 

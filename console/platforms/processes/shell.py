@@ -29,6 +29,7 @@ find_group() {
   done < "/proc/$1/cgroup"
 }
 """
+_TIMER_PREFIX = "/tmp/chaos-console-"  # noqa: S108
 # Use a systemd scope so that the timer survives logout, which may kill all of the session's processes.
 _ARM_TIMER = """mkdir -m 700 {folder}
 scope=; if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then scope='systemd-run --quiet --scope'; fi
@@ -98,6 +99,11 @@ class Shell:
         """Run `undo`, then cancel the timer."""
         await self.run(f"{undo}\nrm -rf {self._name_timer(injection)}", as_root=as_root)
 
+    async def has_timer(self, injection: str) -> bool:
+        """Return whether a timer was armed and has not finished. Its owner may know this host by another name."""
+        script = f'for folder in {quote(_TIMER_PREFIX + injection)}-*; do [ ! -e "$folder" ] || echo armed; done'
+        return bool((await self.run(script)).strip())
+
     async def close(self) -> None:
         """Close the connection, if there is one."""
 
@@ -106,7 +112,7 @@ class Shell:
 
         The name includes a hash of the host name, because hosts may share /tmp.
         """
-        return quote(f"/tmp/chaos-console-{injection}-{hashlib.sha256(self.host.encode()).hexdigest()[:8]}")  # noqa: S108
+        return quote(f"{_TIMER_PREFIX}{injection}-{hashlib.sha256(self.host.encode()).hexdigest()[:8]}")
 
     def _build_error(self, code: int, errors: str) -> PlatformError:
         lines = [line for line in errors.splitlines() if line.strip(" ^~\t")] or [""]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from console.impact.fault_outcome import FaultOutcome, build_outcome
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
 from console.model.fault_record import FaultRecord
+from console.model.lab_check import ForeignFault
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultType, Symptom
 from console.ui.keys import Where, build_bindings
@@ -69,6 +70,7 @@ MIN_BAR_WIDTH = 6
 MAX_EARLIER = 100
 INDENT = 2
 EXPIRY_WARNING_S = 30
+NO_OWN_FAULTS = "No faults from this console"
 
 
 def measure_life_left(injection: Injection, view: View) -> float:
@@ -143,8 +145,10 @@ class Faults(Pane):
         rows = self._build_disarmed_rows(columns) if view.disarmed else []
         for injection, progress in list_shown_injections(view):
             rows += self._build_active(injection, progress, columns)
+        for fault in view.foreign_faults:
+            rows += map(Row, _build_foreign_lines(fault, view, columns))
         if not rows:
-            empty_text = "No active faults" if view.cluster.instances else "No faults from this console"
+            empty_text = _describe_absence(view) if view.cluster.instances else NO_OWN_FAULTS
             rows = [Row(line((f"○ {empty_text}", "dim")))]
         return rows + self._build_earlier_rows(columns)
 
@@ -197,8 +201,7 @@ class Faults(Pane):
         return [Row(line(*label, *state, *bar, *time_left), injection.id)]
 
     def _build_time_left(self, injection: Injection) -> Line:
-        left_s = measure_time_left(injection, self.view)
-        return line((f"{format_duration(left_s)} left", "warn" if left_s < EXPIRY_WARNING_S else "t"))
+        return _format_time_left(measure_time_left(injection, self.view))
 
     # Border
 
@@ -218,11 +221,13 @@ class Faults(Pane):
 
     def build_summary(self) -> list[Line]:
         view = self.view
-        if view.active:
+        if view.active or view.foreign_faults:
             parts = []
             for injection, progress in list_shown_injections(view):
                 state = self._build_time_left(injection) if _has_time_left(injection) else line(progress)
                 parts.append(line(*name_injection(injection), " ", *state))
+            for fault in view.foreign_faults:
+                parts += [line(*_name_foreign(fault), " ", *_build_expiry(fault, view)), _name_owner(fault)]
             return [*parts, self.build_footer()]
 
         injected_records = [record for record in view.fault_records if record.injection]
@@ -231,7 +236,10 @@ class Faults(Pane):
             title = line(("last: ", "dim"), outcome.title)
             has_room = measure_width(title) + count_cells(f" · {outcome.clients}") <= self.summary_width
             return [title, line(outcome.clients if has_room else _shorten(outcome.clients)), self.build_status()]
-        return [line(("No active faults", "dim")), self.build_status()]
+        return [
+            line((_describe_absence(view), "dim")),
+            self.build_status(),
+        ]
 
 
 def build_revert_hint(view: View) -> Line:
@@ -242,12 +250,46 @@ def build_revert_hint(view: View) -> Line:
     return line(("x", "key"), (" revert" if is_one else " revert selected", "dim"))
 
 
+def describe_nothing_to_revert(view: View) -> str:
+    return "only its owner can revert another user's fault" if view.foreign_faults else "no active faults"
+
+
 def name_injection(injection: Injection) -> Line:
     """Return an injection's marker, fault type and target."""
     if injection.is_hidden:
         return line((f"◆ {HIDDEN_TITLE}", "act"))
     place = injection.component if injection.domain and injection.state.stuck else injection.place
     return line((f"◆ {injection.kind}", "act"), (f" {place}", "strong"))
+
+
+def _describe_absence(view: View) -> str:
+    return NO_OWN_FAULTS if view.foreign_faults_doubt else "No active faults"
+
+
+def _build_foreign_lines(fault: ForeignFault, view: View, columns: int) -> list[Line]:
+    """Return another user's fault, with its owner on a second line if necessary. It cannot be selected."""
+    first = line(*_name_foreign(fault), "  ", *_build_expiry(fault, view))
+    owner = line("  ", *_name_owner(fault), (" · last known" if view.foreign_faults_doubt else "", "warn"))
+    return [line(*first, *owner)] if measure_width(first) + measure_width(owner) <= columns else [first, owner]
+
+
+def _name_foreign(fault: ForeignFault) -> Line:
+    if fault.is_hidden:
+        return line((f"◇ {HIDDEN_TITLE}", "act"))
+    return line((f"◇ {fault.kind}", "act"), (f" {fault.target}", "strong"))
+
+
+def _name_owner(fault: ForeignFault) -> Line:
+    return line((f"by {fault.owner}", "dim"))
+
+
+def _build_expiry(fault: ForeignFault, view: View) -> Line:
+    left_s = fault.expires_wall - view.wall
+    return _format_time_left(left_s) if left_s >= 0 else line((f"expired {format_duration(-left_s)} ago", "warn"))
+
+
+def _format_time_left(left_s: float) -> Line:
+    return line((f"{format_duration(left_s)} left", "warn" if left_s < EXPIRY_WARNING_S else "t"))
 
 
 def _has_time_left(injection: Injection) -> bool:

@@ -18,7 +18,7 @@ from console.ui.messages import RevertRequested
 from console.ui.panes.base import Pane
 from console.ui.panes.checklist import ChecklistPane
 from console.ui.panes.diagnosis import DiagnosisView
-from console.ui.panes.faults import Faults, list_shown_injections
+from console.ui.panes.faults import Faults, describe_nothing_to_revert, list_shown_injections
 from console.ui.panes.strip import Strip
 from console.ui.panes.throughput import Throughput
 from console.ui.panes.timer import DetectionTimer
@@ -310,7 +310,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         If there are several, show the Faults pane first, then revert the selected one.
         """
         if not self.view.active:
-            self.console.show_notice("no active faults", "info")
+            self.console.show_notice(describe_nothing_to_revert(self.view), "info")
             return
         shown_injections = list_shown_injections(self.view)
         if len(shown_injections) == 1:

@@ -8,7 +8,7 @@ from textual.app import ComposeResult
 from console.model.view import View
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import RevertRequested
-from console.ui.panes.faults import list_shown_injections
+from console.ui.panes.faults import describe_nothing_to_revert, list_shown_injections
 from console.ui.panes.regions import RegionTable, RegionText
 from console.ui.panes.throughput import ThroughputChart
 from console.ui.themes import find_style_sheets
@@ -99,7 +99,7 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
             self.close()
             self.console.show_notice("multiple active faults: x opens the list", "info")
         else:
-            self.console.show_notice("no active faults", "info")
+            self.console.show_notice(describe_nothing_to_revert(self.view), "info")
 
     def go_back(self) -> None:
         """Close the region details if they are open. Otherwise clear the filter or close the screen."""

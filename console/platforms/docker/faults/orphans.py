@@ -79,6 +79,15 @@ async def list_orphans(
     return helpers + await _scan_containers(lab, exempt.container_ids, find_in_container)
 
 
+async def has_traces(lab: DockerLab, injection_id: str, target: InstanceFacts) -> bool:
+    """Return whether an injection's helper is running, or its target may have its resources. Raises EngineError."""
+    helpers = await lab.engine.list_containers({HELPER_LABEL: injection_id})
+    if not target.running or any(row.get("State") != "exited" for row in helpers):
+        return True
+    # A qdisc and a failed scan have no injection ID.
+    return any(resource.injection in (injection_id, "") for resource in await _list_tagged_resources(lab, target))
+
+
 async def _scan_containers(
     lab: DockerLab, skipped_ids: Collection[str], scan: Callable[[InstanceFacts], Awaitable[list[T]]]
 ) -> list[T]:

@@ -202,14 +202,14 @@ async def _pause(pods: KubePods, path: str) -> bool:
 
 async def _confirm_recovery(pods: KubePods, kind: str, name: str, *, was_withdrawn: bool) -> None:
     """Wait until a paused object is safe to delete. Raises NotConfirmedError if its pods have not recovered."""
-    chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
+    chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, is_recovered)
     if chaos is None:
         return
     if was_withdrawn and _is_never_injected(chaos):
         # The desired state is gone but the daemon still fails, so Chaos Mesh would wait forever.
         patch = {"metadata": {"annotations": {FORCE_ANNOTATION: "forced"}}}
         await pods.api.request("PATCH", get_path(pods, kind, name), patch)
-    elif not _is_recovered(chaos):
+    elif not is_recovered(chaos):
         reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # a failing apply blocks recovery
         reason = reason or "no response from chaos-controller-manager; try restarting it"
         raise NotConfirmedError(f"{reason}; see `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
@@ -309,7 +309,7 @@ async def _wait_for(
     return None
 
 
-def _is_recovered(chaos: Mapping[str, Any]) -> bool:
+def is_recovered(chaos: Mapping[str, Any]) -> bool:
     status = read_mapping(chaos.get("status"))
     conditions = map(read_mapping, read_list(status.get("conditions")))
     status_by_condition = {str(condition.get("type")): condition.get("status") for condition in conditions}
