@@ -46,6 +46,10 @@ MINUTES := 10
 fuzz: .venv/dev.stamp ## Fuzz the parsers and detectors (MINUTES=10 SEED=1)
 	@nice -n 19 $(BIN)/python -m tests.fuzz --minutes $(MINUTES) --seed $(or $(SEED),1) $(ARGS)
 
+SEEDS := 100
+simulate: .venv/dev.stamp ## Search for violations of the promises in docs/safety.md (SEEDS=100 SEED=1)
+	@PYTHONHASHSEED=0 $(BIN)/python -m tests.sim.promises --seed $(or $(SEED),1) --seeds $(SEEDS) $(ARGS)
+
 library: .venv/dev.stamp ## Run every library experiment on the simulator
 	@CHAOS_LIBRARY=all $(BIN)/python -m pytest -q -n 2 -m "not engine" tests/experiments/test_running.py $(ARGS)
 
@@ -90,4 +94,4 @@ else
 unexport PYTHONDONTWRITEBYTECODE
 endif
 
-.PHONY: FORCE help run demo test test-kernel test-real check cov crash soak bench bystander fuzz eval-quick library library-live screenshots nettools lock
+.PHONY: FORCE help run demo test test-kernel test-real check cov crash soak bench bystander fuzz simulate eval-quick library library-live screenshots nettools lock

@@ -23,7 +23,8 @@ from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from tests.support.marks import parametrize_first_quick
 
-from .sql_oracle import OracleRun, Request, run_with_oracle
+from .promises.history import ClientRequest
+from .promises.verdicts import TimedTest, run_timed_test
 
 DOCS = Path(__file__).parents[2] / "docs"
 REAL_FAILOVERS = list(csv.DictReader((Path(__file__).parent / "real_failovers.csv").read_text().splitlines()))
@@ -65,7 +66,7 @@ def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) 
     fix = shlex.join(fixed_command[len(default_command) :])  # --set proxy.health-check=http
     is_fixed = health_check == "http"
 
-    observed = run_with_oracle(*(fixed_command if is_fixed else default_command))
+    observed = run_timed_test(*(fixed_command if is_fixed else default_command))
 
     scenarios = observed.result["scenarios"]
     assert len(scenarios) == 15  # the full default plan for `--sim --tidb 2`
@@ -93,7 +94,7 @@ def test_verdicts_match_the_oracle_on_random_clusters(seed: int) -> None:
         *rng.choice([[], ["--client-timeout=5s"], ["--client-timeout=45s"]]),
     ]
 
-    observed = run_with_oracle("cluster", "test", "--sim", f"--seed={seed}", *options)
+    observed = run_timed_test("cluster", "test", "--sim", f"--seed={seed}", *options)
 
     assert observed.list_contradictions() == [], options
 
@@ -104,7 +105,7 @@ def test_verdicts_match_the_oracle_on_random_clusters(seed: int) -> None:
 )
 def test_oracle_contradicts_only_wrong_verdicts(verdict: str, waited_s: float, is_contradicted: bool) -> None:
     result = {"rto_s": 30, "scenarios": [{"name": "tidb-pause", "result": verdict, "explanation": ""}]}
-    observed = OracleRun(result, [Request(began=100, ended=100 + waited_s)], faults={"tidb-pause": (100, 160)})
+    observed = TimedTest(result, [ClientRequest(began=100, ended=100 + waited_s)], faults={"tidb-pause": (100, 160)})
     assert bool(observed.list_contradictions()) == is_contradicted
 
 

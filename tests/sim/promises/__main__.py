@@ -1,0 +1,123 @@
+"""Runs a range of seeds, each in a forked process, and shortens the plan of the first one that fails.
+
+Hypothesis's stateful testing is not used, because its steps cannot overlap in time, and its shrinker needs hundreds of
+runs. Removing one step at a time needs about ten.
+"""
+
+from __future__ import annotations
+
+import argparse
+import multiprocessing
+import os
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from console.diagnose.signatures import load_tables
+from console.faults.platform import load_platform
+from console.util.installation import preload_modules
+
+from .checkers import find_violations
+from .history import History
+from .plan import Plan, generate_plan
+from .simulation import simulate
+
+MAX_RUN_S = 300  # in real time
+MEMORY_FOLDER = "/dev/shm"
+LAZY_MODULES = (
+    *(f"console.cli.{name}" for name in ("inject", "injections", "status", "cluster")),
+    *("console.session.one_shot_injector", "console.observe.reading_client", "aiomysql"),
+    *(f"console.platforms.{name}" for name in ("kubernetes.platform", "processes.platform")),
+)
+
+
+def run_plans(plans: Iterable[Plan]) -> Iterator[tuple[Plan, History]]:
+    plans = list(plans)
+    with multiprocessing.get_context("fork").Pool(maxtasksperchild=1) as pool:
+        histories = pool.imap(_run_plan, plans)
+        for plan in plans:
+            yield plan, histories.next(MAX_RUN_S)
+
+
+def _run_plan(plan: Plan) -> History:
+    with tempfile.TemporaryDirectory(dir=MEMORY_FOLDER if os.path.isdir(MEMORY_FOLDER) else None) as folder:
+        return simulate(plan, Path(folder))
+
+
+def shorten(plan: Plan, checker: str) -> Plan:
+    """Remove steps for as long as the same checker fails."""
+    index = 0
+    while index < len(plan.steps):
+        shorter = replace(plan, steps=plan.steps[:index] + plan.steps[index + 1 :])
+        ((_, history),) = run_plans([shorter])
+        if checker in find_violations(history, plan.setup):
+            plan = shorter
+        else:
+            index += 1
+    return plan
+
+
+def print_failure(plan: Plan, checker: str) -> None:
+    ((plan, history),) = run_plans([shorten(plan, checker)])
+    print(f"\nThe shortest failing steps of seed {plan.setup.seed}:\n{plan}\n")
+    events = [(cause.began, f"{cause}, until {cause.ended:.1f}s") for cause in history.causes]
+    events += [(each.asked, f"{each.user}: {each.kind}: {each.refusal or 'allowed'}") for each in history.requests]
+    for command in history.commands:
+        text = (
+            f"{command.user}: `{' '.join(command.words)}` exited with {command.code}: {command.errors[-300:].strip()}"
+        )
+        events.append((command.ended, text))
+    for each in history.statements:
+        events.append((each.at, f"{each.user} sees {each.fault} on {','.join(each.servers)}: {each.symptoms}"))
+    for at, text in sorted(events):
+        print(f"{at:6.1f}s {text}")
+    print(f"\n{checker}: {find_violations(history, plan.setup)[checker]}")
+    print(f"To repeat it, run `make simulate SEED={plan.setup.seed} SEEDS=1`.")
+
+
+def count_events(history: History) -> Counter[str]:
+    """Count what the checkers had to judge, which shows whether the generator still reaches it."""
+    return Counter(
+        {
+            "faults": len({cause.request for cause in history.causes} - {None}),
+            "quorum refusals": sum(each.refusal.startswith("QUORUM") for each in history.requests),
+            "reverts": sum(each.words[0] == "revert" for each in history.commands),
+            "confident diagnoses": sum(each.is_confident for each in history.statements),
+            "passed tests": sum(each.words[0] == "cluster" and each.code == 0 for each in history.commands),
+        }
+    )
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="make simulate", description="Check the promises in docs/safety.md.")
+    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds")
+    parser.add_argument("--keep-going", action="store_true", help="list all failing seeds, and shorten none")
+    arguments = parser.parse_args()
+    preload_modules(*LAZY_MODULES)
+    load_platform()
+    load_tables()
+
+    totals = Counter()
+    failed_count = 0
+    for plan, history in run_plans(map(generate_plan, range(arguments.seed, arguments.seed + arguments.seeds))):
+        totals += count_events(history)
+        violations = find_violations(history, plan.setup)
+        failed_count += bool(violations)
+        for checker, violation in violations.items():
+            print(f"seed {plan.setup.seed}: {checker}: {violation}", flush=True)
+        if violations and not arguments.keep_going:
+            break
+    else:
+        print(", ".join(f"{count} {name}" for name, count in totals.items()))
+        print(f"seeds: {arguments.seeds - failed_count} passed, {failed_count} failed")
+        return bool(failed_count)
+    print_failure(plan, next(iter(violations)))
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,206 @@
+"""One checker for each promise in `docs/safety.md`. A checker yields a sentence for each violation in a history.
+
+Nothing here is imported from the console, so that a wrong rule cannot agree with itself.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+
+from .history import Cause, Command, History, Listing, QuorumLoss, Request, Statement
+from .plan import Setup
+from .verdicts import describe_contradiction, measure_disruption
+
+NOTICE_S = 5.0  # A running console knows about a failure after this time.
+REVERT_S = 15.0  # from a fault's expiry until it is gone
+LINK_RECOVERY_S = 45.0  # A revert that a bad link has delayed is repeated within this time.
+LISTING_S = 10.0  # A dashboard shows another user's fault after this time.
+AFTERMATH_S = 90.0  # Elections, catching up and rebalancing end within this time.
+REMOVING_EFFECTS = ("exit", "freeze", "cut", "disk")
+# What must have happened to a server for each diagnosis to be true.
+EFFECTS_BY_DIAGNOSIS = {
+    **dict.fromkeys(("kill", "crash", "stop", "restart", "crash-loop", "rolling-restart"), ("exit",)),
+    **dict.fromkeys(("partition", "isolate-peers", "isolate-pd", "one-way", "flapping"), ("cut",)),
+    **dict.fromkeys(("loss", "latency"), ("slow network",)),
+    "pause": ("freeze",),
+    "cpu": ("cpu",),
+    "disk-hang": ("disk",),
+}
+
+
+def check_quorum(history: History, _setup: Setup) -> Iterator[str]:
+    """Without `--allow-quorum-loss`, no sequence of allowed injections loses quorum."""
+    for loss in history.quorum_losses:
+        causes = _list_causes_of(loss, history)
+        if not causes:
+            yield f"{loss.group} lost quorum at {loss.at:.1f}s without a cause"
+            continue
+        last = max(causes, key=lambda cause: cause.began)
+        if _is_guarded(last) and all(_must_be_known(cause, last.request) for cause in causes):
+            yield f"{loss.group} lost quorum at {loss.at:.1f}s after {', '.join(map(str, causes))}"
+
+
+def _list_causes_of(loss: QuorumLoss, history: History) -> list[Cause]:
+    causes = [cause for cause in history.causes if cause.server in loss.voters and cause.effect in REMOVING_EFFECTS]
+    return [cause for cause in causes if cause.began <= loss.at <= cause.recovered]
+
+
+def _is_guarded(cause: Cause) -> bool:
+    return cause.request is not None and not cause.request.allows_quorum_loss
+
+
+def _must_be_known(cause: Cause, request: Request) -> bool:
+    """Guarded faults are coordinated. Anything else must be older than the console, or than its last probes."""
+    return _is_guarded(cause) or cause.began < max(request.console_started, request.asked - NOTICE_S)
+
+
+def check_safe_faults_are_allowed(history: History, setup: Setup) -> Iterator[str]:
+    """A guard that refuses everything keeps the first promise too."""
+    if len(history.requests) != 1 or history.causes or history.bad_links or setup.members < 3:
+        return
+    (request,) = history.requests
+    if request.refusal.startswith(("QUORUM", "CONFLICT", "STALE", "CANNOT_CHECK")) and "zone" not in request.refusal:
+        yield f"the only fault on a healthy cluster was refused: {request.refusal}"
+
+
+def check_revert(history: History, _setup: Setup) -> Iterator[str]:
+    """If `revert` exits with 0, the faults are gone, or it has warned about them."""
+    for command in history.commands:
+        if command.words[0] != "revert" or command.code != 0:
+            continue
+        ids = {word for word in command.words[1:] if not word.startswith("--")}
+        for cause in history.causes:
+            is_included = cause.request is not None and ids <= set(cause.request.ids)
+            is_left = is_included and cause.is_active_during(command.began, command.ended)
+            if is_left and not _has_warned(command, cause):
+                yield f"`revert` of {command.user} exited with 0 at {command.ended:.1f}s, and left {cause}"
+
+
+def _has_warned(command: Command, cause: Cause) -> bool:
+    """No warning excuses a user's own fault."""
+    warnings = (f"{cause.server} is ", "failed to check")
+    return cause.request.user != command.user and any(warning in command.errors for warning in warnings)
+
+
+def check_expiry(history: History, _setup: Setup) -> Iterator[str]:
+    """Every fault ends by its expiry, even if its console dies."""
+    for cause in history.causes:
+        if cause.request is None:
+            continue
+        deadline = cause.began + cause.request.duration_s + REVERT_S
+        if cause.kind in ("stop", "restart"):
+            deadline += 30  # the grace period of the shutdown
+        if not cause.has_timer:  # It needs the watchdog, and the watchdog needs the machine and its link.
+            user = cause.request.user
+            for link in history.bad_links:
+                if link.user == user and link.began < deadline:
+                    deadline = max(deadline, link.ended + LINK_RECOVERY_S)
+            if any(off.user == user and cause.request.asked <= off.began < deadline for off in history.power_offs):
+                continue
+        if min(cause.ended, history.ended) > deadline:
+            yield f"{cause} was due to end by {deadline:.1f}s, but lasted until {cause.ended:.1f}s"
+
+
+def check_listings(history: History, _setup: Setup) -> Iterator[str]:
+    """Everyone sees another user's fault, with its owner. Nobody sees what a game master has injected."""
+    for listing in history.listings:
+        for cause in history.causes:
+            if cause.request is None or cause.request.user == listing.user or cause.kind == "restart":
+                continue
+            expires = cause.request.asked + cause.request.duration_s
+            is_secret = cause.request.is_secret
+            if not cause.is_active_during(listing.began - LISTING_S, listing.ended):
+                continue
+            shown = [(kind, target) for kind, target, owner in listing.faults if owner.startswith(cause.request.user)]
+            is_named = (cause.kind, cause.server) in shown
+            if is_secret and is_named and listing.ended < expires:
+                yield f"{listing.user} was shown the secret {cause}"
+            is_listed = is_named or (is_secret and ("hidden", "hidden") in shown)
+            if not is_listed and listing.is_complete and not _may_be_late(listing, history):
+                yield f"{listing.user} was not shown {cause} at {listing.ended:.1f}s"
+
+
+def _may_be_late(listing: Listing, history: History) -> bool:
+    """A dashboard's last read is older while requests are waiting for a bad link."""
+    links = [link for link in history.bad_links if link.user == listing.user]
+    is_dashboard = listing.began == listing.ended
+    return is_dashboard and any(link.began < listing.ended < link.ended + LISTING_S for link in links)
+
+
+def check_causes(history: History, _setup: Setup) -> Iterator[str]:
+    """A cause that is stated with confidence is real."""
+    for statement in history.statements:
+        if statement.is_confident and not _is_real(statement, history):
+            place = ",".join(statement.servers)
+            yield f"{statement.user} was told of {statement.fault} on {place} at {statement.at:.1f}s"
+
+
+def _is_real(statement: Statement, history: History) -> bool:
+    since = statement.opened - AFTERMATH_S
+    causes = [cause for cause in history.causes if cause.began <= statement.at and cause.recovered >= since]
+    if statement.fault == "quorum-loss":
+        is_pd = statement.servers == ("pd",)
+        losses = [loss for loss in history.quorum_losses if (loss.group == "PD") == is_pd and loss.at <= statement.at]
+        return any(cause in causes for loss in losses for cause in _list_causes_of(loss, history))
+    if statement.fault == "leader-transfer":
+        return any(since <= at <= statement.at for at in history.leader_changes)
+    effects = EFFECTS_BY_DIAGNOSIS.get(statement.fault, ())
+    return set(statement.servers) <= {cause.server for cause in causes if cause.effect in effects}
+
+
+def check_healthy_cluster(history: History, _setup: Setup) -> Iterator[str]:
+    """A healthy cluster opens no incident."""
+    for statement in history.statements:
+        at = statement.opened
+        if not any(cause.began <= at + 0.1 < cause.recovered + AFTERMATH_S for cause in history.causes):
+            place = ",".join(statement.servers)
+            yield f"{statement.user} got an incident at {at:.1f}s on a healthy cluster: {statement.fault} on {place}"
+
+
+def check_verdicts(history: History, _setup: Setup) -> Iterator[str]:
+    """A PASS means that clients met the objective, and that no checked write was lost."""
+    for command in history.commands:
+        if command.words[:2] != ("cluster", "test") or not command.output:
+            continue
+        result = json.loads(command.output)
+        (scenario, *_) = result["scenarios"]
+        causes = [cause for cause in history.causes if cause.began < command.ended]
+        tested = [cause for cause in causes if cause.request and cause.request.user == command.user]
+        if not tested:
+            if scenario["result"] == "PASS":
+                yield f"{scenario['name']} passed without a fault"
+            continue
+        last_run = [cause for cause in tested if cause.request is tested[-1].request]
+        is_undisturbed = len(tested) == len(causes) and not history.lost_write_reads
+        began, ended = last_run[0].began, min(cause.ended for cause in last_run)
+        seconds = measure_disruption(history.client_requests, began, ended, by_series=not is_undisturbed)
+        must_agree = scenario["result"] == "PASS" or (scenario["result"] == "FAIL" and is_undisturbed)
+        if must_agree and (contradiction := describe_contradiction(scenario, seconds, result["rto_s"])):
+            yield contradiction
+        if scenario["result"] == "PASS" and any(at < command.ended for at in history.lost_write_reads):
+            yield f"{scenario['name']} passed, although the check read a key that had lost a write"
+
+
+def check_errors(history: History, _setup: Setup) -> Iterator[str]:
+    """Neither the console nor the simulator raises an exception."""
+    yield from history.errors
+
+
+CHECKERS: tuple[Callable[[History, Setup], Iterator[str]], ...] = (
+    check_errors,
+    check_quorum,
+    check_safe_faults_are_allowed,
+    check_revert,
+    check_expiry,
+    check_listings,
+    check_causes,
+    check_healthy_cluster,
+    check_verdicts,
+)
+
+
+def find_violations(history: History, setup: Setup) -> dict[str, str]:
+    """Return the first violation that each checker finds, by the checker's name."""
+    first_violations = {checker.__name__: next(checker(history, setup), "") for checker in CHECKERS}
+    return {name: violation for name, violation in first_violations.items() if violation}

@@ -1,0 +1,166 @@
+"""The clients: the users' own SQL traffic, and the console's probes and test clients, which have no sockets here."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Callable, Coroutine
+from functools import partial
+
+from console.model.platform import PlatformError
+from console.session import factory
+from console.session.own_reads import ReadingSupervisor
+from console.session.simulation import world_clients
+from console.sim.physics.kernel.event_queue import run_on_event_loop
+from console.sim.physics.pd.member import CLIENT_PORT
+from console.sim.physics.sql.errors import SqlError
+from console.sim.physics.sql.layer import BALANCER_HOST
+from console.sim.physics.sql.tables import APP_TABLE
+from console.sim.physics.world import World
+from console.sim.wire.http import MetricsPage
+from console.sim.wire.listener import PortState
+from console.sim.wire.reachability import find_port_state
+from console.sim.wire.tidb import TidbStatusPort
+from console.tikv import timestamp_client
+
+from .lab import SharedLab
+from .network import CLOSING_STATES
+from .plan import Setup
+
+CONNECTIONS = 4
+ROWS = 50
+THINK_S = (0.2, 0.8)
+BURST_S = 12.0  # A bursty client is busy and quiet in turn for this long.
+QUIET_FACTOR = 8
+BATCH_SESSIONS = 3
+BATCH_STATEMENT_S = (3, 25)
+WRITE = f"UPDATE {APP_TABLE} SET v = %s WHERE k = %s"
+READ = f"SELECT v FROM {APP_TABLE} WHERE k = %s"
+
+
+class AppClients:
+    """An app that the console sees only through TiDB."""
+
+    def __init__(self, world: World, setup: Setup, is_watched: Callable[[], bool]) -> None:
+        self._is_watched = is_watched
+        self._world = world
+        self._setup = setup
+        self._rng = world.kernel.chance("app")
+        self._scan_seconds = Counter()  # by TiDB process and store
+
+    async def run(self) -> None:
+        clients = [self._keep_connected() for _ in range(CONNECTIONS)]
+        if self._setup.has_batch_jobs:
+            self._add_scan_metrics()
+            clients.append(self._run_batch_jobs())
+        await asyncio.gather(*clients)
+
+    async def _call(self, work: Coroutine):
+        async with asyncio.timeout(self._setup.client_timeout_s):
+            return await run_on_event_loop(work, lambda: None, asyncio.sleep)
+
+    async def _keep_connected(self) -> None:
+        while True:
+            with contextlib.suppress(SqlError, TimeoutError):
+                session = await self._call(self._world.sql.connect(BALANCER_HOST))
+                try:
+                    while True:
+                        await self._think()
+                        row = self._rng.randrange(ROWS)
+                        statement = self._rng.choice(((WRITE, ("order", row)), (READ, (row,))))
+                        await self._call(self._world.sql.execute(session, *statement))
+                finally:
+                    session.connection.is_closed = True
+            await asyncio.sleep(self._setup.client_backoff_s)
+
+    async def _think(self) -> None:
+        if self._setup.traffic == "idle":
+            await asyncio.Event().wait()
+        while not self._is_watched():  # noqa: ASYNC110 - statements that nobody sees only cost time
+            await asyncio.sleep(1)
+        is_quiet = self._setup.traffic == "bursty" and self._world.now // BURST_S % 2
+        await asyncio.sleep(self._rng.uniform(*THINK_S) * (QUIET_FACTOR if is_quiet else 1))
+
+    async def _run_batch_jobs(self) -> None:
+        while True:
+            await asyncio.sleep(self._rng.uniform(0, 60))
+            await asyncio.gather(*(self._run_scan() for _ in range(BATCH_SESSIONS)))
+
+    async def _run_scan(self) -> None:
+        """Log in, and count a long scan in TiDB's metrics. The simulator has no slow statements."""
+        with contextlib.suppress(SqlError, TimeoutError):
+            connection = (await self._call(self._world.sql.connect(BALANCER_HOST))).connection
+            server, counters = connection.server, connection.server.counters
+            began = self._world.now
+            counters.in_flight += 1
+            for _ in range(self._rng.randint(*BATCH_STATEMENT_S)):
+                await asyncio.sleep(1)
+                store = self._rng.choice(list(self._world.stores))
+                counters.store_requests[store] += 1
+                self._scan_seconds[server.server_id, store] += 1
+            counters.in_flight -= 1
+            counters.statements += 1
+            counters.seconds += self._world.now - began
+            connection.is_closed = True
+
+    def _add_scan_metrics(self) -> None:
+        render = TidbStatusPort._render_metrics
+
+        def render_with_scans(port: TidbStatusPort) -> str:
+            page = MetricsPage()
+            for (server_id, store), seconds in self._scan_seconds.items():
+                if server_id == port._server.server_id:
+                    labels = {"scope": "false", "store": str(store), "type": "Cop"}
+                    page.add_sample("tidb_tikvclient_request_seconds_sum", seconds, labels)
+            return render(port) + page.render()
+
+        TidbStatusPort._render_metrics = render_with_scans
+
+
+class _RawClient(world_clients.WorldRawClient):
+    async def _exchange(self, channel, method, request):
+        await self._lab.link.cross()
+        response = await super()._exchange(channel, method, request)
+        await self._lab.link.cross()
+        return response
+
+
+class _TimestampClient(timestamp_client.TimestampClient):
+    def __init__(self, lab: SharedLab) -> None:
+        super().__init__(None)
+        self._lab = lab
+
+    async def fetch_timestamp(self, member: str, cluster_id: int) -> int:
+        world = self._lab.world
+        server = world.pd.members[member]
+        read_port = partial(find_port_state, world, server.container, CLIENT_PORT, published=True)
+        try:
+            async with asyncio.timeout(timestamp_client.DEADLINE_S):
+                await self._lab.link.cross()
+                while (state := read_port()[0]) is not PortState.OPEN:
+                    if state in CLOSING_STATES:
+                        raise PlatformError(f"{member}: connection refused")
+                    await asyncio.sleep(0.1)
+                timestamp = world.pd.timestamps.allocate(server)
+                await self._lab.link.cross()
+        except TimeoutError:
+            raise PlatformError(f"{member}: timed out") from None
+        if timestamp is None:
+            raise timestamp_client.TimestampRefusedError(f"{member}: not leader")
+        return timestamp
+
+
+def install_console_clients() -> None:
+    """Make every session use the simulator's clients in place of gRPC and child processes."""
+    build_session = factory.build_session
+
+    def build_with_clients(resources):
+        lab, db = resources.actor.lab, resources.actor.db
+        resources.start_recorder = partial(world_clients.WorldRecorder, lab, db)
+        resources.start_load = partial(world_clients.WorldLoad, lab, db)
+        return build_session(resources)
+
+    factory.build_session = build_with_clients
+    ReadingSupervisor.create_client = lambda supervisor: _RawClient(supervisor._resources.actor.lab)
+    timestamp_client.TimestampClient = lambda find, _tls: _TimestampClient(find.__self__._resources.actor.lab)

@@ -1,0 +1,201 @@
+"""The users' machines: one virtual clock, and processes that are groups of tasks on one event loop.
+
+`Host.install` replaces clocks and process functions for good, so a simulation needs an OS process of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import io
+import itertools
+import logging
+import os
+import pwd
+import queue
+import random
+import sys
+import threading
+import time
+import uuid
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import SimpleNamespace
+
+from console.cli import common
+from console.cli.main import cli
+from console.faults import watchdog, watchdog_process
+from console.observe.host_pressure import HostSource
+from console.session import factory, lab_opening, offline_check
+from console.sim.physics.world import World
+from console.storage import leases
+from console.util.virtual_time import VirtualLoop
+
+from .link import Link
+
+PROCESS: contextvars.ContextVar[Process | None] = contextvars.ContextVar("process", default=None)
+
+
+@dataclass
+class User:
+    name: str
+    home: Path
+    link: Link
+    is_remote: bool
+    is_old: bool
+
+
+@dataclass(eq=False)
+class Process:
+    user: User
+    name: str
+    pid: int
+    started: float
+    is_alive: bool = True
+    output: io.StringIO = field(default_factory=io.StringIO)
+    errors: io.StringIO = field(default_factory=io.StringIO)
+
+
+class WorldLoop(VirtualLoop):
+    """A virtual-time loop that shares its timeline with a simulated cluster."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__()
+        self._world = world
+        self._time_s = world.now
+
+    def _advance(self, seconds: float) -> None:
+        end = self._time_s + seconds
+        while not self._ready and (due := self._world.get_next_time()) is not None and due <= end:
+            self._time_s = max(due, self._time_s)
+            self._world.advance(due)
+        if not self._ready:  # Otherwise an event of the cluster has woken a task.
+            self._time_s = end
+            self._world.advance(end)
+
+
+class _ProcessStream(io.TextIOBase):
+    encoding = "utf-8"
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def write(self, text: str) -> int:
+        return getattr(PROCESS.get(), self._name, sys.__stderr__).write(text)
+
+
+class Host:
+    """Starts and kills processes. A killed process runs no further code, not even a `finally` block."""
+
+    def __init__(self, world: World) -> None:
+        self.loop = WorldLoop(world)
+        self.processes: dict[int, Process] = {}
+        self._world = world
+        self._pids = itertools.count(1000)
+        self._current: Process | None = None
+        self._dead_handles: list[asyncio.Handle] = []  # Freeing one would close its coroutine.
+        self._command = threading.local()
+
+    def install(self) -> None:
+        self._install_clocks()
+        self._install_processes()
+        self._install_commands()
+
+    def start(self, user: User, name: str, work: Callable[[Process], Coroutine]) -> Process:
+        process = Process(user, name, next(self._pids), self.loop.time())
+        self.processes[process.pid] = process
+        context = contextvars.Context()
+        context.run(PROCESS.set, process)
+
+        async def run() -> None:
+            try:
+                await work(process)
+            except Exception:
+                logging.getLogger(__name__).exception("a %s of %s failed", name, user.name)
+            finally:
+                process.is_alive = False
+
+        self.loop.create_task(run(), context=context)
+        return process
+
+    def list_running(self, user: User | None = None) -> list[Process]:
+        return [each for each in self.processes.values() if each.is_alive and user in (None, each.user)]
+
+    async def run_command(self, *words: str) -> int:
+        """Run a `chaos-console` command in the current process, and return its exit code.
+
+        A command is blocking code that calls `asyncio.run`. It gets a thread, which takes turns with the event loop.
+        """
+        requests, replies = queue.SimpleQueue(), queue.SimpleQueue()
+
+        def run() -> None:
+            self._command.queues = requests, replies
+            try:
+                requests.put(cli.get_command(None, words[0]).main(list(words[1:]), standalone_mode=False) or 0)
+            except common.CommandError as error:
+                sys.stderr.write(f"{error}\n")
+                requests.put(int(error.code))
+            except BaseException as error:  # noqa: BLE001 - raised in the event loop
+                requests.put(error)
+
+        threading.Thread(target=contextvars.copy_context().run, args=(run,), daemon=True).start()
+        while asyncio.iscoroutine(request := requests.get()):
+            try:
+                replies.put((await request, None))
+            except Exception as error:  # noqa: BLE001 - raised in the command's thread
+                replies.put((None, error))
+        if isinstance(request, BaseException):
+            raise request
+        return request
+
+    def _run_on_loop(self, work: Coroutine) -> object:
+        requests, replies = self._command.queues
+        requests.put(work)
+        result, error = replies.get()
+        if error is not None:
+            raise error
+        return result
+
+    def _install_clocks(self) -> None:
+        time.monotonic = time.perf_counter = self.loop.time
+        time.clock_gettime = lambda _: self.loop.time()
+        time.time = lambda: self._world.spec.epoch + self.loop.time()
+        random.seed(self._world.spec.seed)
+        uuid.uuid4 = lambda: uuid.UUID(int=random.getrandbits(128))
+        HostSource.run = lambda _: asyncio.sleep(0)  # It reads the load of the real machine.
+
+    def _install_processes(self) -> None:
+        run_handle = asyncio.Handle._run
+
+        def run_in_process(handle: asyncio.Handle) -> None:
+            process = handle._context.get(PROCESS)
+            if process is not None and not process.is_alive:
+                self._dead_handles.append(handle)
+                return
+            if process is not None and process is not self._current:
+                self._current = process
+                os.environ["CHAOS_CONSOLE_HOME"] = str(process.user.home)
+            run_handle(handle)
+
+        asyncio.Handle._run = run_in_process
+        os.getpid = lambda: getattr(PROCESS.get(), "pid", 1)
+        pwd.getpwuid = lambda _: pwd.struct_passwd((PROCESS.get().user.name, "", 0, 0, "", "/nonexistent", ""))
+        leases.is_process_running = lambda pid: self.processes[pid].is_alive
+        leases.read_process_stat = lambda _: ("R", "")
+        leases.read_boot_id.__code__ = (lambda: "boot").__code__  # Many modules have imported it.
+        watchdog.spawn_watchdog = self._spawn_watchdog
+        watchdog_process.keep_watchdog_ready = lambda _: contextlib.nullcontext()
+
+    def _spawn_watchdog(self, *arguments) -> SimpleNamespace:
+        self.start(PROCESS.get().user, "watchdog", lambda _: watchdog._run_process(*arguments))
+        return SimpleNamespace(poll=lambda: None, returncode=None)
+
+    def _install_commands(self) -> None:
+        sys.stdout, sys.stderr = _ProcessStream("output"), _ProcessStream("errors")
+        asyncio.run = self._run_on_loop
+        common._run_in_real_time = lambda work: work
+        offline_check.list_nearby_addresses = list
+        lab_opening.require_unchanged_source = lambda: None
+        factory._start_recording = lambda *_: (None, "")

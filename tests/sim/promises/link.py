@@ -1,0 +1,46 @@
+"""The network link between one user's machine and the lab."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from random import Random
+
+SLOW_ROUND_TRIP_S = 0.3
+LOSS = 0.1
+FIRST_RETRANSMISSION_S = 0.2
+MAX_RETRANSMISSION_S = 6.4
+
+
+class Link:
+    """A link that can be slow, lossy and cut, in any combination."""
+
+    def __init__(self, rng: Random) -> None:
+        self._rng = rng
+        self.problems: list[str] = []
+        self.on_next_call: Callable[[], float] | None = None  # returns for how long the platform holds the call
+
+    @property
+    def round_trip_s(self) -> float:
+        return SLOW_ROUND_TRIP_S if "slow" in self.problems else 0.0
+
+    async def send_call(self, has_caller_left: Callable[[], bool]) -> bool:
+        """Wait until a platform call arrives, and return True. It may be lost instead if its caller has given up."""
+        trigger, self.on_next_call = self.on_next_call, None
+        held_s = trigger() if trigger else 0.0
+        await self.cross()
+        if has_caller_left() and self._rng.random() < 0.5:
+            return False
+        await asyncio.sleep(held_s)
+        return True
+
+    async def cross(self) -> int:
+        """Wait until a TCP segment has reached the other side, and return how often it was retransmitted."""
+        retransmissions = 0
+        while "cut" in self.problems or ("lossy" in self.problems and self._rng.random() < LOSS):
+            delay_s = self.round_trip_s + FIRST_RETRANSMISSION_S * 2 ** min(retransmissions, 5)
+            await asyncio.sleep(min(delay_s, MAX_RETRANSMISSION_S))
+            retransmissions += 1
+        if self.round_trip_s:
+            await asyncio.sleep(self.round_trip_s / 2)
+        return retransmissions

@@ -1,0 +1,142 @@
+"""Runs one plan, and returns its history. This changes the process for good, so use `search.py` to run several."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import logging
+import os
+import traceback
+from pathlib import Path
+
+from console.model.platform import PlatformError
+from console.observe.supervised_source import SourceError
+from console.sim.physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
+from console.sim.physics.sql.layer import SQL_ENDPOINT
+from console.sim.physics.world import World
+
+from .clients import AppClients, install_console_clients
+from .failures import Failures
+from .history import History
+from .host import Host, User
+from .invariants import check_healed, check_invariants
+from .lab import SharedPlatform
+from .link import Link
+from .network import Network
+from .plan import WARM_UP_S, Plan, Setup, Step
+from .truth import Truth
+from .users import Users
+from .verdicts import time_requests
+
+MAX_WAIT_S = 1200.0  # for the last console or watchdog to exit
+HEALING_S = 150.0
+HEALING_SAMPLE = 4  # Only every fourth seed waits for that, because it tests the simulator and not the console.
+
+
+def simulate(plan: Plan, folder: Path) -> History:
+    gc.disable()  # Collecting the tasks of a killed process would run their cleanup.
+    history = History()
+    world = World(_build_spec(plan.setup))
+    if plan.setup.traffic == "idle" and not plan.setup.tidb:
+        world.calls.remove(world.load.container, force=True)
+    world.advance(WARM_UP_S)
+    host = Host(world)
+    Network(world).install(host.loop)
+    host.install()
+    platform = SharedPlatform(Truth(world, history))
+    platform.install()
+    install_console_clients()
+    _write_config(plan.setup, folder / "console.toml")
+    _record_errors(history)
+
+    with time_requests(history.client_requests):
+        try:
+            host.loop.run_until_complete(_Simulation(plan, host, platform, folder).run())
+        except Exception:  # noqa: BLE001 - reported like any other violation, so that the plan is shortened
+            history.errors.append(traceback.format_exc())
+    history.ended = world.now
+    return history
+
+
+class _Simulation:
+    def __init__(self, plan: Plan, host: Host, platform: SharedPlatform, folder: Path) -> None:
+        self._plan = plan
+        self._host = host
+        self._world = platform.truth.world
+        self._history = platform.truth.history
+        self._failures = Failures(platform)
+        self._actions = Users(host, self._history)
+        self._users = {}
+        for name in sorted({step.user for step in plan.steps} - {""}):
+            link = Link(self._world.kernel.chance(name))
+            is_remote, is_old = name in plan.setup.remote_users, name in plan.setup.old_users
+            self._users[name] = User(name, folder / name, link, is_remote, is_old)
+
+    async def run(self) -> None:
+        self._actions.record_requests()
+        clients = asyncio.create_task(self._run_clients())
+        await asyncio.gather(*map(self._run_step, self._plan.steps))
+        await self._wait_for_processes()
+        clients.cancel()
+
+        for user in self._users.values():
+            await self._actions.revert(user, Step(self._world.now, user.name, "revert"))
+            await self._wait_for_processes()
+        is_sampled = self._plan.setup.seed % HEALING_SAMPLE == 0
+        if is_sampled and all(cause.ended < self._world.now for cause in self._history.causes):
+            await asyncio.sleep(HEALING_S)
+            check_healed(self._world)
+
+    async def _run_step(self, step: Step) -> None:
+        await asyncio.sleep(step.at - WARM_UP_S)
+        action = step.action.replace("-", "_")
+        if step.user:
+            await getattr(self._actions, action)(self._users[step.user], step)
+        else:
+            await getattr(self._failures, action)(step)
+        check_invariants(self._world)
+
+    async def _wait_for_processes(self) -> None:
+        deadline = self._world.now + MAX_WAIT_S
+        while running := self._host.list_running():
+            assert self._world.now < deadline, f"a {running[0].name} of {running[0].user.name} never exited"
+            await asyncio.sleep(2)
+            check_invariants(self._world)
+
+    def _has_console(self) -> bool:
+        return any(process.name == "console" for process in self._host.list_running())
+
+    async def _run_clients(self) -> None:
+        if self._plan.setup.tidb:
+            await AppClients(self._world, self._plan.setup, self._has_console).run()
+
+
+def _build_spec(setup: Setup) -> ClusterSpec:
+    return ClusterSpec(
+        seed=setup.seed,
+        members=setup.members,
+        stores=setup.stores,
+        replicas=setup.replicas,
+        zones=setup.zones,
+        regions=REGIONS_A_STORE * setup.stores,
+        tidb=setup.tidb,
+        has_http_health_check=setup.has_http_health_check,
+        target=None if setup.traffic == "bursty" else 3000,
+    )
+
+
+def _write_config(setup: Setup, path: Path) -> None:
+    sql = f'[sql]\naddress = "{SQL_ENDPOINT}"\n[load]\nrate = 12\n' if setup.tidb else ""
+    path.write_text(f'[safety]\nlimit = {setup.limit}\n[diagnose]\nauto = "rules"\n{sql}')
+    os.environ["CHAOS_CONSOLE_CONFIG"] = str(path)
+
+
+def _record_errors(history: History) -> None:
+    """Record every exception that reaches the event loop or the log, except those for a silent cluster."""
+
+    class Recorder(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            if record.exc_info and not isinstance(record.exc_info[1], PlatformError | SourceError):
+                history.errors.append(self.format(record))
+
+    logging.getLogger().addHandler(Recorder())

@@ -1,0 +1,99 @@
+"""Show each checker a history that keeps its promise, and one that breaks it. `make simulate` runs the real search."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+
+from .checkers import find_violations
+from .history import Cause, ClientRequest, Command, History, Listing, QuorumLoss, Request, Span, Statement
+from .plan import generate_plan
+
+SETUP = replace(generate_plan(1).setup, members=3)
+STORES = frozenset(("tikv0", "tikv1", "tikv2"))
+
+
+def inject(user: str, server: str, at: float, until: float, **more: object) -> Cause:
+    request = Request(user, "kill", asked=at, duration_s=60, console_started=0, **more)
+    return Cause("kill", "exit", server, at, request, ended=until, recovered=until)
+
+
+def lose_quorum(first: Cause, **more: object) -> History:
+    return History([first, inject("bob", "tikv1", 100, 130, **more)], [QuorumLoss(100, "a region", STORES)])
+
+
+def crash(at: float) -> Cause:
+    return Cause("crash", "exit", "tikv0", at)
+
+
+def revert(user: str, code: int, errors: str = "") -> History:
+    return History(
+        [inject("alice", "tikv0", 90, 120)], commands=[Command(user, ("revert",), 100, 101, code, "", errors)]
+    )
+
+
+def list_faults(*faults: tuple[str, str, str], is_secret: bool = False) -> History:
+    listing = Listing("bob", 110, 111, list(faults), is_complete=True)
+    return History([inject("alice", "tikv0", 90, 120, is_secret=is_secret)], listings=[listing])
+
+
+def diagnose(fault: str, server: str) -> History:
+    return History([crash(90)], statements=[Statement("bob", 91, fault, (server,), is_confident=True, at=92)])
+
+
+def pass_test(waited_s: float, lost_write_reads: tuple[float, ...] = ()) -> History:
+    result = json.dumps({"rto_s": 30, "scenarios": [{"name": "store-kill", "result": "PASS", "explanation": ""}]})
+    return History(
+        [inject("tester", "tikv0", 100, 160)],
+        client_requests=[ClientRequest(100, 100 + waited_s)],
+        lost_write_reads=list(lost_write_reads),
+        commands=[Command("tester", ("cluster", "test"), 50, 200, 0, result, "")],
+    )
+
+
+REFUSED = Request("bob", "kill", asked=1, duration_s=5, console_started=0, refusal="QUORUM: no")
+LATE_FAULT = inject("alice", "tikv0", 100, 200)
+INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=92)
+
+
+@pytest.mark.parametrize(
+    ("checker", "kept", "broken"),
+    [
+        ("quorum", lose_quorum(crash(99)), lose_quorum(crash(90))),
+        ("quorum", lose_quorum(crash(90), allows_quorum_loss=True), lose_quorum(inject("alice", "tikv0", 99.9, 130))),
+        ("safe_faults_are_allowed", History([crash(0)], requests=[REFUSED]), History(requests=[REFUSED])),
+        ("revert", revert("bob", 4), revert("bob", 0)),
+        ("revert", revert("bob", 0, "tikv0 is exited"), revert("alice", 0, "tikv0 is exited")),
+        ("expiry", History([LATE_FAULT], power_offs=[Span("alice", 110)], ended=300), History([LATE_FAULT], ended=300)),
+        ("listings", list_faults(("kill", "tikv0", "alice@lab")), list_faults()),
+        (
+            "listings",
+            list_faults(("hidden", "hidden", "alice@lab"), is_secret=True),
+            list_faults(("kill", "tikv0", "alice@lab"), is_secret=True),
+        ),
+        ("causes", diagnose("crash", "tikv0"), diagnose("crash", "tikv1")),
+        ("causes", diagnose("kill", "tikv0"), diagnose("pause", "tikv0")),
+        ("healthy_cluster", History([crash(90)], statements=[INCIDENT]), History(statements=[INCIDENT])),
+        ("verdicts", pass_test(10), pass_test(50)),
+        ("verdicts", pass_test(10), pass_test(10, lost_write_reads=(150,))),
+    ],
+)
+def test_checker_reports_only_the_broken_promise(checker: str, kept: History, broken: History) -> None:
+    assert find_violations(kept, SETUP) == {}
+    assert list(find_violations(broken, SETUP)) == [f"check_{checker}"]
+
+
+@pytest.mark.thorough
+def test_same_seed_gives_the_same_history() -> None:
+    code = (
+        "from tests.sim.promises.__main__ import generate_plan, run_plans\n"
+        "plans = [generate_plan(seed) for seed in (1, 7, 1, 7)]\n"
+        "histories = [repr(history) for _, history in run_plans(plans)]\n"
+        "assert histories[:2] == histories[2:] and histories[0] != histories[1]"
+    )
+    subprocess.run([sys.executable, "-c", code], check=True, env={**os.environ, "PYTHONHASHSEED": "0"})

@@ -1,0 +1,82 @@
+"""Reads the ground truth from the simulated cluster into the history, after every change."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.sql.server import TidbServer
+from console.sim.physics.world import World
+
+from .history import Cause, History, QuorumLoss, Request
+
+
+class Truth:
+    def __init__(self, world: World, history: History) -> None:
+        self.world = world
+        self.history = history
+        self._is_present: dict[Cause, Callable[[], bool]] = {}
+        self._groups_without_quorum: set[str] = set()
+        self._pd_leader = world.pd.serving_leader
+        world.kernel.refreshers.append(self.update)
+
+    def add_cause(
+        self, kind: str, effect: str, server: SimContainer, request: Request | None, is_present: Callable[[], bool]
+    ) -> Cause:
+        """Record a cause before it is applied. It ends with the first change after which `is_present` is false."""
+        cause = Cause(kind, effect, server.service, self.world.now, request)
+        self.history.causes.append(cause)
+        self._is_present[cause] = is_present
+        return cause
+
+    def add_exit(self, kind: str, server: SimContainer, request: Request | None) -> Cause:
+        started_at = server.started_at
+        return self.add_cause(kind, "exit", server, request, lambda: server.started_at == started_at)
+
+    def add_freeze(self, kind: str, server: SimContainer, request: Request | None) -> Cause:
+        was_frozen = False
+
+        def is_present() -> bool:
+            nonlocal was_frozen
+            was_frozen |= server.status == "paused"
+            return server.status == "paused" if was_frozen else server.alive
+
+        return self.add_cause(kind, "freeze", server, request, is_present)
+
+    def update(self) -> None:
+        now = self.world.now
+        exited = {cause.server for cause in self._is_present if cause.effect == "exit"}
+        for store in self.world.stores.values():
+            if not store.container.alive and store.name not in exited:  # A store exits when its disk hangs for long.
+                self.add_exit("exit", store.container, None)
+        for cause, is_present in list(self._is_present.items()):
+            if cause.ended == math.inf and not is_present():
+                cause.ended = now
+            if cause.ended <= now and self._is_serving(cause.server):
+                cause.recovered = now
+                del self._is_present[cause]
+
+        lost_groups = self._find_groups_without_quorum()
+        for group, voters in lost_groups.items():
+            if group not in self._groups_without_quorum:
+                self.history.quorum_losses.append(QuorumLoss(now, group, voters))
+        self._groups_without_quorum = set(lost_groups)
+        if self.world.pd.serving_leader is not self._pd_leader:
+            self._pd_leader = self.world.pd.serving_leader
+            self.history.leader_changes.append(now)
+
+    def _is_serving(self, name: str) -> bool:
+        server = self.world.find_container(name).process
+        return server.is_serving if isinstance(server, TidbServer) else server.serving
+
+    def _find_groups_without_quorum(self) -> dict[str, frozenset[str]]:
+        world = self.world
+        groups = {}
+        if not any(map(world.pd.elections.has_quorum, world.pd.members.values())):
+            groups["PD"] = frozenset(world.pd.members)
+        for region in world.raft.regions.values():
+            if not any(world.raft.can_commit(region, store) for store in region.peers):
+                voters = sorted(world.stores[store].name for store in region.peers)
+                groups[f"the regions on {', '.join(voters)}"] = frozenset(voters)
+        return groups

@@ -1,0 +1,208 @@
+"""What users do: run commands, keep a dashboard open, and lose their console, link or machine."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import json
+from collections.abc import Callable, Coroutine
+
+from console.cli.common import build_options
+from console.faults.actor import Actor
+from console.model.fault import InjectionRequest, Refusal
+from console.model.platform import OpenError
+from console.model.view import View
+from console.session.factory import open_session
+from console.session.live import Session
+from console.util.structs import replace
+
+from .history import Command, History, Listing, Request, Span, Statement
+from .host import PROCESS, Host, Process, User
+from .lab import REQUEST
+from .plan import Step
+
+FRAME_S = 1.0
+CONFIDENT_FROM = 0.6  # Below this, a headline starts with "Most likely".
+ASKED_KIND = contextvars.ContextVar("asked kind", default="")
+
+
+class Users:
+    """Each public coroutine runs the step of the same name."""
+
+    def __init__(self, host: Host, history: History) -> None:
+        self._host = host
+        self._history = history
+        self._now = host.loop.time
+        self._dashboards: dict[str, tuple[Process, asyncio.Queue[Step]]] = {}
+
+    def record_requests(self) -> None:
+        """Record every request that reaches the guard, and let the platform see which one it is applying."""
+        inject = Actor.inject
+
+        async def inject_and_record(actor: Actor, asked: InjectionRequest, *args, **kwargs):
+            process = PROCESS.get()
+            request = Request(
+                user=process.user.name,
+                kind=asked.kind,
+                asked=self._now(),
+                duration_s=asked.duration_s or 600,
+                console_started=process.started,
+                allows_quorum_loss=asked.allow_quorum_loss,
+                is_secret=ASKED_KIND.get() == "game-master" and not process.user.is_old,
+            )
+            self._history.requests.append(request)
+            REQUEST.set(request)
+            result = await inject(actor, asked, *args, **kwargs)
+            if isinstance(result, Refusal):
+                request.refusal = f"{result.code}: {result.reason}"
+            else:
+                request.ids = tuple(injection.id for injection in result)
+            return result
+
+        Actor.inject = inject_and_record
+
+    async def inject(self, user: User, step: Step) -> None:
+        async def inject_from_shell(process: Process) -> None:
+            ASKED_KIND.set(step.words[0])
+            await self._run(process, "inject", *step.words, f"--for={step.seconds}s", f"--seed={process.pid}")
+
+        if self._has_dashboard(user):
+            _, steps = self._dashboards[user.name]
+            steps.put_nowait(step)
+        else:
+            self._start(user, inject_from_shell)
+
+    async def revert(self, user: User, step: Step) -> None:
+        async def revert_and_arm(process: Process) -> None:
+            await self._run(process, "revert", *step.words)
+            await self._host.run_command("arm", "checked")
+
+        self._start(user, revert_and_arm)
+
+    async def revert_last(self, user: User, _step: Step) -> None:
+        requests = [each for each in self._history.requests if each.user == user.name and each.ids]
+        if requests:
+            self._start(user, lambda process: self._run(process, "revert", requests[-1].ids[0]))
+
+    async def look(self, user: User, step: Step) -> None:
+        async def list_faults(process: Process) -> None:
+            command = await self._run(process, *step.words, "--json")
+            if not command.output:
+                return
+            data = json.loads(command.output)
+            rows = data["injections"] if isinstance(data, dict) else data
+            faults = [(row["kind"], row["target"], row.get("owner", "")) for row in rows]
+            is_complete = "other users' faults" not in command.output + command.errors
+            self._history.listings.append(Listing(user.name, command.began, command.ended, faults, is_complete))
+
+        self._start(user, list_faults)
+
+    async def test(self, user: User, step: Step) -> None:
+        self._start(user, lambda process: self._run(process, "cluster", "test", *step.words, "--yes", "--json"))
+
+    async def dashboard(self, user: User, step: Step) -> None:
+        if not self._has_dashboard(user):
+            steps = asyncio.Queue()
+            process = self._start(user, lambda _: self._run_dashboard(user, steps, step))
+            self._dashboards[user.name] = process, steps
+
+    async def link(self, user: User, step: Step) -> None:
+        self._begin_link_problem(user, step.words[0], step.seconds)
+        await asyncio.sleep(step.seconds)
+
+    async def cut_next_call(self, user: User, step: Step) -> None:
+        def cut_link() -> float:
+            self._begin_link_problem(user, "cut", step.seconds)
+            return 0.0
+
+        user.link.on_next_call = cut_link
+
+    async def delay_next_call(self, user: User, step: Step) -> None:
+        def hold_call() -> float:
+            self._history.bad_links.append(Span(user.name, self._now(), self._now() + step.seconds))
+            return step.seconds
+
+        user.link.on_next_call = hold_call
+
+    async def crash(self, user: User, _step: Step) -> None:
+        for process in self._host.list_running(user):
+            process.is_alive = process.name == "watchdog"
+
+    async def power_off(self, user: User, _step: Step) -> None:
+        self._history.power_offs.append(Span(user.name, self._now(), self._now()))
+        for process in self._host.list_running(user):
+            process.is_alive = False
+
+    def _begin_link_problem(self, user: User, problem: str, seconds: float) -> None:
+        self._history.bad_links.append(Span(user.name, self._now(), self._now() + seconds))
+        user.link.problems.append(problem)
+        self._host.loop.call_later(seconds, user.link.problems.remove, problem, context=contextvars.Context())
+
+    def _has_dashboard(self, user: User) -> bool:
+        return user.name in self._dashboards and self._dashboards[user.name][0].is_alive
+
+    def _start(self, user: User, work: Callable[[Process], Coroutine]) -> Process:
+        return self._host.start(user, "console", work)
+
+    async def _run(self, process: Process, *words: str) -> Command:
+        began = self._now()
+        code = await self._host.run_command(*words)
+        output, errors = process.output.getvalue(), process.errors.getvalue()
+        command = Command(process.user.name, words, began, self._now(), code, output, errors)
+        self._history.commands.append(command)
+        return command
+
+    async def _run_dashboard(self, user: User, steps: asyncio.Queue[Step], step: Step) -> None:
+        try:
+            session = await open_session(replace(build_options(), seed=PROCESS.get().pid))
+        except OpenError:
+            return
+        await session.start()
+        session.start_task("keys", self._inject_from_dashboard(session, steps))
+        session.relax_polling(step.words == ("idle",))
+        closes_at = self._now() + step.seconds
+        statements = set()
+        while self._now() < closes_at:
+            await asyncio.sleep(FRAME_S)
+            view = session.view()
+            new_statements = [each for each in self._read_statements(user, view) if each not in statements]
+            statements.update(new_statements)
+            self._history.statements += new_statements
+            self._history.listings.append(self._read_listing(user, view))
+        await session.close("the user quit")
+
+    async def _inject_from_dashboard(self, session: Session, steps: asyncio.Queue[Step]) -> None:
+        while True:
+            step = await steps.get()
+            kind, target, *options = step.words
+            pairs = (option.split("=") for option in options if "=" in option)
+            request = InjectionRequest(
+                kind,
+                target,
+                params={name: float(value) for name, value in pairs},
+                duration_s=step.seconds,
+                allow_quorum_loss="--allow-quorum-loss" in options,
+                exceed_limit="--exceed-limit" in options,
+            )
+            ASKED_KIND.set(kind)
+            await session.operations.inject(request)
+
+    def _read_statements(self, user: User, view: View) -> list[Statement]:
+        statements = []
+        for incident in view.incidents:
+            diagnosis = view.verdicts.get(incident.id)
+            if diagnosis is not None:
+                opened = self._now() - view.now + incident.opened
+                is_confident = diagnosis.fault != "unknown" and diagnosis.confidence >= CONFIDENT_FROM
+                servers = tuple(diagnosis.component.split(","))
+                symptoms = "; ".join(finding.text for finding in incident.findings)
+                fault = str(diagnosis.fault)
+                statements.append(
+                    Statement(user.name, round(opened, 1), fault, servers, is_confident, self._now(), symptoms)
+                )
+        return statements
+
+    def _read_listing(self, user: User, view: View) -> Listing:
+        faults = [(each.kind, each.component, "") for each in view.active]
+        faults += [(each.kind, each.target, each.owner) for each in view.foreign_faults]
+        return Listing(user.name, self._now(), self._now(), faults, not view.foreign_faults_doubt)
