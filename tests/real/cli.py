@@ -19,13 +19,18 @@ class Cli:
     folder: Path  # contains console.toml
     cluster_options: tuple[str, ...] = ()
     sql_port: int = 0
+    uses_sudo: bool = False
+
+    def run_unchecked(self, *words: str) -> subprocess.CompletedProcess[str]:
+        with self._start(*words, *self.cluster_options) as process:
+            output, errors = process.communicate(timeout=TIMEOUT_S)
+        return subprocess.CompletedProcess(words, process.returncode, output, errors)
 
     def run(self, *words: str, exit_code: int = 0) -> str:
         """Run a command on the cluster, check its exit code, and return its output."""
-        with self._start(*words, *self.cluster_options) as process:
-            output, errors = process.communicate(timeout=TIMEOUT_S)
-        assert process.returncode == exit_code, errors + output
-        return output
+        result = self.run_unchecked(*words)
+        assert result.returncode == exit_code, result.stderr + result.stdout
+        return result.stdout
 
     def run_json(self, *words: str, exit_code: int = 0):
         return json.loads(self.run(*words, "--json", exit_code=exit_code))
@@ -46,6 +51,9 @@ class Cli:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CHAOS_CONSOLE_")}
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         command = [sys.executable, "-m", "console", *words]
+        if self.uses_sudo:
+            variables = (f"{name}={value}" for name, value in settings.items())
+            command = ["sudo", "-n", "env", "PYTHONDONTWRITEBYTECODE=1", *variables, *command]
         with subprocess.Popen(command, env=environment | settings, text=True, **streams) as process:
             try:
                 yield process

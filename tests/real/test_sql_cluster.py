@@ -2,25 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import re
-import threading
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pymysql
 import pytest
 
-from tests.support.ports import reserve_port
-from tests.support.real_cluster import RealCluster, wait_until
-
 from .cli import Cli
+from .sql import run_independent_client, run_tls_cluster
 
-ROWS = 12  # each in its own region, so that every store leads some
-WRITE_PERIOD_S = 0.5
 # Each region elects its own leader, in rounds of 10s to 20s. Clients on different regions can be a whole round apart.
 MIN_OUTAGE_S = 5
 
@@ -34,52 +26,9 @@ def run_scratch_lab(programs: Path, folder: Path) -> Iterator[Cli]:
         Cli(folder).run("down")
 
 
-def run_tls_cluster(programs: Path, folder: Path) -> Iterator[Cli]:
-    with contextlib.ExitStack() as stack:
-        ports = (stack.enter_context(reserve_port()) for _ in itertools.count())
-        cluster = RealCluster(programs, folder, ports, has_tls=True)
-        sql_port = next(ports)
-        cluster.add_tidb(programs, sql_port, status_port=next(ports))
-        with cluster.run():
-            wait_until(cluster.is_replicated, "replication")
-            cli = Cli(folder, ("--local", str(cluster.request_pd("/members")["header"]["cluster_id"])), sql_port)
-            cli.run("allow", "--yes")
-            yield cli
-
-
 @pytest.fixture(scope="module", params=[run_scratch_lab, run_tls_cluster], ids=["plain", "tls"])
 def cli(request, programs, tmp_path_factory):
     yield from request.param(programs, tmp_path_factory.mktemp("sql"))
-
-
-@contextlib.contextmanager
-def run_independent_client(port: int) -> Iterator[list[float]]:
-    """Update all rows of a scattered table during the block. The list receives the time of each commit."""
-    commit_times = []
-    should_stop = threading.Event()
-    connection = pymysql.connect(host="127.0.0.1", port=port, user="root", autocommit=True, read_timeout=300)
-    connection.query("DROP TABLE IF EXISTS test.counters")
-    connection.query("CREATE TABLE test.counters (id INT PRIMARY KEY, n INT DEFAULT 0)")
-    cursor = connection.cursor()
-    cursor.executemany("INSERT INTO test.counters (id) VALUES (%s)", [(1000 * row,) for row in range(ROWS)])
-    cursor.execute("SPLIT TABLE test.counters BETWEEN (0) AND (%s) REGIONS %s", (1000 * ROWS, ROWS))
-
-    def write() -> None:
-        while not should_stop.wait(WRITE_PERIOD_S):
-            with contextlib.suppress(pymysql.OperationalError):
-                cursor.execute("UPDATE test.counters SET n = n + 1")
-                commit_times.append(time.monotonic())
-
-    with connection, ThreadPoolExecutor(1) as pool:
-        writing = pool.submit(write)
-        try:
-            yield commit_times
-        finally:
-            should_stop.set()
-        writing.result()
-        cursor.execute("SELECT MIN(n), MAX(n) FROM test.counters")
-        lowest, highest = cursor.fetchone()
-        assert lowest == highest >= len(commit_times), "an acknowledged write was lost"
 
 
 def test_healthy_cluster_has_no_incident_or_warning(cli):
