@@ -177,13 +177,19 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
 
 
 def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> bool:
-    """A closed port may be an exit that the platform has yet to list. A silent one may be a pause or a partition."""
+    """Return whether the observation that tells this outage from similar ones is still due."""
     name = evidence.component
-    onsets = [each.onset for each in list_findings(incident, name) if each.symptom in _OUTAGE_SYMPTOMS and each.active]
+    if name in cluster.instances and cluster.instances[name].state == "exited":
+        return True  # The exit becomes a finding once PD has listed the store.
+    findings = list_findings(incident, name)
+    if {each.symptom for each in findings} == {Symptom.PEERS_PENDING}:
+        return True  # The lagging replicas may be on another store that is catching up.
+    onsets = [each.onset for each in findings if each.symptom in _OUTAGE_SYMPTOMS and each.active]
     if not onsets or cluster.sparse or cluster.traits.is_proxied:
         return False
-    if Clue.ALIVE_BUT_REFUSED in evidence.clues:
+    if Clue.ALIVE_BUT_REFUSED in evidence.clues:  # It may be an exit that the platform has yet to list.
         return cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
+    # Only the direct probe tells a pause from a partition.
     has_direct_result = Symptom.HANGS in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues
     direct = cluster.get_probe(name, "direct")
     return Symptom.SILENT in evidence.clues and direct.last_ok is not None and not direct.lost and not has_direct_result
@@ -296,7 +302,7 @@ def _weaken_approximate_cap(evidence: Evidence, incident: Incident) -> None:
 def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> None:
     clues = evidence.clues
     name = evidence.component
-    if name in cluster.instances and cluster.instances[name].state != "unobservable":  # an exit would be a fact
+    if name in cluster.instances and cluster.instances[name].state not in ("unobservable", "exited"):
         evidence.add_clue(Clue.RUNNING, "its process is running")
         if Symptom.REFUSED in clues or Symptom.CLOSED in clues:
             evidence.add_clue(Clue.ALIVE_BUT_REFUSED, "its process is running but unreachable")

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from console.diagnose.evidence import gather_evidence
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import MAX_UNVERIFIED_CONFIDENCE
+from console.diagnose.signatures import Clue
+from console.model.cluster import Cluster, Instance
+from console.model.component import Role
 from console.model.diagnosis import Hypothesis
+from console.model.incident import Incident
 from console.model.observation import Observation
 from tests.detect.builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, Stream
 
@@ -45,3 +50,24 @@ def test_silent_port_is_no_pause_until_the_direct_probe_has_failed() -> None:
             confidences[t] = top.confidence
 
     assert confidences[34] <= MAX_UNVERIFIED_CONFIDENCE < confidences[39]
+
+
+def test_store_that_exited_before_the_session_is_not_described_as_running() -> None:
+    cluster = Cluster(t=4, instances={"tikv0": Instance("lab-tikv0-1", "tikv0", Role.STORE, "exited", since=0)})
+    incident = Incident("1", began=0, opened=1, components=("tikv0",), findings=())
+
+    evidence = gather_evidence(incident, cluster, "tikv0", blind=False)
+
+    assert evidence.is_unverified
+    assert Clue.RUNNING not in evidence.clues
+
+
+def test_lagging_replicas_alone_do_not_prove_a_partition() -> None:
+    pipeline, stream = DiagnosisPipeline(), Stream()
+    diagnose(pipeline, stream, 0, 30)
+    stream.leaders = {"tikv0": 3, "tikv2": 5}
+    for t in range(30, 42):
+        pipeline.feed(Observation(t, "pd0", "check/pending-peer", {"status": 200, "body": 4}))
+        top = diagnose(pipeline, stream, t, t + 1)
+
+    assert (top.fault, top.confidence) == ("isolate-peers", MAX_UNVERIFIED_CONFIDENCE)
