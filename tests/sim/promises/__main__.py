@@ -94,7 +94,7 @@ def count_events(history: History) -> Counter[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="make simulate", description="Check the promises in docs/safety.md.")
     parser.add_argument("--seed", type=int, default=1, help="the first seed")
-    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds")
+    parser.add_argument("--seeds", type=int, required=True, help="the number of seeds")
     parser.add_argument("--keep-going", action="store_true", help="list all failing seeds, and shorten none")
     arguments = parser.parse_args()
     preload_modules(*LAZY_MODULES)

@@ -23,7 +23,8 @@ EFFECTS_BY_DIAGNOSIS = {
     **dict.fromkeys(("kill", "crash", "stop", "restart", "crash-loop", "rolling-restart"), ("exit",)),
     **dict.fromkeys(("partition", "isolate-peers", "isolate-pd", "one-way", "flapping"), ("cut",)),
     **dict.fromkeys(("loss", "latency"), ("slow network",)),
-    "pause": ("freeze",),
+    **dict.fromkeys(("pause", "client-paused"), ("freeze",)),
+    "eviction": ("eviction",),
     "cpu": ("cpu",),
     "disk-hang": ("disk",),
 }

@@ -26,7 +26,7 @@ class Cause:
     """Something that really happened to a server."""
 
     kind: str  # the fault type, or the failure
-    effect: str  # exit, freeze, cut, slow network, cpu or disk
+    effect: str  # exit, freeze, cut, slow network, cpu, disk, transfer or eviction
     server: str
     began: float
     request: Request | None = None  # None if nobody injected it

@@ -201,7 +201,7 @@ class SharedLab(Lab):
 
         def signal() -> SimOperation | None:
             operation = call(container)
-            if operation is not None and container.process is not self.world.load:
+            if operation is not None:
                 add_cause(REQUEST.get().kind, container, REQUEST.get())
             return operation
 

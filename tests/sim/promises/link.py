@@ -10,6 +10,7 @@ SLOW_ROUND_TRIP_S = 0.3
 LOSS = 0.1
 FIRST_RETRANSMISSION_S = 0.2
 MAX_RETRANSMISSION_S = 6.4
+MAX_CALL_S = 1.0  # until a normal platform call takes effect
 
 
 class Link:
@@ -27,7 +28,7 @@ class Link:
     async def send_call(self, has_caller_left: Callable[[], bool]) -> bool:
         """Wait until a platform call arrives, and return True. It may be lost instead if its caller has given up."""
         trigger, self.on_next_call = self.on_next_call, None
-        held_s = trigger() if trigger else 0.0
+        held_s = trigger() if trigger else self._rng.uniform(0, MAX_CALL_S)
         await self.cross()
         if has_caller_left() and self._rng.random() < 0.5:
             return False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random
 
@@ -24,12 +25,15 @@ FAULTS = (
     "cpu",
     "game-master",
 )
+COMMON_FAULTS = ("kill", "pause", "partition")
 FAILURES = ("crash", "freeze", "cut")
 LINKS = ("slow", "lossy", "cut")
 SCENARIOS = ("store-kill", "store-pause", "pd-leader-kill", "tidb-kill", "tidb-pause", "tidb-partition", "zone-kill")
 # How often each action is chosen. A seed leaves some out entirely, which makes rare combinations of the others likely.
 WEIGHTS = {
-    "inject": 8,
+    "inject": 6,
+    "compete": 3,
+    "inject_after_failure": 3,
     "revert": 2,
     "look": 1,
     "dashboard": 0.5,
@@ -110,7 +114,7 @@ def _generate_setup(seed: int, rng: Random, users: tuple[str, ...]) -> Setup:
         client_backoff_s=rng.choice((0.1, 1.0, 5.0)),
         limit=rng.choice((1, 3)),
         remote_users=tuple(user for user in users if rng.random() < 0.6),
-        old_users=tuple(user for user in users if rng.random() < 0.15),
+        old_users=tuple(user for user in users if rng.random() < 0.3),
     )
 
 
@@ -144,16 +148,34 @@ class _StepGenerator:
     def _step(self, user: str, action: str, *words: str, seconds: float = 0.0) -> Step:
         return Step(round(self._at, 1), user, action, words, round(seconds))
 
-    def _inject(self, user: str) -> list[Step]:
+    def _inject(self, user: str, target: str = "", faults: Sequence[str] = ()) -> list[Step]:
         rng = self._rng
-        kind, *options = rng.choice(self._faults).split()
-        target = "random" if kind == "game-master" else rng.choice(self._targets)
+        kind, *options = rng.choice(faults or self._faults).split()
+        target = "random" if kind == "game-master" else target or rng.choice(self._targets)
         if self._setup.zones and kind in ("kill", "pause", "partition") and rng.random() < 0.25:
             target = f"zone:zone-{rng.choice('abc')}"
             options.append("--exceed-limit")
         if rng.random() < 0.05:
             options.append("--allow-quorum-loss")
         return [self._step(user, "inject", kind, target, *options, seconds=rng.choice((5, 20, 40, 60)))]
+
+    def _compete(self, user: str) -> list[Step]:
+        """Let two users inject at once, or before monitoring shows the first fault."""
+        rng = self._rng
+        first, second = rng.sample(self._targets if len(self._targets) > 1 else self._setup.list_servers(), 2)
+        faults = rng.choice((self._faults, COMMON_FAULTS))
+        steps = self._inject(user, first, faults)
+        self._at += rng.choice((0, 0, rng.uniform(0, 8)))
+        return steps + self._inject(self._choose_other(user), second, faults)
+
+    def _inject_after_failure(self, user: str) -> list[Step]:
+        """Inject before PD can report a failure."""
+        steps = self._fail(user)
+        self._at += self._rng.uniform(0, 8)
+        return steps + self._inject(user)
+
+    def _choose_other(self, user: str) -> str:
+        return self._rng.choice([other for other in self._users if other != user] or [user])
 
     def _revert(self, user: str) -> list[Step]:
         return [self._step(user, *self._rng.choice((["revert"], ["revert", "--keep-armed"], ["revert-last"])))]
@@ -179,7 +201,7 @@ class _StepGenerator:
         return [self._step(user, "crash")]
 
     def _abandon(self, user: str) -> list[Step]:
-        """Inject a fault and lose the user's whole machine. Sometimes the fault's timer is lost too."""
+        """Inject a fault and lose the user's whole machine. Sometimes the timer is lost too. Then someone else acts."""
         rng = self._rng
         steps = self._inject(user)
         self._at += rng.uniform(0, 6)
@@ -187,13 +209,14 @@ class _StepGenerator:
         if rng.random() < 0.6:
             steps.append(self._step("", "lose-timers"))
         self._at += rng.choice((0, 200, 200))
-        return steps
+        return steps + rng.choice((self._look, self._inject, self._revert))(self._choose_other(user))
 
     def _delay_injection(self, user: str) -> list[Step]:
-        """Let a fault take effect after its call has timed out, while someone asks for another."""
+        """Let a fault take effect after its call has timed out, shortly after someone has asked for another."""
         rng = self._rng
-        steps = [self._step(user, "delay-next-call", seconds=rng.uniform(5, 60)), *self._inject(user)]
-        self._at += rng.uniform(5, 30)
+        delay_s = rng.uniform(15, 90)
+        steps = [self._step(user, "delay-next-call", seconds=delay_s), *self._inject(user)]
+        self._at += delay_s - rng.uniform(0, 12)
         return steps + self._inject(rng.choice((user, *self._users)))
 
     def _interrupt_revert(self, user: str) -> list[Step]:

@@ -1,4 +1,4 @@
-"""Runs one plan, and returns its history. This changes the process for good, so use `search.py` to run several."""
+"""Runs one plan, and returns its history. This changes the process for good, so `run_plans` forks for each."""
 
 from __future__ import annotations
 

@@ -20,6 +20,24 @@ class Truth:
         self._groups_without_quorum: set[str] = set()
         self._pd_leader = world.pd.serving_leader
         world.kernel.refreshers.append(self.update)
+        self._record_pd_commands()
+
+    def _record_pd_commands(self) -> None:
+        """Record leader transfers and evictions, which a game master can choose."""
+        pd = self.world.pd
+        transfer, evict = pd.elections.transfer_leadership, pd.schedule.evict_leaders
+
+        def transfer_and_record(*arguments, **options) -> bool:
+            if pd.serving_leader is not None:
+                self.add_cause("leader-transfer", "transfer", pd.serving_leader.container, None, lambda: False)
+            return transfer(*arguments, **options)
+
+        def evict_and_record(store: int) -> None:
+            evict(store)
+            container = self.world.stores[store].container
+            self.add_cause("eviction", "eviction", container, None, lambda: store in pd.schedule.evicted_stores)
+
+        pd.elections.transfer_leadership, pd.schedule.evict_leaders = transfer_and_record, evict_and_record
 
     def add_cause(
         self, kind: str, effect: str, server: SimContainer, request: Request | None, is_present: Callable[[], bool]
@@ -68,6 +86,8 @@ class Truth:
 
     def _is_serving(self, name: str) -> bool:
         server = self.world.find_container(name).process
+        if server is self.world.load:
+            return True
         return server.is_serving if isinstance(server, TidbServer) else server.serving
 
     def _find_groups_without_quorum(self) -> dict[str, frozenset[str]]:
