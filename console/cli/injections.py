@@ -227,7 +227,7 @@ def _revert_to_data(result: Revert) -> dict[str, Any]:
 @_lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
-    """List your active injections in all known labs, and other users' faults with their owner and expiry.
+    """List all users' active injections in all known labs.
 
     The cluster options select only where to look for other users' faults.
     """

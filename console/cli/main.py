@@ -67,7 +67,7 @@ COMMANDS_BY_SECTION = {
     "Inject and revert": {
         "allow": ("platforms.processes.commands:allow", "Allow faults in a bare-process cluster."),
         "load": ("cli.load:load", "Run the built-in workload and print throughput every second."),
-        "injections": ("cli.injections:injections", "List active injections in all known labs."),
+        "injections": ("cli.injections:injections", "List all users' active injections in all known labs."),
         "arm": ("cli.injections:arm", "Allow injections again after the kill switch."),
         "verify": ("cli.verify:verify", "Verify recovery after a RUN."),
     },
