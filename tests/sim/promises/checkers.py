@@ -173,7 +173,7 @@ def check_verdicts(history: History, _setup: Setup) -> Iterator[str]:
                 yield f"{scenario['name']} passed without a fault"
             continue
         last_run = [cause for cause in tested if cause.request is tested[-1].request]
-        is_undisturbed = len(tested) == len(causes) and not history.lost_write_reads
+        is_undisturbed = len(tested) == len(causes) and not history.has_lost_writes
         began, ended = last_run[0].began, min(cause.ended for cause in last_run)
         seconds = measure_disruption(history.client_requests, began, ended, by_series=not is_undisturbed)
         must_agree = scenario["result"] == "PASS" or (scenario["result"] == "FAIL" and is_undisturbed)

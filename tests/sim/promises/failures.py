@@ -43,6 +43,7 @@ class Failures:
         lost = set()
         for _ in range(MAX_LOSS_ATTEMPTS):  # The check may not have started, or may be stalled.
             if lost := await self._roll_back_writes():
+                self._truth.history.has_lost_writes = True
                 break
         read, commit = TidbSession.read, world.raw.commit
 

@@ -111,6 +111,7 @@ class History:
     bad_links: list[Span] = field(default_factory=list)
     power_offs: list[Span] = field(default_factory=list)
     client_requests: list[ClientRequest] = field(default_factory=list)  # of the workload of `cluster test`
+    has_lost_writes: bool = False
     lost_write_reads: list[float] = field(default_factory=list)  # when the data check read a key that had lost a write
     ended: float = 0.0
     # The console's output

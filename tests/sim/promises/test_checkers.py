@@ -51,6 +51,7 @@ def pass_test(waited_s: float, lost_write_reads: tuple[float, ...] = ()) -> Hist
     return History(
         [inject("tester", "tikv0", 100, 160)],
         client_requests=[ClientRequest(100, 100 + waited_s)],
+        has_lost_writes=bool(lost_write_reads),
         lost_write_reads=list(lost_write_reads),
         commands=[Command("tester", ("cluster", "test"), 50, 200, 0, result, "")],
     )
