@@ -7,7 +7,7 @@ import pytest
 from console.detect import Detection
 from console.model.vocabulary import Symptom
 
-from .builders import MEMBERS, OK_ANSWER, SILENT_ANSWER, STORES, Stream
+from .builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, Stream
 
 PROBES = [*((name, "status") for name in STORES), *((name, "ping") for name in MEMBERS)]
 
@@ -52,3 +52,16 @@ def test_delay_is_compared_with_servers_that_have_no_baseline_yet(is_shared: boo
     findings = feed(detection, stream, 30, 36)
 
     assert findings == set() if is_shared else ("tikv1", Symptom.FAR) in findings
+
+
+@pytest.mark.parametrize("response", [respond(300), respond(1, resent=1)], ids=["slow", "lossy"])
+def test_down_servers_do_not_make_a_bad_link_look_good(response: dict[str, object]) -> None:
+    detection, stream = Detection(), Stream()
+    stream.broken = dict.fromkeys(PROBES, respond(1))
+    feed(detection, stream, 0, 15)
+    stream.broken = {**dict.fromkeys(PROBES, REFUSED_ANSWER), PROBES[0]: response, PROBES[-1]: response}
+
+    symptoms = {symptom for _, symptom in feed(detection, stream, 15, 22)}
+
+    assert Symptom.REFUSED in symptoms
+    assert symptoms.isdisjoint((Symptom.FAR, Symptom.RESENDS))

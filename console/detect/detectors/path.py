@@ -33,6 +33,7 @@ MIN_DEVIATING_SHARE = 0.3
 @dataclass
 class _Path:
     length: Baseline = field(default_factory=lambda: Baseline(PATH_LENGTH))
+    is_responding: bool = True
     resent: int = 0
     shortest_ms: float = math.inf
     excess_ms: float = 0.0  # by how much the latest response exceeded the usual round-trip time
@@ -67,7 +68,8 @@ class PathDetector(Detector):
             path = self._paths[name]
             is_direct = probe is not cluster.get_port_probe(name)
             _count_resends(name, path, probe, ledger)
-            if not probe.reach.answered:
+            path.is_responding = probe.reach.answered
+            if not path.is_responding:
                 continue
             if len(path.resends) >= MIN_RESENT:
                 self._report_loss(name, is_direct, ledger)
@@ -91,8 +93,9 @@ class PathDetector(Detector):
         return self._find_typical(name, lambda other: other.excess_ms) > (path_ms - usual_ms) / 2
 
     def _find_typical(self, name: str, measure: Callable[[_Path], float]) -> float:
-        """Return the median over the paths to all other servers."""
-        return median([measure(path) for other, path in self._paths.items() if other != name] or [0.0])
+        """Return the median over the paths to the other servers that respond."""
+        others = [path for other, path in self._paths.items() if other != name and path.is_responding]
+        return median([measure(path) for path in others] or [0.0])
 
 
 def _count_resends(name: str, path: _Path, probe: Probe, ledger: Ledger) -> None:
