@@ -146,6 +146,8 @@ def _is_real(statement: Statement, history: History) -> bool:
         return any(cause in causes for loss in losses for cause in _list_causes_of(loss, history))
     if statement.fault == "leader-transfer":
         return any(since <= at <= statement.at for at in history.leader_changes)
+    if statement.fault == "endpoint-down":
+        return any(statement.opened - NOTICE_S <= at <= statement.at for at in history.proxy_refusals)
     effects = EFFECTS_BY_DIAGNOSIS.get(statement.fault, ())
     return set(statement.servers) <= {cause.server for cause in causes if cause.effect in effects}
 
@@ -154,6 +156,8 @@ def check_healthy_cluster(history: History, _setup: Setup) -> Iterator[str]:
     """A healthy cluster opens no incident."""
     for statement in history.statements:
         at = statement.opened
+        if statement.servers == ("cluster",) and any(0 <= at - slow_at <= NOTICE_S for slow_at in history.slowdowns):
+            continue
         if not any(cause.began <= at + 0.1 < cause.recovered + AFTERMATH_S for cause in history.causes):
             place = ",".join(statement.servers)
             yield f"{statement.user} got an incident at {at:.1f}s on a healthy cluster: {statement.fault} on {place}"

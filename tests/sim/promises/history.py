@@ -111,6 +111,8 @@ class History:
     bad_links: list[Span] = field(default_factory=list)
     power_offs: list[Span] = field(default_factory=list)
     client_requests: list[ClientRequest] = field(default_factory=list)  # of the workload of `cluster test`
+    slowdowns: list[float] = field(default_factory=list)  # seconds in which host noise took half of the capacity
+    proxy_refusals: list[float] = field(default_factory=list)  # when it had no backend, although a TiDB was serving
     has_lost_writes: bool = False
     lost_write_reads: list[float] = field(default_factory=list)  # when the data check read a key that had lost a write
     ended: float = 0.0

@@ -276,7 +276,7 @@ class _NetworkFault(_HeldKind):
     ends_with_process = True
 
     def choose_effect(self, undo: dict) -> str:
-        return "cut" if undo["params"].get("percent") == 100 else NETWORK_FAULTS[self.spec.kind][0]
+        return NETWORK_FAULTS[self.spec.kind][0]
 
     def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
         peers = [each for each in world.engine.containers.values() if type(each.process) is type(target.process)]

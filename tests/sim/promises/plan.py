@@ -20,7 +20,7 @@ FAULTS = (
     "flapping",
     "disk-hang",
     "loss percent=5",
-    "loss percent=100",
+    "loss percent=30",
     "latency delay=50",
     "cpu",
     "game-master",

@@ -80,6 +80,8 @@ INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=
         ("causes", diagnose("crash", "tikv0"), diagnose("crash", "tikv1")),
         ("causes", diagnose("kill", "tikv0"), diagnose("pause", "tikv0")),
         ("healthy_cluster", History([crash(90)], statements=[INCIDENT]), History(statements=[INCIDENT])),
+        ("healthy_cluster", *(History(statements=[INCIDENT], slowdowns=[at]) for at in (89, 60))),
+        ("causes", *(replace(diagnose("endpoint-down", "proxy"), proxy_refusals=[at]) for at in (90, 60))),
         ("verdicts", pass_test(10), pass_test(50)),
         ("verdicts", pass_test(10), pass_test(10, lost_write_reads=(150,))),
     ],

@@ -6,6 +6,8 @@ import math
 from collections.abc import Callable
 
 from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.sql.connection import SqlConnection
+from console.sim.physics.sql.errors import SqlError
 from console.sim.physics.sql.server import TidbServer
 from console.sim.physics.world import World
 
@@ -21,6 +23,8 @@ class Truth:
         self._pd_leader = world.pd.serving_leader
         world.kernel.refreshers.append(self.update)
         self._record_pd_commands()
+        self._record_slowdowns()
+        self._record_proxy_refusals()
 
     def _record_pd_commands(self) -> None:
         """Record leader transfers and evictions, which a game master can choose."""
@@ -38,6 +42,32 @@ class Truth:
             self.add_cause("eviction", "eviction", container, None, lambda: store in pd.schedule.evicted_stores)
 
         pd.elections.transfer_leadership, pd.schedule.evict_leaders = transfer_and_record, evict_and_record
+
+    def _record_slowdowns(self) -> None:
+        capacity = self.world.workload.capacity
+        draw_factor = capacity.draw_factor
+
+        def draw_and_record(now: float) -> float:
+            factor = draw_factor(now)
+            if factor < 0.5:
+                self.history.slowdowns.append(now)
+            return factor
+
+        capacity.draw_factor = draw_and_record
+
+    def _record_proxy_refusals(self) -> None:
+        balancer = self.world.sql.balancer
+        route = balancer.route
+
+        def route_and_record() -> SqlConnection:
+            try:
+                return route()
+            except SqlError:
+                if any(backend.server.is_serving for backend in balancer._backends):
+                    self.history.proxy_refusals.append(self.world.now)
+                raise
+
+        balancer.route = route_and_record
 
     def add_cause(
         self, kind: str, effect: str, server: SimContainer, request: Request | None, is_present: Callable[[], bool]
