@@ -65,3 +65,17 @@ def test_down_servers_do_not_make_a_bad_link_look_good(response: dict[str, objec
 
     assert Symptom.REFUSED in symptoms
     assert symptoms.isdisjoint((Symptom.FAR, Symptom.RESENDS))
+
+
+@pytest.mark.parametrize(("resent", "is_reported"), [(9, False), (18, True)])
+def test_loss_on_a_lossy_link_must_exceed_that_of_every_other_server(resent: int, is_reported: bool) -> None:
+    detection, stream = Detection(), Stream()
+    stream.broken = dict.fromkeys(PROBES, respond(1))
+    feed(detection, stream, 0, 15)
+    counts = dict(zip(PROBES, (2, 0, 3, 0, 0, resent), strict=True))
+
+    for step in range(resent):
+        stream.broken = {probe: respond(1, resent=int(step < count)) for probe, count in counts.items()}
+        findings = feed(detection, stream, 15 + step / 4, 15.25 + step / 4)
+
+    assert (("pd2", Symptom.RESENDS) in findings) is is_reported

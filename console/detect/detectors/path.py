@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from statistics import median
 
@@ -22,7 +22,7 @@ PATH_LENGTH = Tuning(ratio=2.0, least=1.5, run=3, warm_up=10, window=120)
 RESEND_WINDOW_S = 12.0
 MIN_RESENT = 3  # a healthy bridge has no retransmissions
 MIN_REMOTE_RESENT = 6  # a published port may be behind a link that always loses a few packets
-SHARED_LOSS_FACTOR = 3  # times the retransmissions to a typical other server
+SHARED_LOSS_FACTOR = 3  # times the retransmissions that the link causes to other servers
 # Added latency is nearly constant: at 50ms, 19 of 20 samples were 46-54ms. Queueing delay varies: under a bandwidth
 # cap, 8 of 19 samples deviated.
 QUEUE_DEVIATION = 0.25
@@ -82,7 +82,10 @@ class PathDetector(Detector):
         resends = self._paths[name].resends
         own_count: float = len(resends)
         if not is_direct:
-            own_count -= SHARED_LOSS_FACTOR * self._find_typical(name, lambda other: len(other.resends))
+            other_counts = [len(other.resends) for other in self._list_others(name)] or [0]
+            # Most servers are polled too rarely to show a little loss. A count near this one may be the same fault.
+            background = max((count for count in other_counts if 2 * count < own_count), default=0)
+            own_count -= SHARED_LOSS_FACTOR * max(median(other_counts), background)
         if own_count >= MIN_RESENT:
             ledger.report(Symptom.RESENDS, name, resends[0], is_strong=is_direct or own_count >= MIN_REMOTE_RESENT)
 
@@ -90,12 +93,11 @@ class PathDetector(Detector):
         usual_ms = self._paths[name].usual_ms
         if path_ms <= PATH_LENGTH.ratio * usual_ms or path_ms - usual_ms < PATH_LENGTH.least:
             return False
-        return self._find_typical(name, lambda other: other.excess_ms) > (path_ms - usual_ms) / 2
+        return median([other.excess_ms for other in self._list_others(name)] or [0.0]) > (path_ms - usual_ms) / 2
 
-    def _find_typical(self, name: str, measure: Callable[[_Path], float]) -> float:
-        """Return the median over the paths to the other servers that respond."""
-        others = [path for other, path in self._paths.items() if other != name and path.is_responding]
-        return median([measure(path) for path in others] or [0.0])
+    def _list_others(self, name: str) -> list[_Path]:
+        """Return the paths to the other servers that respond."""
+        return [path for other, path in self._paths.items() if other != name and path.is_responding]
 
 
 def _count_resends(name: str, path: _Path, probe: Probe, ledger: Ledger) -> None:
