@@ -36,7 +36,7 @@ async def test_watchdog_reverts_the_fault_of_an_inject_command(lab_env: LabEnv, 
     assert injected.data["containers"] == [lab_env.name("tikv1")]
     assert (await lab_env.inspect("tikv1"))["State"]["Paused"]
 
-    listed = await shell.run("injections", "--json")
+    listed = await shell.run("injections", *shell.cluster_options, "--json")  # The engine may run other tests' labs.
     assert listed.code == ExitCode.OK
     assert [injection["id"] for injection in listed.data] == [injected.data["id"]]
     assert find_watchdog(shell.database) is not None
@@ -50,9 +50,9 @@ async def test_watchdog_reverts_the_fault_of_an_inject_command(lab_env: LabEnv, 
     reason = read_revert_reason(shell.database, injected.data["id"])
     assert reason == "duration expired, so the watchdog reverts it"
 
-    listed_after = await shell.run("injections")
+    listed_after = await shell.run("injections", *shell.cluster_options)
     assert listed_after.code == ExitCode.OK
-    assert listed_after.out.strip() == "no active faults"
+    assert listed_after.out.strip() == "no active faults", listed_after.err
     audit = await shell.run("audit", "verify", "--json")
     assert audit.code == ExitCode.OK
     assert audit.data["intact"] is True
