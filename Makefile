@@ -46,8 +46,8 @@ MINUTES := 10
 fuzz: .venv/dev.stamp ## Fuzz the parsers and detectors (MINUTES=10 SEED=1)
 	@nice -n 19 $(BIN)/python -m tests.fuzz --minutes $(MINUTES) --seed $(or $(SEED),1) $(ARGS)
 
-SEEDS := 150
-simulate: .venv/dev.stamp ## Search for violations of the promises in docs/safety.md (SEEDS=150 SEED=1)
+SEEDS := 220
+simulate: .venv/dev.stamp ## Search for violations of the promises in docs/safety.md (SEEDS=220 SEED=1)
 	@PYTHONHASHSEED=0 $(BIN)/python -m tests.sim.promises --seed $(or $(SEED),1) --seeds $(SEEDS) $(ARGS)
 
 library: .venv/dev.stamp ## Run every library experiment on the simulator
