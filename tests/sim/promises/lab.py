@@ -222,7 +222,7 @@ class _HeldKind(FaultKind):
 
     ends_by_itself = True
 
-    def choose_effect(self, undo: dict) -> str:
+    def get_effect(self) -> str:
         raise NotImplementedError
 
     def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
@@ -248,9 +248,7 @@ class _HeldKind(FaultKind):
 
         with world.kernel.change():
             remove = self.hold(world, target, undo)
-            cause = platform.truth.add_cause(
-                self.spec.kind, self.choose_effect(undo), target, REQUEST.get(), is_present
-            )
+            cause = platform.truth.add_cause(self.spec.kind, self.get_effect(), target, REQUEST.get(), is_present)
             cause.has_timer = self.ends_by_itself
             platform.held_faults[undo["id"]] = HeldFault(cause, remove, is_present)
 
@@ -275,7 +273,7 @@ class _HeldKind(FaultKind):
 class _NetworkFault(_HeldKind):
     ends_with_process = True
 
-    def choose_effect(self, undo: dict) -> str:
+    def get_effect(self) -> str:
         return NETWORK_FAULTS[self.spec.kind][0]
 
     def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
@@ -292,7 +290,7 @@ class _DiskHang(_HeldKind):
     slows_store = True
     ends_with_process = False
 
-    def choose_effect(self, undo: dict) -> str:
+    def get_effect(self) -> str:
         return "disk"
 
     def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
@@ -307,7 +305,7 @@ class _CpuLimit(_HeldKind):
     slows_store = True
     ends_by_itself = ends_with_process = False
 
-    def choose_effect(self, undo: dict) -> str:
+    def get_effect(self) -> str:
         return "cpu"
 
     def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
