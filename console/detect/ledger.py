@@ -139,6 +139,8 @@ class Ledger:
         noise_reason = None if is_fact else self.noise.find_noise_reason(signal, component)
         if noise_reason not in (None, NoiseReason.BUSY_HOST):
             return
+        if signal is Signal.READS and not self.noise.has_contact_since(onset):
+            return
         is_host_suspect = noise_reason is NoiseReason.BUSY_HOST and not is_extreme
         if row.strength is EvidenceStrength.HINT or is_host_suspect:
             is_strong = False

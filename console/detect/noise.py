@@ -11,7 +11,7 @@ from console.model.cluster import Cluster, Probe
 from console.model.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.model.health.cluster_level import is_cluster_unreachable, is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
-from console.model.health.reachability import MIN_DOWN_SILENCE_S
+from console.model.health.reachability import MAX_RESPONSE_TRAVEL_S, MIN_DOWN_SILENCE_S, find_last_response
 from console.model.incident import Finding
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom, Trait
@@ -102,6 +102,20 @@ class Noise:
     def is_unusable(self, signal: Signal, component: str | None = None) -> bool:
         """Return whether a signal is currently meaningless. Detectors must not update baselines from it either."""
         return self.find_noise_reason(signal, component) not in (None, NoiseReason.BUSY_HOST)
+
+    def has_contact_since(self, t: float) -> bool:
+        """Return whether the console's link has worked since `t`, so that it cannot explain data that was due by then.
+
+        A cut link delays reads and client output seconds before the next probes fail.
+        """
+        cluster = self._cluster
+        if cluster.t - self._unreachable_at < RETRYING_S:
+            return False
+        if cluster.sparse or not cluster.probes:
+            return True
+        if cluster.contact.is_lost:  # Only the platform is left to respond.
+            return cluster.listed_at > t + MAX_RESPONSE_TRAVEL_S
+        return any(find_last_response(cluster, name) > t + MAX_RESPONSE_TRAVEL_S for name in cluster.probes)
 
     def _list_noise_reasons(self, signal: Signal, name: str) -> Iterator[NoiseReason]:
         """Yield the reasons that apply, most serious first."""

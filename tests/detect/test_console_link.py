@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from console.detect import Detection
+from console.model.observation import Observation
+from console.model.reads import READER, ROUND_KIND
 from console.model.vocabulary import Symptom
 
 from .builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, Stream
@@ -38,6 +40,24 @@ def test_short_silence_counts_only_on_a_good_link(is_link_lossy: bool, silent_s:
     findings = feed(detection, stream, 15.25, 15.25 + silent_s)
 
     assert (("tikv1", Symptom.SILENT) in findings) is is_reported
+
+
+@pytest.mark.parametrize("is_cut", [True, False])
+def test_missing_reads_and_client_output_count_only_while_a_server_responds(is_cut: bool) -> None:
+    """An idle console's next probes have yet to fail."""
+    detection, stream = Detection(), Stream()
+    feed(detection, stream, 0, 15)
+    stream.broken["ycsb", "line"] = None
+    if is_cut:
+        pd_requests = [(name, kind) for name in MEMBERS for kind in ("stores", "members", "health")]
+        stream.broken |= dict.fromkeys((*PROBES, *pd_requests))
+    feed(detection, stream, 15, 19)
+    detection.feed(Observation(19, READER, ROUND_KIND, {"seconds": 1, "regions": 1, "stalled": [1], "waited_s": 2}))
+    feed(detection, stream, 19, 20)
+
+    symptoms = {finding.symptom for finding in detection.active_findings}
+
+    assert symptoms == (set() if is_cut else {Symptom.UNSERVED, Symptom.NO_LINES})
 
 
 @pytest.mark.parametrize("is_shared", [True, False])

@@ -227,9 +227,10 @@ def _evaluate_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> 
     is_starting = instance is not None and (instance.started_at or 0.0) > last_summary
     if has_recent_output or is_starting or load.finished or is_load_off(cluster):
         ledger.clear(Symptom.NO_LINES, name, last_output)
-    elif _can_read_output(instance, cluster, last_output + 2 * period_s) and not ledger.noise.is_unusable(
-        Signal.PERFORMANCE
-    ):
+        return
+    overdue_at = last_output + 2 * period_s
+    is_observable = ledger.noise.has_contact_since(overdue_at) and _can_read_output(instance, cluster, overdue_at)
+    if is_observable and not ledger.noise.is_unusable(Signal.PERFORMANCE):
         ledger.report(Symptom.NO_LINES, name, last_summary + period_s / 2, is_strong=_has_traffic_fallen(cluster))
 
 
