@@ -99,3 +99,15 @@ def test_loss_on_a_lossy_link_must_exceed_that_of_every_other_server(resent: int
         findings = feed(detection, stream, 15 + step / 4, 15.25 + step / 4)
 
     assert (("pd2", Symptom.RESENDS) in findings) is is_reported
+
+
+def test_timeout_on_a_lossy_link_does_not_hide_that_the_loss_is_shared() -> None:
+    detection, stream = Detection(), Stream()
+    stream.broken = dict.fromkeys(PROBES, respond(1))
+    feed(detection, stream, 0, 15)
+    lossy = {**dict.fromkeys(PROBES, REFUSED_ANSWER), PROBES[0]: respond(1, resent=1), PROBES[1]: respond(1, resent=1)}
+    stream.broken = lossy
+    feed(detection, stream, 15, 18)
+    stream.broken = {**lossy, PROBES[0]: SILENT_ANSWER}
+
+    assert ("tikv1", Symptom.RESENDS) not in feed(detection, stream, 18, 19)

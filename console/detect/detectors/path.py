@@ -68,8 +68,8 @@ class PathDetector(Detector):
             path = self._paths[name]
             is_direct = probe is not cluster.get_port_probe(name)
             _count_resends(name, path, probe, ledger)
-            path.is_responding = probe.reach.answered
-            if not path.is_responding:
+            path.is_responding = not probe.lost
+            if not probe.reach.answered:
                 continue
             if len(path.resends) >= MIN_RESENT:
                 self._report_loss(name, is_direct, ledger)
@@ -96,8 +96,8 @@ class PathDetector(Detector):
         return median([other.excess_ms for other in self._list_others(name)] or [0.0]) > (path_ms - usual_ms) / 2
 
     def _list_others(self, name: str) -> list[_Path]:
-        """Return the paths to the other servers that respond."""
-        return [path for other, path in self._paths.items() if other != name and path.is_responding]
+        """Return the paths to the other servers that respond, or whose timeouts may come from packet loss."""
+        return [path for other, path in self._paths.items() if other != name and (path.is_responding or path.resends)]
 
 
 def _count_resends(name: str, path: _Path, probe: Probe, ledger: Ledger) -> None:
