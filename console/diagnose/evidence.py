@@ -162,6 +162,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     if not _has_pd_observed_stores(cluster, incident.began, evidence.elapsed):
         evidence.signals.discard(Signal.HEARTBEATS)
     _weaken_approximate_cap(evidence, incident)
+    _weaken_few_resends(evidence, incident)
     _add_healthy_signs(evidence, cluster, incident.began)
     _add_throughput_pattern(evidence, incident, cluster, incident.began + evidence.elapsed)
     evidence.is_unverified = _is_unverified(evidence, incident, cluster)
@@ -297,6 +298,13 @@ def _weaken_approximate_cap(evidence: Evidence, incident: Incident) -> None:
     is_approximate = any(f.symptom is Symptom.CAPPED and f.other == NEARLY_CONSTANT for f in findings)
     if is_approximate and Signal.PATH not in evidence.signals:
         evidence.weak.add(Symptom.CAPPED)
+
+
+def _weaken_few_resends(evidence: Evidence, incident: Incident) -> None:
+    """A few retransmissions may come from the console's own link, unless this server alone is slow or times out."""
+    strong = {finding.symptom for finding in list_findings(incident, evidence.component) if finding.is_strong}
+    if Symptom.RESENDS in evidence.clues and strong.isdisjoint((Symptom.RESENDS, Symptom.SLOW, Symptom.PATCHY)):
+        evidence.weak.add(Symptom.RESENDS)
 
 
 def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> None:

@@ -48,3 +48,15 @@ def test_busy_server_has_an_unknown_cause(work_ms):
 @pytest.mark.parametrize("effect", [{"loss": 0.2}, {"delay_ms": 200}, {"link_loss": 0.02, "seconds": 300}])
 def test_trouble_on_the_link_of_the_console_opens_no_incident(effect):
     assert diagnose(EVERY_SERVER, link_ms=20, **effect) == set()
+
+
+def test_few_retransmissions_do_not_explain_a_stall():
+    pipeline, stream = DiagnosisPipeline(), Stream()
+    for t in range(30):
+        stream.ops = 1000 if t < ONSET_S else 0
+        for obs in stream.run(t, t + 1):
+            resent = int(obs.src == "pd0" and ONSET_S <= obs.t < ONSET_S + 0.75)
+            is_probe = obs.kind in ("status", "ping")
+            pipeline.feed(replace(obs, data={**obs.data, "resent": resent, "path_ms": 1}) if is_probe else obs)
+
+    assert [each.diagnosis.fault for each in pipeline.diagnosed] == ["unknown"]
