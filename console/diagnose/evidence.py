@@ -9,7 +9,7 @@ from statistics import fmean, median, pstdev
 
 from console.cluster.pd import OLD_HEARTBEATS_S
 from console.cluster.workload import compare_throughput
-from console.detect.cause import SHORT_S
+from console.detect.cause import SHORT_S, STARTING_SYMPTOMS
 from console.detect.detectors.instances import RESTART_S
 from console.detect.detectors.path import NEARLY_CONSTANT
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
@@ -185,6 +185,8 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
     findings = list_findings(incident, name)
     if {each.symptom for each in findings} == {Symptom.PEERS_PENDING}:
         return True  # The lagging replicas may be on another store that is catching up.
+    if _may_be_starting(evidence, findings, cluster):
+        return True
     onsets = [each.onset for each in findings if each.symptom in _OUTAGE_SYMPTOMS and each.active]
     if not onsets or cluster.sparse or cluster.traits.is_proxied:
         return False
@@ -192,8 +194,24 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
         return cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
     # Only the direct probe tells a pause from a partition.
     has_direct_result = Symptom.HANGS in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues
-    direct = cluster.get_probe(name, "direct")
-    return Symptom.SILENT in evidence.clues and direct.last_ok is not None and not direct.lost and not has_direct_result
+    is_direct_result_due = not has_direct_result and not cluster.get_probe(name, "direct").lost
+    return Symptom.SILENT in evidence.clues and is_direct_result_due and _is_host_probed_directly(name, cluster)
+
+
+def _is_host_probed_directly(name: str, cluster: Cluster) -> bool:
+    """A server that failed before the session has never responded directly, so its neighbors count too."""
+    hosts = {service: instance.host for service, instance in cluster.instances.items()}
+    neighbors = (other for other in cluster.probes if hosts.get(other) == hosts.get(name))
+    return any(cluster.get_probe(other, "direct").last_ok is not None for other in neighbors)
+
+
+def _may_be_starting(evidence: Evidence, findings: list[Finding], cluster: Cluster) -> bool:
+    """Return whether a running server's port has been closed ever since it started, or since it was first listed."""
+    if Clue.ALIVE_BUT_REFUSED not in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues:
+        return False
+    instance = cluster.instances[evidence.component]
+    closed_at = min(each.onset for each in findings if each.symptom in STARTING_SYMPTOMS)
+    return closed_at <= max(instance.since, instance.started_at or 0.0) + MOMENT_S
 
 
 def may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:

@@ -33,6 +33,15 @@ def test_closed_port_is_no_partition_until_the_platform_lists_the_server_again()
     assert diagnose(pipeline, stream, 40, 43).confidence > MAX_UNVERIFIED_CONFIDENCE
 
 
+def test_port_that_was_never_open_may_belong_to_a_starting_server() -> None:
+    pipeline, stream = DiagnosisPipeline(), Stream()
+    stream.broken["tikv1", "status"] = REFUSED_ANSWER
+    assert diagnose(pipeline, stream, 0, 2).confidence <= MAX_UNVERIFIED_CONFIDENCE
+
+    stream.broken = {}
+    assert diagnose(pipeline, stream, 2, 8).confidence <= MAX_UNVERIFIED_CONFIDENCE
+
+
 def test_silent_port_is_no_pause_until_the_direct_probe_has_failed() -> None:
     pipeline, stream = DiagnosisPipeline(), Stream()
     confidences = {}
@@ -50,6 +59,17 @@ def test_silent_port_is_no_pause_until_the_direct_probe_has_failed() -> None:
             confidences[t] = top.confidence
 
     assert confidences[34] <= MAX_UNVERIFIED_CONFIDENCE < confidences[39]
+
+
+def test_port_that_was_always_silent_is_no_pause_without_a_direct_result() -> None:
+    pipeline, stream = DiagnosisPipeline(blind=True), Stream()
+    stream.broken["tikv1", "status"] = SILENT_ANSWER
+    stream.stopped_beats["tikv1"] = 0
+    for t in range(35):
+        pipeline.feed(Observation(t, "tikv0", "direct", OK_ANSWER))
+        top = diagnose(pipeline, stream, t, t + 1)
+
+    assert (top.fault, top.confidence) == ("pause", MAX_UNVERIFIED_CONFIDENCE)
 
 
 def test_store_that_exited_before_the_session_is_not_described_as_running() -> None:
