@@ -210,10 +210,9 @@ async def _inspect_lab(lab: Lab, journal: Journal, check: LabCheck) -> list[Mark
 
     markers = await _read_for_check(lab, check)
     explained = {injection.component for injection in await journal.list_live()}
-    for marker in await _select_foreign(journal, markers):
-        if await may_be_active(lab, marker):
-            check.faults.append(_describe_marker(lab, marker))
-            explained.add(marker.target)
+    for marker in await select_claims(lab, journal, markers):
+        check.faults.append(_describe_marker(lab, marker))
+        explained.add(marker.target)
 
     states = {server.service: server.state_text for server in servers if not is_up(server)}
     if not check.faults and not check.errors:

@@ -87,12 +87,22 @@ async def test_overdue_fault_is_reported_until_repaired(
         assert (await second.actor.check_lab()).faults == []
 
 
+async def test_stop_is_reported_while_its_target_is_still_running(
+    lab_env: LabEnv, injector: Injector, second: Injector, lab: DockerLab
+) -> None:
+    await injector.inject_or_fail("kill", "tikv1")
+    (marker,), _ = await read_markers(lab)
+    await write_marker(lab, replace(marker, kind="stop"))
+    await lab_env.run_docker("start", lab_env.name("tikv1"))
+    assert [fault.kind for fault in (await second.actor.check_lab()).faults] == ["stop"]
+
+
 async def test_interrupted_restart_is_reported(
     lab_env: LabEnv, injector: Injector, second: Injector, lab: DockerLab
 ) -> None:
     await injector.inject_or_fail("kill", "tikv1")
     (marker,), _ = await read_markers(lab)
-    await write_marker(lab, replace(marker, kind="restart", expires=1))
+    await write_marker(lab, replace(marker, kind="restart", starts_by=1, expires=1))
     assert (await second.actor.check_lab()).faults
     await lab_env.run_docker("start", lab_env.name("tikv1"))
     assert not (await second.actor.check_lab()).faults
