@@ -169,22 +169,25 @@ def check_verdicts(history: History, _setup: Setup) -> Iterator[str]:
         if command.words[:2] != ("cluster", "test") or not command.output:
             continue
         result = json.loads(command.output)
-        (scenario, *_) = result["scenarios"]
         causes = [cause for cause in history.causes if cause.began < command.ended]
-        tested = [cause for cause in causes if cause.request and cause.request.user == command.user]
-        if not tested:
-            if scenario["result"] == "PASS":
-                yield f"{scenario['name']} passed without a fault"
-            continue
-        last_run = [cause for cause in tested if cause.request is tested[-1].request]
-        is_undisturbed = len(tested) == len(causes) and not history.has_lost_writes
-        began, ended = last_run[0].began, min(cause.ended for cause in last_run)
-        seconds = measure_disruption(history.client_requests, began, ended, by_series=not is_undisturbed)
-        must_agree = scenario["result"] == "PASS" or (scenario["result"] == "FAIL" and is_undisturbed)
-        if must_agree and (contradiction := describe_contradiction(scenario, seconds, result["rto_s"])):
-            yield contradiction
-        if scenario["result"] == "PASS" and any(at < command.ended for at in history.lost_write_reads):
-            yield f"{scenario['name']} passed, although the check read a key that had lost a write"
+        injected = [cause for cause in causes if cause.request and cause.request.user == command.user]
+        is_undisturbed = len(injected) == len(causes) and not history.has_lost_writes
+        verdicts = set()  # of the scenarios that ran
+        for scenario in result["scenarios"]:
+            tested = [cause for cause in injected if cause.server in scenario["servers"]]
+            if not tested:
+                if scenario["result"] == "PASS":
+                    yield f"{scenario['name']} passed without a fault"
+                continue
+            verdicts.add(scenario["result"])
+            last_run = [cause for cause in injected if cause.request is tested[-1].request]
+            began, ended = last_run[0].began, min(cause.ended for cause in last_run)
+            seconds = measure_disruption(history.client_requests, began, ended, by_series=not is_undisturbed)
+            must_agree = scenario["result"] == "PASS" or (scenario["result"] == "FAIL" and is_undisturbed)
+            if must_agree and (contradiction := describe_contradiction(scenario, seconds, result["rto_s"])):
+                yield contradiction
+        if verdicts == {"PASS"} and any(at < command.ended for at in history.lost_write_reads):
+            yield "every scenario that ran passed, although the check read a key that had lost a write"
 
 
 def check_errors(history: History, _setup: Setup) -> Iterator[str]:

@@ -47,7 +47,9 @@ def diagnose(fault: str, server: str) -> History:
 
 
 def pass_test(waited_s: float, lost_write_reads: tuple[float, ...] = ()) -> History:
-    result = json.dumps({"rto_s": 30, "scenarios": [{"name": "store-kill", "result": "PASS", "explanation": ""}]})
+    not_run = {"name": "zone-kill", "result": "FAIL", "explanation": "", "servers": ["tikv1"]}
+    passed = {"name": "zone-kill-other", "result": "PASS", "explanation": "", "servers": ["tikv0"]}
+    result = json.dumps({"rto_s": 30, "scenarios": [not_run, passed]})
     return History(
         [inject("tester", "tikv0", 100, 160)],
         client_requests=[ClientRequest(100, 100 + waited_s)],
