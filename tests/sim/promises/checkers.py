@@ -13,6 +13,7 @@ from .plan import Setup
 from .verdicts import describe_contradiction, measure_disruption
 
 NOTICE_S = 5.0  # A running console knows about a failure after this time.
+SLOWDOWN_NOTICE_S = 3.0  # A slow second ends, and the client reports it, within this time.
 REVERT_S = 15.0  # from a fault's expiry until it is gone
 LINK_RECOVERY_S = 45.0  # A revert that a bad link has delayed is repeated within this time.
 LISTING_S = 10.0  # A dashboard shows another user's fault after this time.
@@ -156,7 +157,9 @@ def check_healthy_cluster(history: History, _setup: Setup) -> Iterator[str]:
     """A healthy cluster opens no incident."""
     for statement in history.statements:
         at = statement.opened
-        if statement.servers == ("cluster",) and any(0 <= at - slow_at <= NOTICE_S for slow_at in history.slowdowns):
+        if statement.servers == ("cluster",) and any(
+            0 <= at - slow_at <= SLOWDOWN_NOTICE_S for slow_at in history.slowdowns
+        ):
             continue
         if not any(cause.began <= at + 0.1 < cause.recovered + AFTERMATH_S for cause in history.causes):
             place = ",".join(statement.servers)

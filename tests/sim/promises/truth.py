@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+from collections import deque
 from collections.abc import Callable
+from statistics import fmean
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.sql.connection import SqlConnection
@@ -12,6 +14,8 @@ from console.sim.physics.sql.server import TidbServer
 from console.sim.physics.world import World
 
 from .history import Cause, History, QuorumLoss, Request
+
+SLOWDOWN_S = 5  # Compaction causes shorter dips every half minute, and they must open no incident.
 
 
 class Truth:
@@ -44,12 +48,15 @@ class Truth:
         pd.elections.transfer_leadership, pd.schedule.evict_leaders = transfer_and_record, evict_and_record
 
     def _record_slowdowns(self) -> None:
+        """Record when host noise halves the throughput for long. A client with a target rate has spare capacity."""
         capacity = self.world.workload.capacity
         draw_factor = capacity.draw_factor
+        recent = deque([1.0] * SLOWDOWN_S, maxlen=SLOWDOWN_S)
 
         def draw_and_record(now: float) -> float:
             factor = draw_factor(now)
-            if factor < 0.5:
+            recent.append(factor)
+            if self.world.spec.target is None and min(recent) < 0.5 and fmean(recent) < 0.6:
                 self.history.slowdowns.append(now)
             return factor
 
