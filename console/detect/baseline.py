@@ -26,6 +26,13 @@ class Tuning(Struct, frozen=True):
     window: int = 24
     adapts: bool = False  # accept an anomaly as the new baseline after `NEW_NORMAL_S`
 
+    def deviates(self, value: float, expected: float, factor: float = 1.0) -> bool:
+        """Return whether a value deviates from the expected one. `factor` scales the threshold ratio."""
+        if abs(value - expected) < self.least:
+            return False
+        limit = expected * self.ratio * factor
+        return value > limit if self.ratio > 1 else value < limit
+
 
 class Baseline:
     """Tracks the baseline of one series and detects anomalies.
@@ -62,11 +69,8 @@ class Baseline:
         return all(self.deviates(value, self._tuning.ratio) for value in self.values)
 
     def deviates(self, value: float, factor: float = 1.0) -> bool:
-        """Return whether a value deviates from the baseline. `factor` scales the threshold ratio."""
-        if self.expected is None or abs(value - self.expected) < self._tuning.least:
-            return False
-        limit = self.expected * self._tuning.ratio * factor
-        return value > limit if self._tuning.ratio > 1 else value < limit
+        """Return whether a value deviates from the baseline, or False if there is none yet."""
+        return self.expected is not None and self._tuning.deviates(value, self.expected, factor)
 
     def add_value(self, t: float, value: float, *, learn: bool = True) -> bool:
         """Add a sample and return whether the series is now anomalous."""

@@ -91,7 +91,7 @@ class PathDetector(Detector):
 
     def _is_delay_shared(self, name: str, path_ms: float) -> bool:
         usual_ms = self._paths[name].usual_ms
-        if path_ms <= PATH_LENGTH.ratio * usual_ms or path_ms - usual_ms < PATH_LENGTH.least:
+        if not PATH_LENGTH.deviates(path_ms, usual_ms):
             return False
         return median([other.excess_ms for other in self._list_others(name)] or [0.0]) > (path_ms - usual_ms) / 2
 
