@@ -30,7 +30,8 @@ from console.storage.labs import remember_lab
 from .apply import Applier
 from .foreign_faults import check_lab, claim_targets, is_transient
 from .guard import depends_on_quorum
-from .injection_planner import ClusterReader, InjectionPlan, InjectionPlanner
+from .guard_input_reader import ClusterReader
+from .injection_planner import InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
 from .markers import release_markers

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from console.faults import injection_planner
+from console.faults import guard_input_reader
 from console.faults.pd_queries import PdQueries
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -222,7 +222,7 @@ def mock_region_peers(monkeypatch: pytest.MonkeyPatch, responses: Iterator[Regio
         return next(responses)
 
     monkeypatch.setattr(PdQueries, "read_region_peers", read_peers)
-    monkeypatch.setattr(injection_planner, "SHARED_RESPONSE_S", 0.01)
+    monkeypatch.setattr(guard_input_reader, "SHARED_RESPONSE_S", 0.01)
 
 
 async def test_the_guard_waits_a_while_for_a_replica_that_lags(injector: Injector, monkeypatch) -> None:
@@ -234,6 +234,6 @@ async def test_the_guard_waits_a_while_for_a_replica_that_lags(injector: Injecto
 async def test_kill_is_refused_if_another_replica_keeps_lagging(injector: Injector, monkeypatch) -> None:
     """Without tikv1, only 1 of the 3 voters would be up to date."""
     mock_region_peers(monkeypatch, repeat(TIKV2_LAGS))
-    monkeypatch.setattr(injection_planner, "REPLICA_WAIT_S", 0.05)
+    monkeypatch.setattr(guard_input_reader, "REPLICA_WAIT_S", 0.05)
     preview = await injector.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)
     assert "tikv2 is not up to date" in preview.refusal.reason

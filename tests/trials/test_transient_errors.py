@@ -14,7 +14,7 @@ import pytest
 from console.consistency.key_space import KeySpace
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.experiments.runs.harness import RunHarness
-from console.faults.injection_planner import InjectionPlanner
+from console.faults.guard_input_reader import GuardInputReader
 from console.faults.platform import get_platform
 from console.model.builtin_load import LoadRequest
 from console.model.consistency import CheckRequest, Verdict
@@ -97,7 +97,7 @@ def test_cluster_test_passes_despite_a_timeout_in_each_step(fail) -> None:
         await test.start(Mock(), confirmed_by="test")
         fail(KeySpace, "create", TIMEOUT)
         fail(lab.pd_queries, "read_placement", TIMEOUT)  # The data check reads it first.
-        fail(InjectionPlanner, "_look_up_selector", TIMEOUT)
+        fail(GuardInputReader, "_look_up_selector", TIMEOUT)
         await test.run(Mock())
         assert test.report.verdict is OverallVerdict.PASS
 
