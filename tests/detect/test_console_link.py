@@ -111,3 +111,18 @@ def test_timeout_on_a_lossy_link_does_not_hide_that_the_loss_is_shared() -> None
     stream.broken = {**lossy, PROBES[0]: SILENT_ANSWER}
 
     assert ("tikv1", Symptom.RESENDS) not in feed(detection, stream, 18, 19)
+
+
+def test_refusal_that_began_just_after_a_cut_keeps_its_onset() -> None:
+    """Otherwise, a server that is still starting seems to have failed again."""
+    detection, stream = Detection(), Stream()
+    feed(detection, stream, 0, 15)
+    pd_requests = [(name, kind) for name in MEMBERS for kind in ("stores", "members", "health")]
+    stream.broken = dict.fromkeys((*PROBES, *pd_requests), SILENT_ANSWER)
+    feed(detection, stream, 15, 20)
+    stream.broken = {}
+    feed(detection, stream, 20, 22)
+    stream.broken = {("tikv1", "status"): REFUSED_ANSWER}
+    feed(detection, stream, 22, 32)
+
+    assert [each.onset for each in detection.active_findings if each.symptom is Symptom.REFUSED] == [22]

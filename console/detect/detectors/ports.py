@@ -74,7 +74,8 @@ def _is_current(probe: Probe, cluster: Cluster) -> bool:
 def _find_onset(symptom: Symptom, name: str, probe: Probe, cluster: Cluster) -> float:
     onset = cluster.t if probe.down_since is None else probe.down_since
     if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # an earlier timeout may have another cause
-        return max(onset, probe.at - DIRECT_PROBE_GRACE_S)
+        closed_at = probe.at if probe.reach.timed_out else probe.since
+        return max(onset, min(closed_at, probe.at - DIRECT_PROBE_GRACE_S))
     responded_at = find_last_response(cluster, name)
     return responded_at if responded_at > onset + MIN_SILENCE_S else onset
 
