@@ -57,6 +57,7 @@ class Evidence:
     platform: str = DOCKER  # display name of the platform source
     impact_mismatch: str = ""  # why the clues cannot account for the client impact; empty if they can
     is_unverified: bool = False  # the observation that tells this outage from similar ones is still due
+    lacks_direct_result: bool = False  # the direct probe has not told this silence from a partition
 
     def add_clue(self, clue: str, line: str = "") -> None:
         """Add a clue. If it is already present, keep the existing line."""
@@ -165,6 +166,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     _weaken_few_resends(evidence, incident)
     _add_healthy_signs(evidence, cluster, incident.began)
     _add_throughput_pattern(evidence, incident, cluster, incident.began + evidence.elapsed)
+    evidence.lacks_direct_result = _lacks_direct_result(evidence, cluster)
     evidence.is_unverified = _is_unverified(evidence, incident, cluster)
     evidence.impact_mismatch = _find_impact_mismatch(incident, cluster, component)
 
@@ -192,14 +194,17 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
         return False
     if Clue.ALIVE_BUT_REFUSED in evidence.clues:  # It may be an exit that the platform has yet to list.
         return cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
-    # Only the direct probe tells a pause from a partition.
-    has_direct_result = Symptom.HANGS in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues
-    is_direct_result_due = not has_direct_result and not cluster.get_probe(name, "direct").lost
-    return Symptom.SILENT in evidence.clues and is_direct_result_due and _is_host_probed_directly(name, cluster)
+    return evidence.lacks_direct_result
 
 
-def _is_host_probed_directly(name: str, cluster: Cluster) -> bool:
-    """A server that failed before the session has never responded directly, so its neighbors count too."""
+def _lacks_direct_result(evidence: Evidence, cluster: Cluster) -> bool:
+    """Return whether a silent server can be probed directly, but has no result that tells a pause from a partition."""
+    name = evidence.component
+    if Symptom.SILENT not in evidence.clues or cluster.sparse or cluster.get_probe(name, "direct").lost:
+        return False
+    if Symptom.HANGS in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues:
+        return False
+    # A server that failed before the session has never responded directly, so its neighbors count too.
     hosts = {service: instance.host for service, instance in cluster.instances.items()}
     neighbors = (other for other in cluster.probes if hosts.get(other) == hosts.get(name))
     return any(cluster.get_probe(other, "direct").last_ok is not None for other in neighbors)

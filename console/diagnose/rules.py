@@ -202,7 +202,8 @@ def _explain_components(
             is_settled=not is_open_to_change,
             may_be_contention=may_be_contention(incident, cluster, scored.evidence.component),
         )
-        if scored.evidence.is_unverified:
+        may_be_partition = scored.signature.fault is FaultType.PAUSE and scored.evidence.lacks_direct_result
+        if scored.evidence.is_unverified or may_be_partition:
             confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
         hypotheses.append(_build_hypothesis(scored, confidence, cluster))
     alternatives = [h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE]

@@ -71,6 +71,9 @@ def test_port_that_was_always_silent_is_no_pause_without_a_direct_result() -> No
 
     assert (top.fault, top.confidence) == ("pause", MAX_UNVERIFIED_CONFIDENCE)
 
+    stream.broken = {}
+    assert diagnose(pipeline, stream, 35, 37).confidence <= MAX_UNVERIFIED_CONFIDENCE
+
 
 def test_store_that_exited_before_the_session_is_not_described_as_running() -> None:
     cluster = Cluster(t=4, instances={"tikv0": Instance("lab-tikv0-1", "tikv0", Role.STORE, "exited", since=0)})
