@@ -29,6 +29,7 @@ QUEUED_ANSWER_S = 0.25  # responses queued behind a metrics scrape arrive within
 CALM_AFTER_ANSWERS = 100  # responses, across all processes, for which a change speeds up the cluster-wide polls
 SUSPECT_ANSWERS = 12  # a process's own responses, for which a slow or failed one speeds up its probes
 LOSS_SUSPECT_ANSWERS = 72  # after a retransmission; mild loss needs samples throughout its detector's 12s window
+LOSS_COMPARISON_ANSWERS = 24  # per process; the others must fill that window too, to show loss on the console's link
 
 # Responses per process, about 12s worth, needed to learn a baseline before polling can slow down.
 LEARNING_ANSWERS = 120
@@ -110,6 +111,7 @@ class Pace:
         self._down: set[str] = set()  # those with more than a single timeout
         self._suspects: dict[str, int] = {}  # remaining responses at the full rate, by process
         self._response_count = 0
+        self._compared_until = 0  # the response count until which no process is probed at the idle rate
         self._unchanged_count = 0  # consecutive responses with no change in health
         self._queue = RequestQueue()
         self._operator_idle = False
@@ -156,6 +158,8 @@ class Pace:
         self._note_health(name, response)
         if response.get("resent"):
             self.suspect(name, LOSS_SUSPECT_ANSWERS)
+            process_count = min(self._count_processes(), FULL_PACE_PROCESSES)
+            self._compared_until = self._response_count + LOSS_COMPARISON_ANSWERS * process_count
         if was_overloaded and not self.deadlines.is_overloaded:
             self._wake_all()
 
@@ -236,7 +240,8 @@ class Pace:
     def get_rate(self, name: str) -> PollRate:
         """Return the rate of one process's probes."""
         is_learning = self._response_count < LEARNING_ANSWERS * min(self._count_processes(), FULL_PACE_PROCESSES)
-        return self._choose_rate(has_changed=is_learning or name in self._suspects, is_down=name in self._down)
+        rate = self._choose_rate(has_changed=is_learning or name in self._suspects, is_down=name in self._down)
+        return PollRate.CALM if rate is PollRate.IDLE and self._response_count < self._compared_until else rate
 
     def _choose_rate(self, *, has_changed: bool, is_down: bool) -> PollRate:
         if self.deadlines.is_overloaded:

@@ -136,6 +136,17 @@ def test_retransmission_keeps_the_full_rate_for_longer() -> None:
         assert pace.get_rate("tikv1") is PollRate.FULL
 
 
+def test_retransmission_keeps_the_other_processes_from_idling_for_a_while() -> None:
+    pace = Pace(count_processes=lambda: 3)
+    learn_healthy_baseline(pace)
+    pace.set_operator_idle(True)
+    pace.note_response("tikv1", HEALTHY_ANSWER | {"resent": 1})
+    assert pace.get_rate("tikv0") is PollRate.CALM
+
+    learn_healthy_baseline(pace)
+    assert pace.get_rate("tikv0") is PollRate.IDLE
+
+
 def test_known_failure_halves_the_polls() -> None:
     pace = Pace(count_processes=lambda: 3)
     for _ in range(LEARNING_ANSWERS):
