@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from console.session.live import Session
 
 MAX_JUDGING_S = 5.0  # A symptom seen by only one source is confirmed after 3.5s.
-MAX_SQL_VERDICT_S = 10.0
+MAX_SQL_VERDICT_S = 15.0  # enough to confirm an outage
 EVALUATION_PERIOD_S = 1.2  # Within this time, new evidence reaches the diagnosis.
 LAST_CONFIG = "slow"  # The last part of PD's config to be fetched, after the region checks.
 DETECTION_S = 0.75  # When idle, the detectors run twice a second.
@@ -115,6 +115,9 @@ async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERD
         sql = cluster.sql
         if not has_tidb(cluster) and not sql.rounds:
             return not session.sql_monitor.endpoint or cluster.t > SETTLED_S
+        outage = cluster.workload.outages.current
+        if outage is not None and outage.is_ongoing and not outage.is_confirmed and not session.diagnosed:
+            return False
         for each in session.diagnosed:
             if each.diagnosis.sql is not None:
                 return sql.inspection is not None and cluster.t - sql.inspection.t > EVALUATION_PERIOD_S

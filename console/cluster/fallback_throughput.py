@@ -6,7 +6,7 @@ The workload holds the intervals of one source at a time, and `switch_source` di
 | --- | --- | --- |
 | `CLIENT` | none | a load generator prints a report (`workload.py`) |
 | `CHECK` | `by_check` | no client reports, a consistency check is recording, and TiDB had no steady traffic |
-| `TIDB` | `by_stores`, `by_sql` | no client or check reports, and TiDB runs statements |
+| `TIDB` | `by_stores`, `by_sql` | no client or check reports, and TiDB has clients |
 | `STORES` | `by_stores` | none of the above applies |
 
 `by_stores` therefore means "counted on the server side". `finished` means that the client or check has ended.
@@ -17,6 +17,7 @@ from __future__ import annotations
 import math
 from statistics import fmean
 
+from console.impact.floor import shows_failing_clients
 from console.impact.sources import is_steady_traffic
 from console.impact.thresholds import MAX_INTERVALS
 from console.model.cluster import (
@@ -44,21 +45,15 @@ MIN_TICK_S = 0.5  # a check's first tick may be too short to give a rate
 
 def add_sql_intervals(cluster: Cluster, t: float) -> Cluster:
     """Add workload intervals from TiDB's statement counters, unless a client is reporting throughput."""
-    traffic, totals = sql_traffic.take_totals(cluster, t)
+    traffic, intervals = sql_traffic.take_intervals(cluster, t)
     load = cluster.workload
-    for total in totals:
-        seconds = total.ended - total.began
-        counts = total.counts
+    for interval in intervals:
         if not load.by_sql:
-            if counts.statements < MIN_TRAFFIC_OPS * seconds:
+            if interval.ops < MIN_TRAFFIC_OPS and not shows_failing_clients(interval):
                 continue  # TiDB is idle
             if not load.by_stores and _is_client_reporting(cluster, t):
                 continue  # a client takes precedence
             load = switch_source(load, ThroughputSource.TIDB)
-        mean_us = 1e6 * counts.spent_s / counts.timed if counts.timed else None
-        interval = _build_interval(total.ended, seconds, counts.statements / seconds, counts.errors / seconds, mean_us)
-        if not interval.count and (rates := cluster.sql.measure_rates(t)) is not None:
-            interval = replace(interval, hung=int(rates.unfinished))
         load = replace(load, intervals=(*load.intervals, interval)[-MAX_INTERVALS:])
     return replace(cluster, workload=load, sql_traffic=traffic)
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
+from console.impact.floor import update_outages
 from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, VERIFY_KIND
 from console.model.cluster import (
     BUSY_MEMORY_S,
@@ -239,6 +240,7 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
     handler = handlers.get(prefix + slash)
     # While the user's load tool is configured, output from the other load generators is ignored.
     is_replaced_by_tool = obs.src in (YCSB, BUILTIN_LOAD) and cluster.load_tool is not None
+    intervals = cluster.workload.intervals
     if handler is not None and not is_replaced_by_tool and not _is_from_non_member(cluster, obs):
         try:
             folded = handler(cluster, obs)
@@ -248,6 +250,8 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
 
     if cluster.workload.skips_empty_reports:
         cluster = workload.add_empty_report(cluster, obs.t)
+    if cluster.workload.intervals is not intervals:
+        cluster = replace(cluster, workload=update_outages(cluster.workload))
     return cluster if obs.t <= cluster.t else replace(cluster, t=obs.t)
 
 

@@ -46,11 +46,13 @@ def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
     cluster = record_contact(cluster, obs.t, Reach.OK)
     server = cluster.sql_servers.get(obs.src) or SqlServer()
     metrics = _read_metrics(server.metrics, obs)
+    evidence = sql_evidence.add_sample(cluster.sql, obs.src, server.metrics, metrics)
+    in_flight = 0.0 if evidence is cluster.sql else evidence.samples[-1].in_flight
     cluster = replace(
         cluster,
         sql_servers={**cluster.sql_servers, obs.src: replace(server, metrics=metrics)},
-        sql=sql_evidence.add_sample(cluster.sql, obs.src, server.metrics, metrics),
-        sql_traffic=sql_traffic.add_scrape(cluster.sql_traffic, obs.src, server.metrics, metrics),
+        sql=evidence,
+        sql_traffic=sql_traffic.add_scrape(cluster.sql_traffic, obs.src, server.metrics, metrics, in_flight),
     )
     return add_sql_intervals(cluster, obs.t)
 

@@ -7,38 +7,56 @@ servers cover it.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 
-from console.model.cluster import Cluster, SqlCounts, SqlHistory, SqlSpan, SqlTraffic, StoreMetrics
+from console.model.cluster import Cluster, SqlHistory, SqlSessions, SqlSpan, SqlTraffic, StoreMetrics, TrafficSample
 from console.model.component import Role
+from console.model.error_codes import read_error_codes
 from console.model.health.component_health import Condition, evaluate_component, is_down
+from console.model.sql_evidence import SqlMetric
+from console.util.finite_number import is_in_counter_range
 from console.util.structs import replace
 
 MIN_INTERVAL_S = 0.75  # servers are scraped once per second, with some jitter
 MAX_SCRAPE_AGE_S = 25.0  # servers with older metrics are skipped so that they do not block the others
-_COUNTERS = ("sql_n", "sql_errors", "sql_timed_n", "sql_s")  # in the order of `SqlCounts`
+_COUNTERS = (
+    SqlMetric.STATEMENTS,
+    SqlMetric.ERRORS,
+    SqlMetric.TIMED,
+    SqlMetric.SECONDS,
+    SqlMetric.BEGINS_AND_ROLLBACKS,
+    SqlMetric.FAILED_LOGINS,
+)
+_LABELED_COUNTERS = (SqlMetric.ERRORS_BY_CODE, SqlMetric.READ_SECONDS, SqlMetric.THROTTLED_SECONDS)
+_Counts = Mapping[str, float]
 
 
-def add_scrape(traffic: SqlTraffic, name: str, before: StoreMetrics | None, after: StoreMetrics) -> SqlTraffic:
-    """Add a span with the statements that one server ran between two scrapes."""
+def add_scrape(
+    traffic: SqlTraffic, name: str, before: StoreMetrics | None, after: StoreMetrics, in_flight: float
+) -> SqlTraffic:
+    """Add a span with what one server did between two scrapes."""
     history = traffic.servers.get(name)
     if history is None or before is None:
-        spans: tuple[SqlSpan, ...] = (SqlSpan(after.at, after.at, SqlCounts()),)
+        spans: tuple[SqlSpan, ...] = (SqlSpan(after.at, after.at),)
     elif after.at <= history.spans[-1].ended:
         return traffic
     else:
         counts = _read_counts(after)
         start_time = "process_start_time_seconds"
         if after.values.get(start_time) == before.values.get(start_time):  # otherwise the counters were reset
-            counts = counts.add(_read_counts(before), factor=-1)
-            counts = counts.add(history.estimated, factor=-1)  # already counted by `_add_downtime`
-        spans = (*history.spans, SqlSpan(history.spans[-1].ended, after.at, counts))
+            counts = _subtract(counts, before.values)
+            counts = _subtract(counts, history.estimated)  # already counted by `_add_downtime`
+        began = history.spans[-1].ended
+        counts[SqlMetric.IN_FLIGHT] = in_flight * (after.at - began)
+        counts[SqlMetric.CONNECTIONS] = after.values.get(SqlMetric.CONNECTIONS, 0.0) * (after.at - began)
+        spans = (*history.spans, SqlSpan(began, after.at, counts))
     return replace(traffic, servers={**traffic.servers, name: SqlHistory(spans)})
 
 
-def take_totals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[SqlSpan]]:
-    """Sum the intervals that are now complete. Return the remaining traffic and those totals."""
+def take_intervals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[TrafficSample]]:
+    """Sum the intervals that are now complete. Return the remaining traffic and those intervals."""
     traffic = cluster.sql_traffic
     servers = dict[str, SqlHistory]()
     for name, history in traffic.servers.items():
@@ -60,13 +78,61 @@ def take_totals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[SqlSpan]
     spans: list[SqlSpan] = []
     for history in servers.values():
         spans.extend(history.spans)
-    edges = _list_edges(spans, began, ended)
-    totals = [_sum_spans(spans, start, end) for start, end in pairwise(edges)]
-    return SqlTraffic(_drop_spans(servers, until=ended), summed_until=ended), totals
+    intervals = []
+    unreported = dict(traffic.unreported_errors)
+    for start, end in pairwise(_list_edges(spans, began, ended)):
+        counts = _sum_spans(spans, start, end)
+        errors = {}
+        for name, count in counts.items():
+            if count and name.startswith((SqlMetric.ERRORS, SqlMetric.ERRORS_BY_CODE)):
+                total = count + unreported.get(name, 0.0)
+                errors[name] = round(total)
+                unreported[name] = total - errors[name]
+        intervals.append(_build_interval(end, end - start, counts, errors))
+    return SqlTraffic(_drop_spans(servers, until=ended), ended, unreported), intervals
 
 
-def _read_counts(metrics: StoreMetrics) -> SqlCounts:
-    return SqlCounts(*(metrics.values.get(name, 0.0) for name in _COUNTERS))
+def _build_interval(t: float, seconds: float, counts: _Counts, errors: Mapping[str, int]) -> TrafficSample:
+    failed = counts[SqlMetric.ERRORS]
+    # The BEGIN and ROLLBACK around a failed statement succeed, but get no work done.
+    wasted = min(counts[SqlMetric.BEGINS_AND_ROLLBACKS], 2 * failed)
+    successes = max(0.0, counts[SqlMetric.STATEMENTS] - failed - wasted)
+    count = round(successes)
+    timed = counts[SqlMetric.TIMED]
+    mean_us = 1e6 * counts[SqlMetric.SECONDS] / timed if count and timed else None
+
+    in_flight = counts[SqlMetric.IN_FLIGHT] / seconds
+    unfinished = max(0.0, in_flight - counts[SqlMetric.SECONDS] / seconds)  # by Little's law
+    working_metrics = (SqlMetric.READ_SECONDS, SqlMetric.THROTTLED_SECONDS)
+    working = sum(value for name, value in counts.items() if name.startswith(working_metrics)) / seconds
+    sessions = SqlSessions(
+        connected=counts[SqlMetric.CONNECTIONS] / seconds,
+        in_flight=in_flight,
+        unfinished=unfinished,
+        waiting=max(0.0, min(unfinished, in_flight - working)),
+        failed_logins=counts[SqlMetric.FAILED_LOGINS],
+    )
+    return TrafficSample(
+        t=t,
+        seconds=seconds,
+        count=count,
+        ops=successes / seconds,
+        mean_us=mean_us,
+        errors=errors.get(SqlMetric.ERRORS, 0),
+        p99_us=None,
+        spent_us=round(count * (mean_us or 0.0)),
+        error_codes=read_error_codes({name.removeprefix(SqlMetric.ERRORS_BY_CODE): n for name, n in errors.items()}),
+        sessions=sessions,
+    )
+
+
+def _read_counts(metrics: StoreMetrics) -> dict[str, float]:
+    counters = (name for name in metrics.values if name in _COUNTERS or name.startswith(_LABELED_COUNTERS))
+    return {name: metrics.values[name] for name in counters if is_in_counter_range(metrics.values[name])}
+
+
+def _subtract(counts: _Counts, other: _Counts) -> dict[str, float]:
+    return {name: max(0.0, count - other.get(name, 0.0)) for name, count in counts.items()}
 
 
 def _add_downtime(history: SqlHistory, down_since: float, now: float) -> SqlHistory:
@@ -80,10 +146,9 @@ def _add_downtime(history: SqlHistory, down_since: float, now: float) -> SqlHist
     if last.is_down:
         return replace(history, spans=(*history.spans[:-1], replace(last, ended=now)))
     failed_at = max(down_since, last.ended)
-    estimated = SqlCounts()
-    if last.ended > last.began:
-        estimated = estimated.add(last.counts, (failed_at - last.ended) / (last.ended - last.began))
-    spans = (SqlSpan(last.ended, failed_at, estimated), SqlSpan(failed_at, now, SqlCounts(), is_down=True))
+    share = (failed_at - last.ended) / (last.ended - last.began) if last.ended > last.began else 0.0
+    estimated = {name: share * count for name, count in last.counts.items()}
+    spans = (SqlSpan(last.ended, failed_at, estimated), SqlSpan(failed_at, now, is_down=True))
     return SqlHistory((*history.spans, *spans), estimated)
 
 
@@ -101,13 +166,15 @@ def _list_edges(spans: Iterable[SqlSpan], began: float, ended: float) -> list[fl
     return [*edges, ended]
 
 
-def _sum_spans(spans: Iterable[SqlSpan], began: float, ended: float) -> SqlSpan:
-    total = SqlCounts()
+def _sum_spans(spans: Iterable[SqlSpan], began: float, ended: float) -> _Counts:
+    totals = defaultdict[str, float](float)
     for span in spans:
         overlap_s = min(ended, span.ended) - max(began, span.began)
         if overlap_s > 0:
-            total = total.add(span.counts, overlap_s / (span.ended - span.began))
-    return SqlSpan(began, ended, total)
+            share = overlap_s / (span.ended - span.began)
+            for name, count in span.counts.items():
+                totals[name] += share * count
+    return totals
 
 
 def _drop_spans(servers: Mapping[str, SqlHistory], until: float) -> dict[str, SqlHistory]:

@@ -20,7 +20,7 @@ from statistics import median
 from console.boundary.shapes import read_mapping
 from console.impact.reference_rates import measure_baseline_before
 from console.impact.thresholds import MAX_INTERVALS, MIN_BASELINE_INTERVALS
-from console.model.cluster import ClientErrorBurst, Cluster, Instance, TrafficSample, Workload
+from console.model.cluster import ClientErrorBurst, Cluster, Instance, OutageState, TrafficSample, Workload
 from console.model.component import Role
 from console.model.error_codes import ErrorCodes, read_error_codes, sum_error_codes
 from console.model.load_tool import ToolPhase
@@ -119,6 +119,8 @@ def switch_source(load: Workload, source: ThroughputSource) -> Workload:
         by_check=source is ThroughputSource.CHECK,
         skips_empty_reports=False,
         intervals=(),
+        outages=OutageState(),
+        earlier_outages=OutageState(),
         counters=replace(load.counters, restarts=load.counters.restarts + 1),
         finished=False,
         pending_errors=(),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from console.model.application import Period
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.fault_record import FaultRecord
 from console.model.vocabulary import FaultType
@@ -12,12 +13,12 @@ from console.trials.app.recovery import evaluate_trial
 from console.trials.app.result import FaultTrial
 
 
-def evaluate_application(cluster: Cluster, record: FaultRecord) -> FaultTrial | None:
+def evaluate_application(cluster: Cluster, impact: ClientImpact, record: FaultRecord) -> FaultTrial | None:
     """Return the verdict on the app, or None if there is no app or the fault was not reverted."""
     if cluster.application is None or record.reverted is None:
         return None
     fault = ApplicationFault(record.title, record.title, FaultType(record.kind), selector="")
-    return evaluate_trial(fault, cluster, Period(record.began, record.reverted))
+    return evaluate_trial(fault, cluster, impact, Period(record.began, record.reverted))
 
 
 def describe_verdict(trial: FaultTrial) -> str:

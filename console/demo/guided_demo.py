@@ -362,10 +362,11 @@ class GuidedDemo:
                 return "no app probe configured"
             if cluster.application.end:
                 return f"app exited with {cluster.application.end}"
-            served_s = cluster.t - find_cluster_return(list_cluster_outages(cluster), Period(began, cluster.t))
-            if is_serving(cluster.application) and served_s >= SETTLE_S:
+            impact = session.pipeline.measure_impact()
+            served_s = cluster.t - find_cluster_return(list_cluster_outages(cluster, impact), Period(began, cluster.t))
+            if is_serving(cluster.application, impact) and served_s >= SETTLE_S:
                 return "the cluster and the app are both available"
-            return describe_lag(cluster)
+            return describe_lag(cluster, impact)
 
         if await self._stage.wait_until(lambda: bool(describe_result()), RECOVERY_TIMEOUT_S):
             self._stage.show_caption(f"{describe_result().capitalize()}.")
@@ -476,7 +477,7 @@ class GuidedDemo:
         outcome = build_outcome(record)
         summary = comparison or captions.summarize_demo(outcome, self._session.consistency.state)
         if any(each.does is ChapterAct.APPLICATION for each in self._chapters):
-            self._app_trial = evaluate_application(self._session.cluster, record)
+            self._app_trial = evaluate_application(self._session.cluster, self._session.view().impact, record)
         if self._app_trial is not None:
             summary = f"{describe_verdict(self._app_trial)} {describe_advice(self._app_trial)}".strip()
             self._stage.print_line(summary)

@@ -8,7 +8,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from console.impact.thresholds import DEGRADED_SHARE, ERROR_RATE_RATIO, MIN_CLIENT_OPS
+from console.impact.thresholds import (
+    DEGRADED_SHARE,
+    ERROR_RATE_RATIO,
+    MAX_HEALTH_CHECKS_PER_S,
+    MIN_CLIENT_OPS,
+    MIN_HUNG_SESSIONS,
+)
 from console.model.database_time import (
     list_statement_types,
     measure_background_time,
@@ -29,11 +35,8 @@ MIN_ERROR_SHARE = 0.02
 MIN_REPLACED_SHARE = 0.1
 MIN_TYPE_SHARE = 0.4
 MIN_OUTAGE_SHARE = 0.8
-MAX_HEALTH_CHECKS_PER_S = 10.0
-MIN_HARMFUL_EXTRA = 1.5  # sessions, as are the next two
+MIN_HARMFUL_EXTRA = 1.5  # sessions, as is the next one
 MAX_BATCH_EXTRA = 10.0
-MIN_HUNG_SESSIONS = 3.0
-MIN_HUNG_LATENCY_S = 10.0
 MIN_FAILED_PROBES = 3
 MIN_ENDPOINT_HUNG_S = 4.0
 
@@ -83,7 +86,7 @@ def has_failed_logins(window: SqlWindow) -> bool:
     """Health checks also fail to log in. The app may have left long ago, so this uses the long baseline."""
     rates = window.rates
     normal = window.baseline.normal
-    usual = window.baseline.measure_usual(lambda each: each.get(SqlMetric.FAILED_LOGINS))
+    usual = 0.0 if normal is None else window.baseline.measure_usual(lambda each: each.get(SqlMetric.FAILED_LOGINS))
     if rates.get(SqlMetric.FAILED_LOGINS) < ERROR_RATE_RATIO * usual + MIN_FAILURES_PER_S:
         return False
     has_lost_clients = normal is not None and (
@@ -121,12 +124,6 @@ def has_lock_queue(rates: SqlRates, normal: SqlRates | None) -> bool:
 
 def has_backlog(rates: SqlRates, normal: SqlRates) -> bool:
     return measure_slow_time(rates, normal) - measure_quota_time(rates, normal) >= MAX_BATCH_EXTRA
-
-
-def has_hung_statements(rates: SqlRates, baseline: SqlBaseline) -> bool:
-    """Long batch statements keep completing store requests, and hung ones do not."""
-    waiting = rates.min_in_flight - max([_measure_read_time(rates) + rates.throttled, *baseline.backgrounds])
-    return waiting >= max(MIN_HUNG_SESSIONS, MIN_HUNG_LATENCY_S * rates.successes)
 
 
 def has_quota_queue(rates: SqlRates) -> bool:

@@ -10,14 +10,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
-from console.impact.attribution import summarize_span
 from console.impact.impact_text import list_impact_sentences
-from console.impact.measurement import list_fault_times, measure_impact
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
 from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis, format_confidence
 from console.model.impact_periods import ImpactType
-from console.model.impact_summary import ImpactSummary
+from console.model.impact_summary import NO_MEASUREMENT, ImpactSummary
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.tikv.names import find_role
@@ -94,7 +92,7 @@ def diagnose(
     hypotheses: tuple[Hypothesis, ...],
     *,
     known_start: float | None = None,
-    impact: ImpactSummary | None = None,
+    impact: ImpactSummary = NO_MEASUREMENT,
 ) -> Diagnosis:
     """Build the diagnosis of an incident at `cluster.t` from its ranked hypotheses.
 
@@ -102,7 +100,6 @@ def diagnose(
 
     Args:
         known_start: The start time of an incident that predates the session.
-        impact: The client impact. By default, it is measured as if there were no other incidents.
     """
     best, *lower_ranked = hypotheses
     is_guess = best.confidence < MIN_CAUSE_CONFIDENCE
@@ -117,9 +114,6 @@ def diagnose(
     shown_fault = FaultType.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
     shown_alternatives = hypotheses if shown_fault == FaultType.UNKNOWN else lower_ranked
     signature = load_signatures()[shown_fault].adapt_to(clues, cluster.traits)
-    if impact is None:
-        measured = measure_impact(cluster, list_fault_times([incident]))
-        impact = summarize_span(measured, incident.began, incident.ended)
 
     placeholders = _build_placeholders(affected_names, incident, cluster, known_start)
     is_violation = shown_fault == FaultType.INCONSISTENCY  # client performance is irrelevant to it

@@ -8,12 +8,13 @@ from msgspec import Struct
 
 from console.detect import Detection
 from console.impact.attribution import FaultSpan, is_settled, summarize_faults
-from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
+from console.impact.measurement import ImpactLog, affects_clients, is_workload_replaced
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.health.membership import list_components
-from console.model.impact_periods import ImpactPeriod, ImpactType
+from console.model.impact_periods import ImpactType
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.observation import Observation
@@ -32,7 +33,7 @@ class DiagnosedIncident(Struct, frozen=True):
     impact: ImpactSummary = ImpactSummary()
 
 
-IMPACT_LOG_PERIOD_S = 300.0  # measurement interval with no incident; samples are kept three times as long
+IMPACT_LOG_PERIOD_S = 60.0  # between measurements with no incident, well before the cluster discards samples
 EVALUATION_PERIOD_S = 1.0  # maximum time between evaluations while a diagnosis can still change
 CROWD_SIZE = 50  # above this many open incidents, unchanged ones are rediagnosed less often
 
@@ -100,10 +101,10 @@ class DiagnosisPipeline:
 
     def __init__(self, *, blind: bool = False, sparse: bool = False) -> None:
         self.detection = Detection(blind=blind, sparse=sparse)
+        self.impact_log = ImpactLog()
         self._diagnosed_incidents: dict[str, DiagnosedIncident] = {}
         self._open_count = 0  # as of the last evaluation
         self._unsettled = set[str]()  # incidents that have ended, but whose client impact can still change
-        self._periods: tuple[ImpactPeriod, ...] = ()
         self._measured_at = 0.0
         self._evaluated_at = -1.0
         self._all_evaluated_at = -1.0  # when unchanged open incidents were last rediagnosed
@@ -119,14 +120,17 @@ class DiagnosisPipeline:
         """All incidents with their diagnoses, oldest first."""
         return tuple(self._diagnosed_incidents.values())
 
-    def list_impact_periods(self) -> tuple[ImpactPeriod, ...]:
-        """Return the client impact since the first observation, oldest first."""
-        self._measure_impact()
-        return self._periods
+    def measure_impact(self) -> ClientImpact:
+        """Return the client impact since the first observation."""
+        self._measured_at = self.cluster.t
+        return self.impact_log.update(self.cluster, self.detection.incidents)
 
     def feed(self, obs: Observation) -> bool:
         """Process one observation; return whether an incident or its diagnosis changed."""
+        before = self.cluster
         has_changed = self.detection.feed(obs)
+        if is_workload_replaced(before, self.cluster):
+            self.impact_log.update(before, self.detection.incidents)
         return self._evaluate_incidents(has_changed)
 
     def advance(self, t: float) -> bool:
@@ -148,7 +152,7 @@ class DiagnosisPipeline:
         needs_refresh = is_due and bool(self._open_count or self._unsettled)
         if not changed and not needs_refresh:
             if now - self._measured_at >= IMPACT_LOG_PERIOD_S:
-                self._measure_impact()
+                self.measure_impact()
             return False
 
         self._evaluated_at = now
@@ -195,16 +199,10 @@ class DiagnosisPipeline:
             self._diagnosed_incidents[incident.id] = DiagnosedIncident(incident, diagnosis, impact)
         return has_changed
 
-    def _measure_impact(self) -> ClientImpact:
-        impact = measure_impact(self.cluster, list_fault_times(self.detection.incidents))
-        self._periods = impact.add_expired(self._periods)
-        self._measured_at = self.cluster.t
-        return impact
-
     def _summarize_impacts(self) -> dict[str, ImpactSummary]:
         """Return the client impact of each incident, and record which ones can still change."""
         now = self.cluster.t
-        impact = self._measure_impact()
+        impact = self.measure_impact()
         pd_members = set(list_components(self.cluster, Role.PD))
         spans = [_build_span(incident, pd_members) for incident in self.detection.incidents]
         summaries = dict[str, ImpactSummary]()
@@ -214,7 +212,7 @@ class DiagnosisPipeline:
                 summaries[span.key] = previous.impact
         unsettled = [span for span in spans if span.key not in summaries]
         self._unsettled = {span.key for span in unsettled if span.ended <= now}
-        return summaries | summarize_faults(impact, unsettled, rivals=spans, periods=self._periods)
+        return summaries | summarize_faults(impact, unsettled, rivals=spans)
 
     def _rank_hypotheses(self, incident: Incident, previous_result: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:
         """Rank an incident's hypotheses again, or keep the previous ranking.
@@ -247,11 +245,6 @@ class DiagnosisPipeline:
     def _has_later_overlap(self, incident: Incident) -> bool:
         ended = math.inf if incident.ended is None else incident.ended
         return any(other.is_confirmed and incident.began < other.began < ended for other in self.detection.incidents)
-
-
-def affects_clients(incident: Incident) -> bool:
-    """Return whether detection has attached a client symptom to an incident."""
-    return any(finding.symptom.has(Trait.CLIENT_IMPACT) and not finding.is_left_over for finding in incident.findings)
 
 
 def _build_span(incident: Incident, pd_members: set[str]) -> FaultSpan:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.impact.thresholds import MAX_TRICKLE_S
 from console.model.application import Verification
 from console.model.election_advice import (
     ElectionSettings,
@@ -64,7 +65,7 @@ def list_advice(
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     if state.failed_verification is not None:
         recommendations.append(advise_on_data(state.failed_verification).removesuffix("."))
-    stall_advice = _advise_on_stall(find_outage(impact), elections)
+    stall_advice = _advise_on_stall(_find_stall(impact), elections)
     by_metric = _ADVICE_BY_METRIC | dict.fromkeys(_ELECTION_METRICS, stall_advice)
     failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
     recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]
@@ -72,7 +73,7 @@ def list_advice(
         recommendations.append(f"investigate why the hypothesis failed after the method: {state.deviation_reason}")
     recommendations += advise_on_leases(elections)
     recommendations += _advise_on_run_outage(state, recommendations, elections)
-    if find_outage(impact) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
+    if _find_stall(impact) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
         recommendations.append(_ADVICE_BY_METRIC["latency"])
     if unintended_components and _ADVICE_BY_METRIC["affected"] not in recommendations:
         recommendations.append(_ADVICE_BY_METRIC["affected"])
@@ -85,9 +86,15 @@ def list_advice(
 
 def advise_on_outage(impact: ImpactSummary, elections: ElectionSettings) -> list[str]:
     """Return advice on shortening the outage or slowdown, or an empty list if there was none."""
-    if (outage := find_outage(impact)) is not None:
+    if (outage := _find_stall(impact)) is not None:
         return [_advise_on_stall(outage, elections)]
     return [_ADVICE_BY_METRIC["throughput"]] if impact.select(ImpactType.DEGRADED) else []
+
+
+def _find_stall(impact: ImpactSummary) -> ImpactPeriod | None:
+    """Return the outage that an election may explain. A lasting drop in throughput has another cause."""
+    outage = impact.find_longest(ImpactType.STALLED) or find_outage(impact)
+    return None if outage and outage.type is ImpactType.DEGRADED and outage.seconds > MAX_TRICKLE_S else outage
 
 
 def _advise_on_stall(outage: ImpactPeriod | None, elections: ElectionSettings) -> str:

@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 from console.impact.impact_text import describe_impact, format_length
-from console.impact.thresholds import MAX_TRICKLE_S, MIN_MISSED_S, UNEXPLAINED_SHARE
+from console.impact.thresholds import MIN_MISSED_S, UNEXPLAINED_SHARE
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.impact_summary import ImpactSummary
 from console.model.run_behaviour import format_number
 
 
 def find_outage(impact: ImpactSummary) -> ImpactPeriod | None:
-    """Return the longest stall, or else the longest brief drop below half of the baseline.
+    """Return the longest stall or drop below half of the baseline.
 
     With short election timeouts, some regions recover before all client threads have blocked, so an outage can appear
     as only a drop in throughput.
     """
-    if (stall := impact.find_longest(ImpactType.STALLED)) is not None:
-        return stall
-    dips = [period for period in impact.select(ImpactType.DEGRADED) if period.seconds <= MAX_TRICKLE_S]
-    deep_dips = [period for period in dips if period.mean_ops < UNEXPLAINED_SHARE * (period.baseline_ops or 0.0)]
-    return max(deep_dips, key=lambda period: period.seconds, default=None)
+    slowdowns = impact.select(ImpactType.DEGRADED)
+    drops = [period for period in slowdowns if period.mean_ops < UNEXPLAINED_SHARE * (period.baseline_ops or 0.0)]
+    return max([*impact.select(ImpactType.STALLED), *drops], key=lambda period: period.seconds, default=None)
 
 
 def summarize_outage(impact: ImpactSummary | None) -> tuple[float | None, str]:

@@ -7,13 +7,11 @@ The clock and the cluster are accessed only through `RunContext`. The phases are
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Callable, Sequence
 
 from console.impact.attribution import summarize_span
 from console.impact.lag import measure_lag
-from console.impact.measurement import list_fault_times, measure_impact
-from console.impact.reference_rates import measure_baseline_ops
+from console.impact.reference_rates import measure_run_baseline
 from console.model import abort_conditions
 from console.model.application import Period
 from console.model.cluster import Cluster
@@ -196,11 +194,11 @@ class Execution:
         for incident in incidents:
             if incident.ended is None or incident.opened >= began:
                 state.incidents[incident.id] = incident
-        fault_times = list_fault_times(incidents, [Period(began, math.inf)])
+        impact = self._context.measure_impact(began)
         if not self._is_impact_final:
-            state.impact = summarize_span(measure_impact(cluster, fault_times), began, is_exact=True)
+            state.impact = summarize_span(impact, began, is_exact=True)
         if cluster.workload.by_application and cluster.reads.rounds:
-            state.application_lag_s = measure_lag(cluster, Period(began, cluster.t))
+            state.application_lag_s = measure_lag(cluster, impact, Period(began, cluster.t))
 
     def _check_abort_conditions(self, cluster: Cluster) -> None:
         state = self.state
@@ -255,7 +253,7 @@ class Execution:
         state = self.state
         experiment = self.state.experiment
         before = self._context.cluster()
-        baseline_ops = measure_baseline_ops(before)  # Throughput limits are relative to this, even after the revert.
+        baseline_ops = measure_run_baseline(state.samples)  # for throughput limits, even after the revert
         self._abort_watches["fault"] = abort_conditions.start_watch(
             experiment.abort_if, baseline_ops, DEFAULT_ABORT_CONDITIONS
         )

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
+from console.impact.recovery import measure_service
+from console.impact.reference_rates import measure_run_baseline
+from console.impact.thresholds import UNEXPLAINED_SHARE
+from console.model.application import Period
 from console.model.run_values import RunEvent
 
 from .criteria import list_deviations
@@ -56,6 +60,8 @@ class RecoveryPhase:
             recent = samples[-CALM_SAMPLES:]
             state.unsteady_after_reasons = list_deviations(recent, state.experiment.limits)
             state.unsteady_after_reasons += list_lost_majorities(recent, baseline)
+            if recent and self._are_clients_disrupted(recent[0].t):
+                state.unsteady_after_reasons.append("clients have not recovered")
             if len(recent) == CALM_SAMPLES and not state.unsteady_after_reasons:
                 state.unsteady_after_reasons = await self._hypothesis.evaluate_again()
                 if not state.unsteady_after_reasons:
@@ -63,6 +69,14 @@ class RecoveryPhase:
                     return
             if stop.is_set() or self._context.now() > deadline:
                 return
+
+    def _are_clients_disrupted(self, since: float) -> bool:
+        impact = self._context.measure_impact()
+        if impact.traffic is None or not impact.is_traffic_live:
+            return False
+        window = Period(since, impact.traffic.latest.t)
+        required_ops = UNEXPLAINED_SHARE * (measure_run_baseline(self._state.samples) or 0.0)
+        return bool(measure_service(impact, window, required_ops, impact.traffic.source).disruptions)
 
     def _describe_open_incidents(self) -> list[str]:
         """Describe the diagnosis of each open incident, since its cause may be unrelated to the run's faults."""

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, Protocol
 
 from console.detect.crashes import ExpectedExit, list_expected_exits
 from console.model.application import DataStatus, Verification
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.consistency import CheckState
 from console.model.crash import Crash
@@ -64,6 +65,9 @@ class RunContext(Protocol):
     def cluster(self) -> Cluster: ...
 
     def list_incidents(self) -> Sequence[Incident]: ...
+
+    def measure_impact(self, since: float | None = None) -> ClientImpact:
+        """Return the client impact. All time after `since` counts as a fault, until the run ends."""
 
     async def list_crashes(self, expected_exits: Sequence[ExpectedExit], *, allows_kills: bool) -> tuple[Crash, ...]:
         """Return the server crashes since the run began, other than the exits that its faults explain."""

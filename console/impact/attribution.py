@@ -10,11 +10,11 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.application import Period
+from console.model.client_impact import ClientImpact, Measurement
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
 from console.model.impact_summary import ImpactSummary
 from console.util.structs import replace
 
-from .measurement import ClientImpact, Measurement
 from .recovery import find_recovery, list_client_samples
 from .splitting import split_period
 from .thresholds import (
@@ -57,25 +57,18 @@ class _OwnerScore(NamedTuple):
 
 
 def summarize_faults(
-    impact: ClientImpact,
-    faults: Sequence[FaultSpan],
-    *,
-    rivals: Sequence[FaultSpan] = (),
-    periods: Sequence[ImpactPeriod] | None = None,
+    impact: ClientImpact, faults: Sequence[FaultSpan], *, rivals: Sequence[FaultSpan] = ()
 ) -> dict[str, ImpactSummary]:
     """Return the summary of each fault, by key. Each period is assigned to at most one fault.
 
     Args:
         rivals: All faults that a period can be assigned to, including those with a final summary. Defaults to `faults`.
-        periods: The periods to use instead of those in `impact`, so that expired ones can be included.
     """
     rivals = rivals or faults
-    if periods is None:
-        periods = impact.periods
     earliest = min((fault.began for fault in faults), default=math.inf)
 
     owned = list[tuple[ImpactPeriod, FaultSpan]]()
-    for period in periods:
+    for period in impact.periods:
         if period.type is ImpactType.UNKNOWN or period.ended <= earliest:
             continue
         for part in _split_at_injections(period, rivals, impact):
@@ -94,10 +87,7 @@ def summarize_span(
 
 
 def is_settled(summary: ImpactSummary, fault: FaultSpan, impact: ClientImpact) -> bool:
-    """Return whether a fault's impact summary is final.
-
-    The caller must store a final summary. It cannot be computed again later, because old samples are discarded.
-    """
+    """Return whether a fault's impact summary is final. Store it, because its samples will be discarded."""
     if impact.t < fault.ended or summary.is_ongoing:
         return False
     measurement = impact.probes if summary.source is Source.PROBES else impact.traffic
@@ -250,9 +240,10 @@ def _covers(measurement: Measurement, fault: FaultSpan, impact: ClientImpact) ->
     required_until = max(end - slack_s, min(end, fault.began + MIN_RESUMED_S))
     has_baseline = measurement.span.began <= fault.began + ONSET_TOLERANCE_S
     has_samples = measurement.span.ended >= required_until
-    holes = (period.span for period in measurement.periods if period.type is ImpactType.UNKNOWN)
+    periods = [*measurement.periods, *(each for each in impact.periods if each.source is measurement.source)]
+    holes = (each.span for each in periods if each.type is ImpactType.UNKNOWN and each.began < measurement.latest.t)
     has_hole = any(measure_overlap(hole, fault.span) for hole in holes)
-    stops = filter(_is_client_stopped, measurement.periods)
+    stops = filter(_is_client_stopped, periods)
     was_stopped = any(stop.began + MAX_DETECTION_LAG_S < fault.began < stop.ended for stop in stops)
     return has_baseline and has_samples and not has_hole and not was_stopped
 
@@ -292,9 +283,9 @@ def _is_service_back(impact: ClientImpact, since: float) -> bool:
     if reports and reports[-1].hung and reports[-1].t <= since:
         return False
     shown = impact.shown
-    if shown is None or shown.latest.began - since >= MAX_RECURRENCE_GAP_S:
+    if shown is None or shown.latest.t - shown.latest.seconds - since >= MAX_RECURRENCE_GAP_S:
         return True
     rates = [sample.ops for sample in shown.samples if sample.t - sample.seconds >= since]
     if not rates or not shown.baseline_ops or shown.source is Source.APPLICATION:
-        return shown.latest.share > DEGRADED_SHARE
+        return shown.share > DEGRADED_SHARE
     return fmean(rates) > DEGRADED_SHARE * shown.baseline_ops

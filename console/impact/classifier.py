@@ -13,7 +13,7 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_
 from console.util.structs import replace
 
 from .baseline import RatedSample
-from .stalls import Samples, bridge_stalls, find_stalls, select_inside, select_overlapping
+from .stalls import Samples, bridge_stalls, find_stalls, is_significant, select_inside, select_overlapping
 from .thresholds import (
     DEGRADED_SHARE,
     ERROR_RATE_RATIO,
@@ -30,15 +30,17 @@ from .thresholds import (
 
 
 def classify_samples(
-    runs: Sequence[Samples], source: Source, probe_stalls: Sequence[Period] = (), restarts: Sequence[float] = ()
+    samples: Samples, source: Source, probe_stalls: Sequence[Period] = (), restarts: Sequence[float] = ()
 ) -> list[ImpactPeriod]:
     """Return the periods of impact, oldest first. Periods that have not ended by the last sample are ongoing.
 
     Args:
-        runs: The result of `rate_samples`. The time between two runs is classified as unknown.
+        samples: The time between two runs of them is classified as unknown.
         restarts: The times at which the load tool failed.
     """
     periods = list[ImpactPeriod]()
+    starts = [index for index, sample in enumerate(samples) if sample.starts_run or not index]
+    runs = [samples[start:stop] for start, stop in pairwise([*starts, len(samples)])]
     holes = [Period(earlier[-1].ended, later[0].began) for earlier, later in pairwise(runs)]
     joined = bridge_stalls(runs, restarts)
     for run in joined:
@@ -76,8 +78,11 @@ def _find_stall_periods(samples: Samples, source: Source, probe_stalls: Sequence
     for stall in find_stalls(samples, probe_stalls):
         # A probe that passes shows no throughput, so it does not shorten a stall.
         served = () if source in (Source.PROBES, Source.APPLICATION) else stall.served
-        period = _build_period(ImpactType.STALLED, source, samples, stall.span, served)
-        periods.append(replace(period, gaps=stall.gaps, is_ongoing=stall.span.ended >= now))
+        if is_significant(stall, samples):
+            period = ImpactPeriod(ImpactType.STALLED, source, *stall.span, gaps=stall.gaps, served=served)
+            periods.append(replace(sum_samples(period, samples), is_ongoing=stall.span.ended >= now))
+        elif stall.span.seconds > HOLD_S and select_overlapping(samples, stall.span)[-1].is_in_fault:
+            periods.append(ImpactPeriod(ImpactType.UNKNOWN, source, *stall.span))  # too little traffic to tell
     return periods
 
 
@@ -89,7 +94,7 @@ def _find_slowdowns(samples: Samples, source: Source, excluded: Sequence[ImpactP
             # A sample at the edge of a stall belongs to neither period, so extend the slowdown over it.
             began = limits.began if group[0] is part[0] else group[0].began
             ended = limits.ended if group[-1] is part[-1] else group[-1].ended
-            period = _build_period(ImpactType.DEGRADED, source, group, Period(began, ended))
+            period = sum_samples(ImpactPeriod(ImpactType.DEGRADED, source, began, ended), group)
             is_ongoing = limits.ended >= now and now - ended < HOLD_S
             periods.append(replace(period, is_ongoing=is_ongoing))
     return periods
@@ -128,7 +133,7 @@ def _find_failures(samples: Samples, source: Source) -> list[ImpactPeriod]:
     periods = []
     for group in _group_samples(samples, _has_excess_errors, MAX_ERROR_GAP_S):
         period = _build_period(ImpactType.FAILING, source, group)
-        if period.errors >= MIN_UNEXPLAINED_ERRORS or any(sample.is_in_fault for sample in group):
+        if period.errors >= MIN_UNEXPLAINED_ERRORS or any(each.is_in_fault or each.is_in_outage for each in group):
             periods.append(replace(period, is_ongoing=now - period.ended < MAX_ERROR_GAP_S))
     return periods
 
@@ -165,19 +170,18 @@ def _is_slowdown(samples: Samples) -> bool:
     seconds = 0.0
     missed_s = 0.0
     for sample in samples:
+        if sample.settled_as is ImpactType.DEGRADED:
+            return True
         seconds += sample.seconds
         missed_s += sample.seconds * (1 - sample.share)
         if missed_s <= 0:  # clients have caught up, so start counting again
             seconds = 0.0
             missed_s = 0.0
-        if missed_s < MIN_MISSED_S or not sample.baseline.ops:
+        if missed_s < MIN_MISSED_S:
             continue
         max_share = DEGRADED_SHARE if sample.is_in_fault else UNEXPLAINED_SHARE
-        # With random arrivals, a count of N = seconds * ops has a standard deviation of sqrt(N). Dividing that by the
-        # baseline rate converts it to seconds of missed work. A client whose baseline varies more gets more room.
-        noise_s = MIN_MISSED_SIGMAS * math.sqrt(sample.baseline.dispersion * seconds / sample.baseline.ops)
         mean_share = 1 - missed_s / seconds
-        if mean_share <= max_share and missed_s >= noise_s:
+        if mean_share <= max_share and missed_s >= MIN_MISSED_SIGMAS * sample.baseline.measure_noise(seconds):
             return True
     return False
 
@@ -195,41 +199,34 @@ def _has_high_latency(sample: RatedSample) -> bool:
 def _has_excess_errors(sample: RatedSample) -> bool:
     if not sample.errors and not sample.error_codes:
         return False
-    if sample.baseline.errors_per_s is None:
-        return sample.failures > 0 and not sample.ops
+    if sample.is_in_outage or sample.baseline.errors_per_s is None:
+        return sample.is_in_outage or not sample.ops
     expected = sample.baseline.errors_per_s * sample.seconds
     return sample.failures > ERROR_RATE_RATIO * expected + MIN_MISSED_SIGMAS * math.sqrt(expected)
 
 
-def _build_period(
-    impact_type: ImpactType,
-    source: Source,
-    samples: Samples,
-    span: Period | None = None,
-    served: tuple[Period, ...] = (),
-) -> ImpactPeriod:
-    """Build a period from the metrics of the samples within `span`, which defaults to the span of all samples."""
-    span = span or Period(samples[0].began, samples[-1].ended)
-    overlapping = select_overlapping(samples, span)
-    served_ends = {each.ended for each in served}
-    inside = [sample for sample in select_inside(overlapping, span) if sample.ended not in served_ends]
+def _build_period(impact_type: ImpactType, source: Source, samples: Samples) -> ImpactPeriod:
+    return sum_samples(ImpactPeriod(impact_type, source, samples[0].began, samples[-1].ended), samples)
+
+
+def sum_samples(period: ImpactPeriod, samples: Samples) -> ImpactPeriod:
+    """Return the period with the totals of the samples within it."""
+    overlapping = select_overlapping(samples, period.span)
+    if not overlapping or period.type is ImpactType.UNKNOWN:
+        return replace(period, errors=0, error_codes=())
+    served_ends = {each.ended for each in period.served}
+    inside = [sample for sample in select_inside(overlapping, period.span) if sample.ended not in served_ends]
     latencies = [sample.latency_ms for sample in inside if sample.latency_ms is not None]
-    mean_ops = 0.0
-    if inside:
-        operations = sum(sample.ops * sample.seconds for sample in inside)
-        mean_ops = operations / sum(sample.seconds for sample in inside)
+    operations = sum(sample.ops * sample.seconds for sample in inside)
     errors = sum(sample.errors for sample in overlapping)
     error_codes = sum_error_codes((sample.error_codes for sample in overlapping), total=errors)
-    return ImpactPeriod(
-        type=impact_type,
-        source=source,
-        began=span.began,
-        ended=span.ended,
+    return replace(
+        period,
         baseline_ops=overlapping[0].baseline.ops,
-        mean_ops=mean_ops,
+        mean_ops=operations / sum(sample.seconds for sample in inside) if inside else 0.0,
         errors=max(errors, count_errors(error_codes)),
         error_codes=error_codes,
         baseline_ms=overlapping[0].baseline.latency_ms,
         latency_ms=median(latencies) if latencies else None,
-        served=served,
+        tried_until=max((sample.ended for sample in overlapping if sample.is_in_outage), default=None),
     )

@@ -11,12 +11,12 @@ from enum import IntEnum, auto
 from msgspec import Struct
 
 from console.model.application import ApplicationState
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import Verdict
 from console.model.diagnosis import SEVERITIES, Diagnosis
 from console.model.fault_catalogue import FAULTS
-from console.model.fault_record import list_injected_spans
 from console.model.health.cluster_level import Level, explain_unknown_state, find_lost_majority, has_lost_sql
 from console.model.health.component_health import evaluate_components, is_unable_to_lead
 from console.model.health.component_status import (
@@ -42,7 +42,6 @@ from console.util.formatting import format_duration
 from console.util.structs import replace
 
 from .lag import describe_lag
-from .measurement import ClientImpact, list_fault_times, measure_impact
 
 # SQL_STUCK is averaged and debounced, so on a real TiDB it stays active for 10 to 12s after a stall has ended.
 STUCK_FINDING_LAG_S = 15.0
@@ -106,7 +105,6 @@ class ClusterStatus(Struct, frozen=True):
 
     causes: tuple[OpenCause, ...]
     unhealthy_components: Mapping[str, ComponentStatus]  # by name; healthy components are omitted
-    client_impact: ClientImpact
     client_state: State | None  # None if there is no measured client impact
     state: State
     lost: frozenset[str]  # servers that are not participating in their Raft groups
@@ -137,8 +135,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
     is_unknown = view.level is Level.BLIND
     causes = () if is_unknown else _list_open_causes(view)
     unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
-    fault_times = list_fault_times(view.incidents, list_injected_spans(view.fault_records))
-    impact = measure_impact(view.cluster, fault_times)
+    impact = view.impact
     client_state = None if is_unknown else _evaluate_clients(view.cluster, impact)
     if view.cluster.application is None:
         client_state = _evaluate_sql_clients(causes, impact, client_state)
@@ -154,7 +151,6 @@ def build_cluster_status(view: View) -> ClusterStatus:
     status = ClusterStatus(
         causes=causes,
         unhealthy_components=unhealthy_components,
-        client_impact=impact,
         client_state=client_state,
         state=state,
         lost=frozenset(lost_components),
@@ -268,11 +264,12 @@ def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
 
 
 def _evaluate_sql_clients(causes: Sequence[OpenCause], impact: ClientImpact, measured: State | None) -> State | None:
-    """Report what throughput cannot show: rejected requests are no stall, and statements can wait while QPS rises."""
-    for cause in causes:
-        if cause.diagnosis.sql is not None and cause.diagnosis.sql.is_rejection and not cause.is_over:
-            level = Impact.SLOWED if measured is None else measured.impact
-            return State(level, StateValue.FAILING.fill_impact(0.0), "clients failing", effect="failing")
+    """Report what throughput cannot show: requests are rejected, or statements can wait while QPS rises."""
+    if any(each.diagnosis.sql is not None and each.diagnosis.sql.is_rejection and not each.is_over for each in causes):
+        stall = impact.find_ongoing(ImpactType.STALLED)
+        effect = "failing" if stall is None else f"failing for {format_duration(stall.seconds)}"
+        level = Impact.SLOWED if measured is None else measured.impact
+        return State(level, StateValue.FAILING.fill_impact(0.0), f"clients {effect}", effect=effect)
     stalls = (period for period in impact.periods if period.type is ImpactType.STALLED)
     if any(impact.t - stall.ended < STUCK_FINDING_LAG_S for stall in stalls):
         return measured
@@ -294,7 +291,7 @@ def _evaluate_application(cluster: Cluster, application: ApplicationState, clien
         stalled_s = stall.seconds
         value = StateValue.APP_STALLED.fill_impact(stalled_s)
         duration = format_duration(stalled_s)
-        if lag := describe_lag(cluster):
+        if lag := describe_lag(cluster, client_impact):
             return build_state(Impact.STALLED, value, lag, f"stuck for {duration}")
         return build_state(Impact.STALLED, value, f"app stalled for {duration}", f"stalled for {duration}")
     if client_impact.find_ongoing(ImpactType.FAILING) is not None:

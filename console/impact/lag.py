@@ -12,13 +12,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 
 from console.model.application import ApplicationPhase, ApplicationState, Period, SqlRound
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.election_settings import RaftSettings, read_raft_settings
-from console.model.impact_periods import ImpactType, clip_periods, merge_periods
+from console.model.impact_periods import ImpactType, Source, clip_periods, merge_periods
 from console.util.formatting import format_duration
 
 from .lock_waits import list_lock_outages
-from .measurement import classify_application, classify_probes
+from .recovery import measure_service
 from .thresholds import MAX_APP_SILENCE_S, MAX_ERROR_GAP_S, MAX_MISSING_SAMPLES
 
 LEASE_MARGIN_S = 1.0  # one round of read probes
@@ -26,69 +27,60 @@ MAX_SQL_ROUND_GAP_S = 3.0  # a longer gap between two rounds counts as unmeasure
 SQL_ROUND_S = 3.5  # maximum duration of a round while a server hangs
 
 
-def list_stalls(application: ApplicationState) -> list[Period]:
-    """Return the periods in which no probe passed, oldest first, including an ongoing one."""
-    stalls: list[Period] = []
-    for period in classify_application(application, ()):
-        stalls += period.gaps
-    return stalls
+def list_stalls(impact: ClientImpact) -> list[Period]:
+    """Return the periods in which no app probe passed, oldest first, including an ongoing one."""
+    return [gap for period in impact.periods if period.source is Source.APPLICATION for gap in period.gaps]
 
 
-def list_outages(application: ApplicationState) -> list[Period]:
-    """Return the periods in which no probe passed, or probes kept failing, oldest first."""
-    failing = (period.span for period in classify_application(application, ()) if period.type is ImpactType.FAILING)
-    return merge_periods([*list_stalls(application), *failing])
+def list_outages(impact: ClientImpact) -> list[Period]:
+    """Return the periods in which no app probe passed, or probes kept failing, oldest first."""
+    return merge_periods(measure_service(impact, Period(0.0, impact.t), source=Source.APPLICATION).disruptions)
 
 
-def measure_silence(application: ApplicationState) -> float:
-    """Return the number of seconds since a probe last passed, or 0 if the app is not stalled."""
-    for period in classify_application(application, ()):
-        if period.is_ongoing and period.gaps:
-            return period.gaps[-1].seconds
-    return 0.0
+def measure_silence(impact: ClientImpact) -> float:
+    """Return the number of seconds since an app probe last passed, or 0 if the app is not stalled."""
+    stall = impact.find_ongoing(ImpactType.STALLED)
+    return stall.gaps[-1].seconds if stall is not None and stall.source is Source.APPLICATION and stall.gaps else 0.0
 
 
-def is_serving(application: ApplicationState) -> bool:
+def is_serving(application: ApplicationState, impact: ClientImpact) -> bool:
     """Return whether the application is running and its last outage is known to be over."""
-    if application.phase is not ApplicationPhase.RUNNING or measure_silence(application):
+    if application.phase is not ApplicationPhase.RUNNING or measure_silence(impact):
         return False
-    outages = list_outages(application)
+    outages = list_outages(impact)
     return not outages or application.decided_until - outages[-1].ended > MAX_ERROR_GAP_S
 
 
-def list_cluster_outages(cluster: Cluster) -> list[Period]:
+def list_cluster_outages(cluster: Cluster, impact: ClientImpact) -> list[Period]:
     """Return the periods in which the cluster was unavailable or not measured, oldest first.
 
     These give a lower bound for the lag, which can fail an app. A pass needs `list_observed_outages`.
     """
-    return merge_periods([*list_observed_outages(cluster), *_list_unmeasured(cluster)])
+    return merge_periods([*list_observed_outages(cluster, impact), *_list_unmeasured(cluster, impact)])
 
 
-def list_observed_outages(cluster: Cluster) -> list[Period]:
+def list_observed_outages(cluster: Cluster, impact: ClientImpact) -> list[Period]:
     """Return the periods in which the cluster is known to have been unavailable, oldest first."""
-    outages: list[Period] = []
-    storage_outages = []
-    for period in classify_probes(cluster.reads.rounds):
-        if period.type is not ImpactType.UNKNOWN:
-            outages += period.gaps or [period.span]
-        if period.type is ImpactType.STALLED:
-            storage_outages.append(period.span)
+    periods = () if impact.probes is None else impact.probes.periods
+    stalls = [period for period in periods if period.type in (ImpactType.STALLED, ImpactType.BLOCKED)]
+    outages = [gap for stall in stalls for gap in stall.gaps or [stall.span]]
     if cluster.application is not None:
+        storage_outages = [stall.span for stall in stalls if stall.type is ImpactType.STALLED]
         outages += _list_sql_outages(cluster.application.sql_rounds, cluster.t)
         outages += list_lock_outages(cluster.application.sql_rounds, storage_outages, find_lease(cluster))
     return merge_periods(outages)
 
 
-def _list_unmeasured(cluster: Cluster) -> Iterator[Period]:
+def _list_unmeasured(cluster: Cluster, impact: ClientImpact) -> Iterator[Period]:
     """Yield the periods in which the read probes or the SQL probe did not run."""
-    rounds = cluster.reads.rounds
-    if not rounds:
+    probes = impact.probes
+    if probes is None:
         yield Period(-math.inf, cluster.t)
         return
-    yield Period(-math.inf, rounds[0].t)
-    yield from (period.span for period in classify_probes(rounds) if period.type is ImpactType.UNKNOWN)
-    if cluster.t - rounds[-1].t > MAX_MISSING_SAMPLES * rounds[-1].seconds:
-        yield Period(rounds[-1].t, cluster.t)
+    yield Period(-math.inf, probes.samples[0].t)
+    yield from (period.span for period in probes.periods if period.type is ImpactType.UNKNOWN)
+    if cluster.t - probes.latest.t > MAX_MISSING_SAMPLES * probes.latest.seconds:
+        yield Period(probes.latest.t, cluster.t)
 
     sql_rounds = () if cluster.application is None else cluster.application.sql_rounds
     for _, gap, is_measured in _list_sql_gaps(sql_rounds, cluster.t):
@@ -143,14 +135,14 @@ def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) 
     return max(available, key=lambda part: (part.seconds, part.began))
 
 
-def measure_lag(cluster: Cluster, period: Period) -> float | None:
+def measure_lag(cluster: Cluster, impact: ClientImpact, period: Period) -> float | None:
     """Return the longest lag within a period, or None if unmeasured time could hide a missed deadline."""
     application = cluster.application
     if application is None:
         return None
-    outages = clip_periods(list_outages(application), period)
-    lowest_s = find_longest_lag(list_cluster_outages(cluster), outages, find_lease(cluster))
-    highest_s = find_longest_lag(list_observed_outages(cluster), outages, find_lease(cluster))
+    outages = clip_periods(list_outages(impact), period)
+    lowest_s = find_longest_lag(list_cluster_outages(cluster, impact), outages, find_lease(cluster))
+    highest_s = find_longest_lag(list_observed_outages(cluster, impact), outages, find_lease(cluster))
     return None if lowest_s <= application.within_s < highest_s else lowest_s
 
 
@@ -170,17 +162,15 @@ def find_worst_hang(cluster: Cluster, cluster_outages: Sequence[Period], period:
     return max(lags, key=lambda pair: pair[1])
 
 
-def describe_lag(cluster: Cluster) -> str:
+def describe_lag(cluster: Cluster, impact: ClientImpact) -> str:
     """Return a clause that says the app is still down although the cluster is available, or an empty string."""
     application = cluster.application
-    if application is None:
-        return ""
-    stalled_s = measure_silence(application)
-    if not stalled_s:
+    stalled_s = measure_silence(impact)
+    if application is None or not stalled_s:
         return ""
 
     stall = Period(application.t - stalled_s, application.t)
-    cluster_outages = list_cluster_outages(cluster)
+    cluster_outages = list_cluster_outages(cluster, impact)
     available_s = stall.ended - find_cluster_return(cluster_outages, stall)
     if available_s < MAX_APP_SILENCE_S:
         return ""

@@ -1,4 +1,4 @@
-"""Decides when service was disrupted during a time window, and when it was not measured.
+"""Decides when service was disrupted during a time window, for the dashboard and for every kind of test.
 
 A disruption is a stall, a lasting throughput shortfall, a series of errors or a hung request. Clients have recovered
 when the last disruption of the failover has ended. Unmeasured time is neither a disruption nor service, so each
@@ -9,31 +9,33 @@ from __future__ import annotations
 
 import math
 import statistics
+from bisect import bisect_right
 from collections.abc import Collection, Iterable, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from console.model.application import Period
+from console.model.client_impact import ClientImpact
 from console.model.cluster import TrafficSample
 from console.model.error_codes import ErrorCodes, count_errors, sum_error_codes
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
 
-from .measurement import ClientImpact
 from .thresholds import (
     FAILOVER_S,
     HOLD_S,
     IMMEDIATE_ONSET_S,
     MAX_ERROR_GAP_S,
-    MAX_NOISE_STALL_S,
     MAX_RECURRENCE_GAP_S,
     MAX_TOLERATED_ERROR_SHARE,
     MIN_MISSED_S,
     MIN_RECURRENCE_S,
     MIN_UNEXPLAINED_ERRORS,
+    OUTAGE_S,
 )
 
-_LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED, ImpactType.NO_TRAFFIC)
+_LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED, ImpactType.NO_TRAFFIC, ImpactType.BLOCKED)
 
 
 class Bounds(NamedTuple):
@@ -85,7 +87,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     def failed_until_s(self) -> float:
         """The time from the start of the window until the last failure that is too long to be noise."""
         failures = merge_periods(self.failures, MIN_MISSED_S)
-        return self._find_end_s(span for span in failures if span.seconds > MAX_NOISE_STALL_S)
+        return self._find_end_s(span for span in failures if span.seconds > OUTAGE_S)
 
     @property
     def recovery(self) -> Bounds:
@@ -111,12 +113,18 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
         return max((span.ended - self.window.began for span in spans), default=0.0)
 
 
-def measure_service(impact: ClientImpact, window: Period, required_ops: float) -> ServiceRecord:
-    """Return what the workload experienced. A slowdown is a disruption while it is below `required_ops`."""
-    samples = list_client_samples(impact)
-    if samples and window.began < samples[-1].t < window.ended <= samples[-1].t + samples[-1].seconds + HOLD_S:
+def measure_service(
+    impact: ClientImpact, window: Period, required_ops: float = 0.0, source: Source = Source.CLIENT
+) -> ServiceRecord:
+    """Return what the clients of a source experienced. A slowdown is a disruption while it is below `required_ops`."""
+    samples = list_client_samples(impact, source)
+    if (
+        source is Source.CLIENT
+        and samples
+        and window.began < samples[-1].t < window.ended <= samples[-1].t + samples[-1].seconds + HOLD_S
+    ):
         window = Period(window.began, samples[-1].t)  # The next report is not due yet.
-    periods = list_client_periods(impact, window)
+    periods = list_client_periods(impact, window, source)
     stalls = [span for period in periods if period.type is ImpactType.STALLED for span in period.observed]
     errors = _list_errors(periods, samples, window)
     error_spans = _list_error_spans(periods, errors)
@@ -154,12 +162,8 @@ def find_recovery(periods: Sequence[ImpactPeriod], impact: ClientImpact, fault_b
     Unmeasured time during the failover may hide a disruption, so the recovery is never placed before it.
     """
     samples = list_client_samples(impact)
-    client_periods = [period for period in periods if period.source is Source.CLIENT]
-    other_periods = [period for period in periods if period.source is not Source.CLIENT]
-    errors = _list_errors(client_periods, samples, Period(fault_began, math.inf))
-    disruptions = _list_error_spans(client_periods, errors)
-    disruptions += [period.span for period in client_periods if period.type in _LOSS_TYPES]
-    disruptions += [period.span for period in other_periods if period.type is not ImpactType.HIGH_LATENCY]
+    disruptions = _list_error_spans(periods, _list_errors(periods, samples, Period(fault_began, math.inf)))
+    disruptions += [period.span for period in periods if period.type in _LOSS_TYPES]
 
     first, *later = sorted(disruptions or [period.span for period in periods])
     ended = first.ended
@@ -180,22 +184,22 @@ def _list_hangs(samples: Sequence[TrafficSample], since: float) -> list[Period]:
     return [Period(each.t - each.seconds, each.t) for each in samples if each.hung and each.t > since]
 
 
-def list_client_samples(impact: ClientImpact) -> Sequence[TrafficSample]:
-    """Return the workload's own reports. Server counters and the consistency check are no substitute."""
+def list_client_samples(impact: ClientImpact, source: Source = Source.CLIENT) -> Sequence[TrafficSample]:
+    """Return the samples of a source. Those of any other are no substitute."""
     traffic = impact.traffic
-    return traffic.samples if traffic is not None and traffic.source is Source.CLIENT else ()
+    return traffic.samples if traffic is not None and traffic.source is source else ()
 
 
-def list_client_periods(impact: ClientImpact, window: Period) -> list[ImpactPeriod]:
-    """Return the workload's impact periods that overlap the window."""
-    return [each for each in impact.periods if each.source is Source.CLIENT and measure_overlap(each.span, window)]
+def list_client_periods(impact: ClientImpact, window: Period, source: Source = Source.CLIENT) -> list[ImpactPeriod]:
+    """Return the impact periods of a source that overlap the window."""
+    return [each for each in impact.periods if each.source is source and measure_overlap(each.span, window)]
 
 
 def list_unmeasured(samples: Sequence[TrafficSample], window: Period) -> list[Period]:
     """Return the parts of the window that no sample covers, and that are long enough to hide a stall."""
     gaps = []
     covered_until = -math.inf
-    for sample in samples:
+    for sample in samples[max(0, bisect_right(samples, window.began, key=attrgetter("t")) - 1) :]:
         if sample.t - sample.seconds - covered_until > MIN_MISSED_S:
             gaps.append(Period(covered_until, sample.t - sample.seconds))
         covered_until = sample.t
@@ -263,7 +267,9 @@ def _list_errors(periods: Sequence[ImpactPeriod], samples: Sequence[TrafficSampl
     """Return the reports with more errors than the baseline, and the errors that crashed the tool, oldest first."""
     errors = []
     for period in periods:
-        if period.type is ImpactType.FAILING:
+        if period.type is ImpactType.FAILING and period.source is not Source.CLIENT:
+            errors.append(_Errors(period.span, period.errors, period.error_codes))
+        elif period.type is ImpactType.FAILING:
             for sample in samples:
                 if period.began < sample.t <= period.ended:
                     total = max(sample.errors, count_errors(sample.error_codes))
@@ -276,6 +282,8 @@ def _list_errors(periods: Sequence[ImpactPeriod], samples: Sequence[TrafficSampl
 
 def _list_error_spans(periods: Sequence[ImpactPeriod], errors: Sequence[_Errors]) -> list[Period]:
     baseline_ops = max((period.baseline_ops or 0.0 for period in periods), default=0.0)
+    if any(period.source is Source.APPLICATION for period in periods):  # It has too few probes to tell a rate.
+        return [each.span for each in errors if each.total >= MIN_UNEXPLAINED_ERRORS]
     return [*_list_error_bursts(errors, baseline_ops), *_list_error_series(errors)]
 
 

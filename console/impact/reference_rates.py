@@ -1,6 +1,6 @@
 """Throughput baselines for decisions at one point in time, in operations per second.
 
-Abort conditions, success criteria and revert verification compare against these. `baseline.py` computes the moving
+Success criteria and revert verification compare against these. `baseline.py` computes the moving
 baseline with which samples are classified.
 """
 
@@ -19,7 +19,6 @@ from .thresholds import (
     MAX_STUCK_SHARE,
     MIN_BASELINE_INTERVALS,
     MIN_BASELINE_S,
-    RECENT_BASELINE_S,
     RELEARN_S,
 )
 
@@ -50,13 +49,6 @@ def select_baseline(
     inside = [sample for sample in samples if window.began < sample.t <= window.ended]
     changed = max((t for t in load_changes if t <= window.ended - MIN_BASELINE_S), default=window.began)
     return [sample for sample in inside if sample.t > changed] or inside
-
-
-def measure_baseline_ops(cluster: Cluster) -> float | None:
-    """Return the client's median throughput over the last minute, or since the data check started."""
-    window = Period(cluster.t - RECENT_BASELINE_S, cluster.t)
-    rates = [each.ops for each in select_baseline(cluster.workload.intervals, window, list_load_changes(cluster))]
-    return median(rates) if rates else None
 
 
 def measure_baseline_before(load: Workload, t: float) -> float | None:

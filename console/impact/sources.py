@@ -7,9 +7,10 @@ availability: `AVAILABLE_OPS` or zero.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from itertools import chain, pairwise
+from itertools import pairwise
 from statistics import median_low
 
 from console.model.application import ApplicationState, Period
@@ -18,7 +19,6 @@ from console.model.impact_periods import Source, clip_periods, merge_periods
 from console.model.reads import ReadRound
 from console.util.structs import replace
 
-from .caching import memoize_by_chunk
 from .thresholds import (
     GAP_SHARE,
     MAX_APP_SILENCE_S,
@@ -41,38 +41,36 @@ def is_steady_traffic(intervals: Sequence[TrafficSample]) -> bool:
     return bool(recent) and median_low(recent) >= MIN_STEADY_OPS
 
 
-def drop_averages(intervals: Sequence[TrafficSample], source: Source) -> list[TrafficSample]:
-    """Drop each report that spans missing ones, unless it shows a stall throughout.
+def select_reports(intervals: Sequence[TrafficSample], start: int, source: Source) -> list[TrafficSample]:
+    """Return the intervals from index `start` on, without those that span missing ones and show no stall throughout.
 
     A cumulative counter gives only the mean for that time, in which a client that catches up can hide an outage.
     """
+    if not source.is_conclusive:
+        return list(intervals[start:])
     max_periods = _MAX_SCRAPE_PERIODS if source.is_server_side else _MAX_REPORT_PERIODS
-    kept = list(intervals[:2])
-    for older, previous, interval in zip(intervals, intervals[1:], intervals[2:], strict=False):
-        period_s = max(1.0, older.seconds, previous.seconds)
-        is_average = interval.seconds - interval.idle_s > max_periods * period_s
-        if not is_average or interval.ops <= GAP_SHARE * previous.ops:
+    kept = list(intervals[start:2])
+    for index in range(max(2, start), len(intervals)):
+        older, previous, interval = intervals[index - 2 : index + 1]
+        is_average = interval.seconds - interval.idle_s > max_periods * max(1.0, older.seconds, previous.seconds)
+        if not is_average or interval.ops <= GAP_SHARE * previous.ops or interval.errors > interval.count:
             kept.append(interval)
     return kept
 
 
-def convert_reports(intervals: Sequence[TrafficSample]) -> list[TrafficSample]:
-    """Convert a client's reports to samples.
+def convert_intervals(intervals: Sequence[TrafficSample], source: Source) -> list[TrafficSample]:
+    """Convert a workload's intervals to samples.
 
-    Reports can arrive late and in bursts, so each is shifted earlier until it does not overlap the next. A report that
-    starts with a long idle time is split into an idle sample and an active one.
+    The counters of the stores are shifted earlier by the mean scrape delay. Reports can arrive late and in bursts, so
+    each is shifted earlier until it does not overlap the next. A report that starts with a long idle time is split into
+    an idle sample and an active one.
     """
+    if source is Source.STORES:
+        lags = [interval.t - interval.scraped_at for interval in intervals if interval.scraped_at is not None]
+        lag_s = sum(lags) / len(lags) if lags else 0.0
+        return [replace(interval, t=interval.t - lag_s) for interval in intervals]
     samples = list[TrafficSample]()
-    latest_end = intervals[-1].t
-    for convert, chunk in reversed(list(memoize_by_chunk(_align_reports, intervals))):
-        aligned, latest_end = convert(chunk, latest_end)
-        samples += aligned
-    return samples[::-1]
-
-
-def _align_reports(intervals: Sequence[TrafficSample], latest_end: float) -> tuple[list[TrafficSample], float]:
-    """Return samples that end by `latest_end`, newest first, and the time at which the oldest begins."""
-    samples = list[TrafficSample]()
+    latest_end = math.inf
     for interval in reversed(intervals):
         overlaps_next = interval.t > latest_end + INSTANT_S
         sample = replace(interval, t=latest_end) if overlaps_next else interval
@@ -83,21 +81,14 @@ def _align_reports(intervals: Sequence[TrafficSample], latest_end: float) -> tup
             samples.append(_build_sample(Period(latest_end, sample.t - active_s), ops=0.0))
         else:
             samples.append(sample)
-    return samples, latest_end
+    return samples[::-1]
 
 
-def convert_store_counters(intervals: Sequence[TrafficSample]) -> list[TrafficSample]:
-    """Convert the stores' counters to samples, shifted earlier by the mean scrape delay."""
-    lags = [interval.t - interval.scraped_at for interval in intervals if interval.scraped_at is not None]
-    lag_s = sum(lags) / len(lags) if lags else 0.0
-    return [replace(interval, t=interval.t - lag_s) for interval in intervals]
-
-
-def convert_application(application: ApplicationState) -> list[TrafficSample]:
-    """Convert the app's probes to samples. A failure is recorded at the time its probe was sent."""
+def convert_application(application: ApplicationState, since: float) -> list[TrafficSample]:
+    """Convert the app's probes after a time to samples. A failure is recorded at the time its probe was sent."""
     if application.last_pass is None:
         return []
-    stalls = list(application.stalls)
+    stalls = [stall for stall in application.stalls if stall.ended > since]
     if application.t - application.last_pass > MAX_APP_SILENCE_S:
         stalls.append(Period(application.last_pass, application.t))
     failures = Counter(application.failures)  # by time
@@ -130,10 +121,6 @@ def convert_tso_probe(rounds: Sequence[ReadRound]) -> list[TrafficSample]:
 
 def convert_read_latencies(rounds: Sequence[ReadRound]) -> list[TrafficSample]:
     """Return one sample per round of read probes, with the percentage of available regions and the slowest read."""
-    return list(chain.from_iterable(convert(chunk) for convert, chunk in memoize_by_chunk(_convert_rounds, rounds)))
-
-
-def _convert_rounds(rounds: Sequence[ReadRound]) -> list[TrafficSample]:
     samples = list[TrafficSample]()
     for each in rounds:
         slowest_ms = each.slowest_ms

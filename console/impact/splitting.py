@@ -6,12 +6,13 @@ from collections.abc import Sequence
 from statistics import fmean, median
 
 from console.model.application import Period
+from console.model.client_impact import ClientImpact
 from console.model.cluster import TrafficSample
 from console.model.error_codes import count_errors, sum_error_codes
 from console.model.impact_periods import ImpactPeriod, Source, clip_periods
 from console.util.structs import replace
 
-from .measurement import ClientImpact
+from .thresholds import MAX_BRIDGED_S
 
 
 def split_period(period: ImpactPeriod, t: float, impact: ClientImpact) -> tuple[ImpactPeriod, ImpactPeriod]:
@@ -26,12 +27,17 @@ def split_period(period: ImpactPeriod, t: float, impact: ClientImpact) -> tuple[
     if period.tool_failure is not None:  # Its errors are those that made the tool exit.
         return earlier, replace(later, errors=0, error_codes=())
 
-    sampled_errors = sum(max(sample.errors, count_errors(sample.error_codes)) for sample in earlier_samples)
-    earlier_errors = min(period.errors, sampled_errors)
+    earlier_errors = min(period.errors, _count_errors(earlier_samples))
+    if samples and samples[0].t - period.began > MAX_BRIDGED_S:  # The oldest samples have been discarded.
+        earlier_errors = max(0, period.errors - _count_errors(samples[len(earlier_samples) :]))
     return (
         _assign_errors(earlier, earlier_errors, earlier_samples),
         _assign_errors(later, period.errors - earlier_errors, samples[len(earlier_samples) :]),
     )
+
+
+def _count_errors(samples: Sequence[TrafficSample]) -> int:
+    return sum(max(sample.errors, count_errors(sample.error_codes)) for sample in samples)
 
 
 def _list_samples(period: ImpactPeriod, impact: ClientImpact) -> list[TrafficSample]:

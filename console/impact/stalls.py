@@ -18,7 +18,7 @@ from operator import attrgetter
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.impact_periods import measure_overlap
+from console.model.impact_periods import ImpactType, measure_overlap
 from console.util.structs import replace
 
 from .baseline import RatedSample
@@ -27,12 +27,12 @@ from .thresholds import (
     GAP_SHARE,
     HOLD_S,
     MAX_BRIDGED_S,
-    MAX_NOISE_STALL_S,
     MAX_TRICKLE_S,
     MIN_COARSE_SAMPLE_S,
     MIN_MISSED_OPERATIONS,
     MIN_MISSED_S,
     MIN_RESUMED_S,
+    OUTAGE_S,
     STALL_SHARE,
 )
 
@@ -48,7 +48,7 @@ class Stall(Struct, frozen=True):
 
 
 def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]:
-    """Return the stalls in consecutive samples, oldest first.
+    """Return the stalls in consecutive samples, oldest first, including those that may be noise.
 
     Args:
         probe_stalls: The periods in which probes were not served. They locate stalls that are shorter than a sample.
@@ -71,8 +71,7 @@ def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]
         if not any(measure_overlap(stall.span, probe_stall) for stall in stalls):
             stalls += _find_hidden_stall(samples, probe_stall)
 
-    significant = [stall for stall in stalls if _is_significant(stall, samples)]
-    return sorted(significant, key=lambda stall: stall.span)
+    return sorted(stalls, key=lambda stall: stall.span)
 
 
 def bridge_stalls(runs: Sequence[Samples], restarts: Sequence[float]) -> list[Samples]:
@@ -98,7 +97,7 @@ def _is_stall_open(run: Samples, following: RatedSample) -> bool:
         return False
     if _is_gap(run[-1]) and _is_gap(following):
         return True
-    return any(stall.span.ended >= run[-1].ended for stall in find_stalls(run, ()))
+    return any(each.span.ended >= run[-1].ended and is_significant(each, run) for each in find_stalls(run, ()))
 
 
 def select_overlapping(samples: Samples, span: Period) -> Samples:
@@ -114,7 +113,7 @@ def select_inside(samples: Samples, span: Period) -> Samples:
 
 
 def _is_gap(sample: RatedSample) -> bool:
-    return sample.share <= GAP_SHARE
+    return sample.share <= GAP_SHARE or (sample.settled_as is ImpactType.STALLED and sample.share < STALL_SHARE)
 
 
 def _find_runs(indexes: Iterable[int]) -> Iterator[range]:
@@ -205,6 +204,8 @@ def _estimate_span(samples: Samples, low: range) -> Period:
 
     after = samples[low.stop : low.stop + 2]
     final = samples[low[-1]]
+    if samples[last].is_in_outage and 0 < final.ended - samples[last].ended <= HOLD_S:
+        return Period(began, samples[last].ended + samples[last + 1].missed_s)  # An outage ends with its first success.
     ended = final.ended if last == low[-1] else final.began + final.missed_s
     ended += _measure_edge(after)
     return Period(began, ended)
@@ -240,11 +241,12 @@ def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
     return [Stall(Period(ended - missed_s, ended), gaps=())]
 
 
-def _is_significant(stall: Stall, samples: Samples) -> bool:
-    if stall.span.seconds <= MIN_MISSED_S:
+def is_significant(stall: Stall, samples: Samples) -> bool:
+    """Return whether a stall is too long for a chance gap between the client's requests."""
+    seconds = stall.span.seconds
+    if seconds <= MIN_MISSED_S:
         return False
     baseline = select_overlapping(samples, stall.span)[0].baseline
-    if baseline.ops is None:
+    if baseline.ops is None or seconds >= OUTAGE_S:
         return True
-    dispersion = baseline.dispersion if stall.span.seconds <= MAX_NOISE_STALL_S else 1.0
-    return baseline.ops * stall.span.seconds >= MIN_MISSED_OPERATIONS * dispersion
+    return baseline.ops * seconds >= MIN_MISSED_OPERATIONS * (baseline.dispersion if baseline.has_lulls else 1.0)

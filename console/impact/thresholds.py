@@ -5,6 +5,12 @@ at the baseline rate.
 """
 
 MAX_INTERVALS = 900  # samples kept; at one per second, this covers the longest fault plus its baseline and recovery
+REVISION_S = 30.0  # how long a classification can change, mainly because an incident opens after its onset
+
+# The floor, which no baseline overrules
+OUTAGE_S = 10.0  # if clients keep trying and nothing succeeds for this long, that is a critical outage
+MIN_HUNG_SESSIONS = 3.0  # fewer waiting sessions are more likely an export or a standby worker
+MAX_HEALTH_CHECKS_PER_S = 10.0  # a proxy's TCP health checks count as failed logins
 
 # Baseline
 BASELINE_S = 30.0  # window of the median, which follows a load change within half this time
@@ -18,7 +24,6 @@ MIN_STEADY_OPS = 5.0  # minimum traffic that can replace a workload; at this rat
 STEADY_S = 10.0  # how long that rate must hold, which excludes query bursts from monitoring agents
 
 # Reference rates
-RECENT_BASELINE_S = 60.0  # lookback window for throughput percentages in abort conditions
 BASELINE_INTERVALS = 120  # the most client reports in a baseline from before a fault
 MIN_BASELINE_INTERVALS = 8  # the fewest client reports in that baseline
 MAX_RATE_RATIO = 1.25  # two rates within this ratio count as equal
@@ -31,7 +36,6 @@ MAX_TRICKLE_S = 5.0  # staying below `STALL_SHARE` for longer is a severe slowdo
 MIN_RESUMED_S = 3.0  # two stalls with less baseline work than this between them count as one outage
 MIN_MISSED_S = 1.5  # minimum missed work for a stall or slowdown; a busy host can cost a client a full second
 MIN_MISSED_OPERATIONS = 8  # with random arrivals, there is a 1 in 3,000 chance of a gap this large
-MAX_NOISE_STALL_S = 10.0  # however much the baseline varies, that cannot explain a longer stall
 MIN_COARSE_SAMPLE_S = 3.0  # a sample this long can hide an entire stall
 
 # Slowdowns
@@ -60,7 +64,7 @@ FAILOVER_S = 25.0  # longer than a leader lease plus an election, so any disrupt
 # Missing data
 MAX_MISSING_SAMPLES = 3  # a longer gap in a source's samples counts as unmeasured
 MAX_JITTER_S = 0.75  # the same limit while throughput is low, because the next sample would backdate the recovery
-MAX_BRIDGED_S = 60.0  # a stall continues through this much unmeasured time; after more, its end is unknown
+MAX_BRIDGED_S = 60.0  # a stall continues through this much unmeasured time or backoff; after more, its end is unknown
 MAX_APP_SILENCE_S = 2.0  # maximum time without a passing probe; while one is pending, the next is sent after 1s
 MAX_RETURN_S = 30.0  # a client that resumes later than this after a fault was probably restarted
 

@@ -6,7 +6,9 @@ a `NO_TRAFFIC` period that names the tool's failure, and is never classified as 
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
+from operator import attrgetter
 
 from console.model.cluster import TrafficSample
 from console.model.error_codes import count_errors
@@ -33,24 +35,10 @@ def add_downtimes(
     return combined
 
 
-def _find_last_sample_until(samples: Sequence[TrafficSample], t: float) -> TrafficSample:
-    """Return the last sample at or before `t`, which must not precede the first sample."""
-    for sample in reversed(samples):
-        if sample.t <= t:
-            return sample
-    raise ValueError(f"no sample at or before {t}")
-
-
-def _find_first_sample_after(samples: Sequence[TrafficSample], t: float) -> TrafficSample | None:
-    for sample in samples:
-        if sample.t > t:
-            return sample
-    return None
-
-
 def _build_period(downtime: ToolDowntime, samples: Sequence[TrafficSample], now: float) -> ImpactPeriod:
-    before = _find_last_sample_until(samples, downtime.began)
-    after = _find_first_sample_after(samples, downtime.began)
+    index = bisect_right(samples, downtime.began, key=attrgetter("t"))
+    before = samples[index - 1]
+    after = samples[index] if index < len(samples) else None
     # The report interrupted by the failure is lost. If it covered a long time, that time remains unknown.
     began = before.t if downtime.began - before.t <= MIN_MISSED_S else downtime.began
     ended = now if downtime.ended is None else downtime.ended

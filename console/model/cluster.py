@@ -10,7 +10,6 @@ from types import MappingProxyType
 from typing import Any
 
 from msgspec import Struct
-from msgspec.structs import astuple
 
 from .application import ApplicationState
 from .component import Role
@@ -206,26 +205,12 @@ class Store(Struct, frozen=True):
     metrics: StoreMetrics | None = None
 
 
-class SqlCounts(Struct, frozen=True):
-    """Statement counts of TiDB servers over a time range."""
-
-    statements: float = 0.0
-    errors: float = 0.0  # failed statements
-    timed: float = 0.0  # the statements in the latency histogram
-    spent_s: float = 0.0  # their total latency
-
-    def add(self, other: SqlCounts, factor: float = 1.0) -> SqlCounts:
-        """Return `self + factor * other`, with each count clamped at zero."""
-        pairs = zip(astuple(self), astuple(other), strict=True)
-        return SqlCounts(*(max(0.0, own + factor * added) for own, added in pairs))
-
-
 class SqlSpan(Struct, frozen=True):
     """The traffic of one TiDB server between two times."""
 
     began: float
     ended: float
-    counts: SqlCounts
+    counts: Mapping[str, float] = EMPTY_MAPPING  # by `SqlMetric`; a gauge is multiplied by the duration
     is_down: bool = False
 
 
@@ -233,7 +218,7 @@ class SqlHistory(Struct, frozen=True):
     """The traffic of one TiDB server that has not been added to the workload yet."""
 
     spans: tuple[SqlSpan, ...]  # consecutive; the last span is always kept and marks the end of known traffic
-    estimated: SqlCounts = SqlCounts()  # estimated traffic between the last scrape and the server's failure
+    estimated: Mapping[str, float] = EMPTY_MAPPING  # the traffic between the last scrape and the server's failure
 
 
 class SqlTraffic(Struct, frozen=True):
@@ -245,6 +230,7 @@ class SqlTraffic(Struct, frozen=True):
 
     servers: Mapping[str, SqlHistory] = EMPTY_MAPPING
     summed_until: float = 0.0
+    unreported_errors: Mapping[str, float] = EMPTY_MAPPING  # by metric, what rounding has left for the next interval
 
 
 class SqlServer(Struct, frozen=True):
@@ -282,6 +268,16 @@ class Regions(Struct, frozen=True):
     leaders: Mapping[str, int] = EMPTY_MAPPING  # store name -> number of regions it leads
 
 
+class SqlSessions(Struct, frozen=True):
+    """What the sessions of all TiDB servers did during a sample. Numbers of sessions are means."""
+
+    connected: float = 0.0
+    in_flight: float = 0.0
+    unfinished: float = 0.0  # in flight, and not accounted for by the statements that finished
+    waiting: float = 0.0  # unfinished, and neither reading from the stores nor throttled
+    failed_logins: float = 0.0  # a count
+
+
 class TrafficSample(Struct, frozen=True):
     """One sample of client traffic, from any source. It covers the `seconds` that end at `t`."""
 
@@ -299,7 +295,42 @@ class TrafficSample(Struct, frozen=True):
     # Load tools print error codes separately from their reports, so the sum can differ from `errors`.
     error_codes: ErrorCodes = ()
     percentile: tuple[int, float] | None = None  # rank and milliseconds; sysbench reports this in place of a mean
-    hung: int = 0  # requests that had waited for about `MIN_HUNG_S` at time `t`; built-in SQL workload and TiDB only
+    hung: int = 0  # requests that had waited for about `MIN_HUNG_S` at time `t`; built-in SQL workload only
+    sessions: SqlSessions = SqlSessions()  # TiDB only
+
+
+class Outage(Struct, frozen=True):
+    """A time in which clients kept trying and nothing succeeded, as found by `impact/floor.py`."""
+
+    began: float
+    tried_at: float  # the end of the latest interval with an attempt
+    ended: float  # later than `tried_at` while clients may be backing off, and earlier if some requests succeeded
+    min_waiting: float  # the number of waiting sessions that counts as an attempt
+    usual_logins_per_s: float  # the failed logins of health checks
+    is_confirmed: bool = False  # it has lasted long enough
+    is_ongoing: bool = True
+    attempts: float = 0.0  # failed requests, plus the seconds that sessions have waited
+    backoff_s: float = 0.0  # the longest time between two attempts
+    tolerated_successes: float = 0.0  # how many more can be attributed to monitoring queries
+
+
+class OutageState(Struct, frozen=True):
+    """The outages in a workload's intervals until time `t`, and what is needed to tell them from idle time."""
+
+    t: float = 0.0
+    current: Outage | None = None  # the one that another failed attempt would continue
+    earlier: tuple[Outage, ...] = ()  # the latest confirmed ones
+    served: tuple[TrafficSample, ...] = ()  # the latest intervals with successes
+    standing_sessions: float = 0.0  # those that wait even while clients are served, such as standby workers
+    healthy_s: float = 0.0
+    healthy_failed_logins: float = 0.0  # during `healthy_s`
+    tolerated_logins: float = 0.0  # how many more can fail because of health checks
+
+    @property
+    def ongoing(self) -> Outage | None:
+        """The current outage, if it is confirmed and clients are still trying."""
+        outage = self.current
+        return outage if outage is not None and outage.is_confirmed and outage.is_ongoing else None
 
 
 class ClientErrorBurst(Struct, frozen=True):
@@ -343,6 +374,8 @@ class Workload(Struct, frozen=True):
     """Client traffic, parsed from load generator output. Falls back to server-side counters if there is no client."""
 
     intervals: tuple[TrafficSample, ...] = ()
+    outages: OutageState = OutageState()
+    earlier_outages: OutageState = OutageState()  # before the latest interval, to which a load tool can still add rows
     counters: SummaryCounters = SummaryCounters()
     last_line: float | None = None  # time of the latest line of any kind
     last_summary: float | None = None  # time of the latest complete summary

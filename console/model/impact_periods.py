@@ -75,6 +75,7 @@ class ImpactPeriod(Struct, frozen=True):
     gaps: tuple[Period, ...] = ()  # the parts of a stall in which nothing was served
     error_codes: ErrorCodes = ()  # the counts add up to `errors`, unless the source reports no codes
     tool_failure: ToolFailure | None = None  # why there was no traffic, if the console runs the load tool
+    tried_until: float | None = None  # until then, clients were seen to keep trying without success
     is_continuation: bool = False  # the later part of a period that was split at an injection
     has_hung: bool = False  # a test found that requests hung
     served: tuple[Period, ...] = ()  # the brief recoveries within a stall, which do not count toward its duration

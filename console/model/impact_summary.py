@@ -82,3 +82,6 @@ class ImpactSummary(Struct, frozen=True):
         if self.source in (None, Source.PROBES, Source.APPLICATION):
             return None
         return sum(period.missed_operations for period in self.periods if period.source is not Source.PROBES)
+
+
+NO_MEASUREMENT = ImpactSummary()

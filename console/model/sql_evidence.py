@@ -46,6 +46,7 @@ class SqlMetric(StrEnum):
     ERRORS = "sql_errors"
     SECONDS = "sql_s"  # the total latency of finished statements
     TIMED = "sql_timed_n"
+    BEGINS_AND_ROLLBACKS = "sql_control_n"
     LOCK_WAITS = "sql_lock_waits"  # rises about once per second for each statement that waits for a lock
     IN_FLIGHT = "sql_in_flight"
     DDL_IN_FLIGHT = "sql_ddl_in_flight"  # sessions that wait for their DDL job

@@ -8,6 +8,7 @@ from enum import StrEnum
 from msgspec import Struct, field
 
 from .checklist import Checklist
+from .client_impact import ClientImpact
 from .cluster import EMPTY_MAPPING, Cluster
 from .diagnosis import Diagnosis, DiagnosisRun
 from .fault import Availability, Fault, Injection, InjectionState, Revert
@@ -17,7 +18,6 @@ from .incident import Incident
 from .lab_check import ForeignFault
 from .labeled_enum import LabeledEnum
 from .result_summary import ResultSummary
-from .traffic_history import TrafficHistory
 
 SIMULATED_SOURCE = "simulated"  # timeline source for simulator events
 ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # the first two are worth the most points
@@ -233,6 +233,7 @@ class View(Struct, frozen=True):
     # The current rule-based diagnosis, by incident ID.
     verdicts: Mapping[str, Diagnosis] = field(default_factory=lambda: EMPTY_MAPPING)
     looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # deciding test results, by incident ID
+    impact: ClientImpact = ClientImpact()
     fault_records: tuple[FaultRecord, ...] = ()  # one for each fault of this session, injected or not, oldest first
     diagnosis: DiagnosisRun | None = None  # the current or latest diagnosis run
     earlier: tuple[DiagnosisRun, ...] = ()  # previous diagnosis runs, newest first
@@ -244,7 +245,6 @@ class View(Struct, frozen=True):
     playback: Playback | None = None
     chapter: Chapter | None = None
     marks: tuple[tuple[float, str], ...] = ()  # (time, `ChartMark` value) for each milestone of the fault records
-    earlier_traffic: TrafficHistory = TrafficHistory()  # what was measured before the current workload
     load_on: bool | None = None  # whether the workload is running; None if unknown
     starting: str = ""  # the startup task in progress before the first observation
     record_path: str = ""

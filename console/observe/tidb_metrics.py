@@ -48,6 +48,8 @@ _METRIC_BY_SERIES: dict[tuple[str, str], str] = {
     (_REQUEST_SECONDS, "PessimisticLock"): SqlMetric.LOCK_SECONDS,
     ("process_cpu_seconds_total", ""): SqlMetric.CPU_SECONDS,
     ("tidb_server_maxprocs", ""): SqlMetric.CORES,
+    ("tidb_executor_statement_total", "Begin"): SqlMetric.BEGINS_AND_ROLLBACKS,
+    ("tidb_executor_statement_total", "Rollback"): SqlMetric.BEGINS_AND_ROLLBACKS,
     **{("tidb_executor_statement_total", name): _STARTED + name for name in ("Set", *_STATEMENT_TYPES)},
 }
 _PREFIX_BY_REQUEST = {

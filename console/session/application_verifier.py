@@ -132,7 +132,8 @@ class DataVerifier:
             return Verification(DataStatus.PASSED, quoted.error, quoted.output, len(attempts))
 
         application = self._resources.pipeline.cluster.application
-        is_app_down = application is not None and bool(application.end or measure_silence(application))
+        impact = self._resources.pipeline.measure_impact()
+        is_app_down = application is not None and bool(application.end or measure_silence(impact))
         failure = Verification(
             status=DataStatus.FAILED,
             reason=last.error,
@@ -203,7 +204,7 @@ class DataVerifier:
 
     def _is_app_serving(self) -> bool:
         application = self._resources.pipeline.cluster.application
-        return application is not None and is_serving(application)
+        return application is not None and is_serving(application, self._resources.pipeline.measure_impact())
 
     def _list_injections(self) -> frozenset[str]:
         actor = self._resources.actor

@@ -203,6 +203,7 @@ class DiagnosisPolicy:
             earlier_tickets=tickets,
             changes=changes,
             calm=self._baseline_history,
+            impact=diagnosed.impact,
         )
         request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
         await self._save(save_prompt, diagnosed.incident.id, request, bundle)

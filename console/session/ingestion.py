@@ -40,7 +40,7 @@ class Ingestion:
         has_changed = pipeline.feed(obs)
         if obs.kind.startswith("stats/"):
             self._parts.usage.add_sample(pipeline.cluster, obs.kind.removeprefix("stats/"))
-        self._parts.timeline.observe(obs, pipeline.cluster)
+        self._parts.timeline.observe(obs, pipeline.cluster, pipeline.measure_impact)
         if has_changed:
             self._report_incidents()
         if has_changed or obs.kind == "tick":

@@ -13,7 +13,6 @@ from console.faults.injection_planner import build_refused_preview, refuse_unche
 from console.faults.platform import get_platform
 from console.faults.revert_procedure import describe_early_end, find_worst_outcome
 from console.faults.revert_scheduler import describe_expiry
-from console.impact.reference_rates import measure_baseline_ops
 from console.model import abort_conditions
 from console.model.builtin_load import BuiltinLoadState, LoadPhase, LoadRequest
 from console.model.cluster import Cluster
@@ -194,7 +193,7 @@ class Operations:
         try:
             default_conditions = self._resources.settings.safety.abort_if
             watch = abort_conditions.start_watch(
-                request.abort_if, measure_baseline_ops(self._cluster), default_conditions
+                request.abort_if, self._resources.pipeline.measure_impact().baseline_ops, default_conditions
             )
         except abort_conditions.AbortError as error:
             return await self._record_refusal(request, Refusal(RefusalCode.BAD_ABORT, str(error)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from console.boundary.shapes import read_mapping
@@ -12,6 +12,7 @@ from console.impact.lag import (
     describe_lag,
 )
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, EngineEvent
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
@@ -163,10 +164,10 @@ class Timeline:
             if not is_simulator_detail:
                 self._log_event(event)
 
-    def observe(self, obs: Observation, cluster: Cluster) -> None:
+    def observe(self, obs: Observation, cluster: Cluster, measure_impact: Callable[[], ClientImpact]) -> None:
         """Add timeline events for any platform, PD leader, source, app or load tool change in an observation."""
         if obs.src == APPLICATION and cluster.application is not None:
-            self._add_application_changes(cluster, cluster.application)
+            self._add_application_changes(cluster, cluster.application, measure_impact())
         elif obs.src == LOAD_TOOL and obs.kind == STATE_KIND and cluster.load_tool is not None:
             self._add_tool_changes(obs.t, cluster.load_tool)
 
@@ -218,7 +219,7 @@ class Timeline:
             line += f" on {instance.host}"
         self._log_event(TimelineEvent(event.t, source, line, tone, action=event.action))
 
-    def _add_application_changes(self, cluster: Cluster, application: ApplicationState) -> None:
+    def _add_application_changes(self, cluster: Cluster, application: ApplicationState, impact: ClientImpact) -> None:
         """Log app readiness, verification results, slow recovery, panics and exits."""
         before = self._application or replace(application, phase=ApplicationPhase.STARTING, panics=())
         self._application = application
@@ -241,7 +242,7 @@ class Timeline:
             elif application.phase is ApplicationPhase.RUNNING:
                 self.add_event(t, "app", "app ready", "good")
 
-        lag = describe_lag(cluster) if application.phase is ApplicationPhase.RUNNING else ""
+        lag = describe_lag(cluster, impact) if application.phase is ApplicationPhase.RUNNING else ""
         if lag and not self._is_application_late:
             self.add_event(t, "app", lag, "bad")
         self._is_application_late = bool(lag)

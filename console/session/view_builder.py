@@ -56,7 +56,7 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         diagnosis=parts.diagnoser.run,
         earlier=parts.diagnoser.earlier,
         has_model=parts.policy.has_model,
-        earlier_traffic=parts.tracker.earlier_traffic,
+        impact=resources.pipeline.measure_impact(),
         timeline=parts.timeline.events,
         revert=parts.operations.progress,
         chapter=chapter,

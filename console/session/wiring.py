@@ -52,7 +52,7 @@ def build_session(resources: SessionResources) -> Session:
         return align_ended_incidents(pipeline.diagnosed, tracker.records)
 
     timeline = Timeline()
-    tracker = FaultTracker()
+    tracker = FaultTracker(pipeline.impact_log)
     sinks = Sinks(tracker, timeline, LogSink(), changed=changes.note_change)
     tickets = Tickets.create(resources)
     ticket_writer = TicketWriter(resources, tickets, list_ticket_incidents, tracker.find_record, sinks.emit)

@@ -6,7 +6,6 @@ import time
 from collections.abc import Sequence
 
 from console.experiments.runs.experiment import create_run_id
-from console.impact.cluster_status import build_cluster_status
 from console.model.application import Period
 from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
@@ -85,7 +84,7 @@ def limit_rerun_to_failures(checklist: Checklist, command: str, shell: ShellOpti
 
 def capture_chart(view: View, fault: Period, baseline_ops: float | None = None) -> ScenarioChart | None:
     """Copy the dashboard's chart since just before an injection, because the session keeps only recent samples."""
-    impact = build_cluster_status(view).client_impact
+    impact = view.impact
     if impact.traffic is None:
         return None
     since = fault.began - CHART_LEAD_S

@@ -140,6 +140,7 @@ class Trial(ABC):
         if self.evidence.injections:
             began = min(now if each.called is None else each.called for each in self.evidence.injections)
             self.evidence.fault = Period(began, now)
+            self.harness.pipeline.impact_log.start_test(began)
 
     async def _revert_and_recover(self) -> None:
         if not self.evidence.unreverted:
@@ -176,6 +177,7 @@ class Trial(ABC):
             self._enter(Phase.CHECK)
             await self.collect()
         finally:
+            self.harness.pipeline.impact_log.end_test()
             fault = self.evidence.fault
             expected_exits = [] if fault is None else self.list_expected_exits(fault)
             self.evidence.crashes = await self.crash_ledger.collect(expected_exits)

@@ -9,9 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from console.impact.cluster_status import build_cluster_status
 from console.impact.fault_outcome import FaultOutcome, build_outcome
-from console.impact.history import extend_history
 from console.model.application import DataStatus
 from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
@@ -256,9 +254,8 @@ class ClosingCard:
     def _build_chart(self) -> ScenarioChart | None:
         """Return the session's chart. If there are several faults, they are marked by number."""
         view = self._view
-        impact = build_cluster_status(view).client_impact
-        history = extend_history(view.earlier_traffic, impact)
-        series = history if history.samples else impact.shown
+        impact = view.impact
+        series = impact.history if impact.history.samples else impact.shown
         if series is None:
             return None
         numbered_marks = [(record.began, str(number)) for number, record in self._faults.items()]
@@ -266,7 +263,7 @@ class ClosingCard:
             source=series.source,
             baseline_ops=series.baseline_ops,
             rates=tuple((sample.t, sample.seconds, sample.ops) for sample in series.samples),
-            periods=tuple(align_periods(history.periods, view.fault_records)),
+            periods=tuple(align_periods(impact.periods, view.fault_records)),
             marks=tuple(numbered_marks if self._fault_count > 1 else view.marks),
         )
 

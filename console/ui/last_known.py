@@ -31,6 +31,7 @@ class StaleView(View, frozen=True, kw_only=True):
             now=self.known.now,  # With the current time, every source would appear silent.
             cluster=self.known.cluster,
             level=self.known.level,
+            impact=self.known.impact,
             incidents=self.known.incidents,
             verdicts=self.known.verdicts,
             diagnosis=self.known.diagnosis,

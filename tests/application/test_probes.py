@@ -24,6 +24,7 @@ from console.model.cluster import Cluster
 from console.observe.supervised_source import run_concurrently
 from console.settings import ApplicationSettings
 from console.util.secrets import redact_known_secrets
+from tests.support.impact import measure_impact
 from tests.support.local_http import CLOSE, LocalHttp, LocalResponse, serve_http
 
 
@@ -208,7 +209,7 @@ async def probe_hanging(began: float, ended: float) -> tuple[HangingApplication,
 @pytest.mark.parametrize("began", [10.0, 10.3, 10.9])
 def test_hang_is_measured_accurately_with_few_probes_in_flight(began: float, seconds: float) -> None:
     application, cluster = run_in_virtual_time(probe_hanging(began, began + seconds))
-    (stall,) = list_stalls(cluster.application)
+    (stall,) = list_stalls(measure_impact(cluster))
 
     # During a hang, one probe is sent per second and times out after 10s. That bounds the error and the backlog.
     assert seconds <= stall.seconds <= seconds + 1.5

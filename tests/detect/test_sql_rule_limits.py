@@ -107,10 +107,6 @@ def test_session_limits_are_inclusive(margin, holds) -> None:
     assert rules.has_general_slowdown(build_rates(n=100, s=2.5 + margin, throttled_s__job=1), HEALTHY) == holds
     assert rules.has_backlog(build_rates(hung=10 + margin), HEALTHY) == holds
     assert rules.has_quota_queue(build_rates(n=3, throttled_s__job=6 + margin)) == holds
-    assert (
-        rules.has_hung_statements(build_rates(n=1, hung=15 + margin, read_s__1=2, throttled_s__job=3), baseline)
-        == holds
-    )
 
     late = build_rates(("Select", 20 - margin, 0.001), ("Select", 80 + margin, 1))
     assert rules.has_general_slowdown(late, build_rates(("Select", 100, 0.001))) == holds
@@ -154,8 +150,8 @@ def detect(seconds: list[SqlRates], *, is_endpoint_down: bool = False) -> Mock:
     ("second", "symptom", "onsets", "value"),
     [
         (READ_ONLY, "sql-errors", [100, 101], 33.3),
-        (build_rates(n=3, hung=40), "sql-stuck", [100, 100], 13333.3),
-        (build_rates(hung=4), "sql-stuck", [100, 100], 4000),
+        (build_rates(n=3, hung=40, lock_s=40), "sql-stuck", [100, 100], 13333.3),
+        (build_rates(hung=4, lock_s=4), "sql-stuck", [100, 100], 4000),
     ],
 )
 def test_symptom_is_reported_once_per_second_after_a_full_window(second, symptom, onsets, value) -> None:
@@ -164,14 +160,14 @@ def test_symptom_is_reported_once_per_second_after_a_full_window(second, symptom
 
 @pytest.mark.parametrize(("now", "opens"), [(103.25, False), (103.5, True)])
 def test_window_may_be_half_a_second_short(now, opens) -> None:
-    samples = tuple(SqlSample(t, "tidb0", 1.0, {}, in_flight=4, connections=4) for t in (101, 102, 103))
+    samples = tuple(SqlSample(t, "tidb0", 1.0, {"sql_lock_s": 4}, in_flight=4, connections=4) for t in (101, 102, 103))
     ledger = Mock()
     SqlTrafficDetector().update_findings(Cluster(t=now, sql=SqlEvidence(samples)), ledger)
     assert ledger.report.called == opens
 
 
 def test_symptom_clears_after_the_hold_time_as_of_its_last_evidence() -> None:
-    outage = [build_rates(hung=4)] * 4
+    outage = [build_rates(hung=4, lock_s=4)] * 4
     assert detect(outage + [HEALTHY] * 4).clear.mock_calls == []
     assert detect(outage + [HEALTHY] * 5).clear.mock_calls == [call("sql-stuck", None, 104)]
 

@@ -90,9 +90,6 @@ THRESHOLDS = {
     "backlog: sessions": (SLOW, HEALTHY, lambda n: build_second(hung=n), 9.9, 10.1),
     "backlog: latency": (SLOW, HEALTHY, lambda n: build_second(1000, 100, latency_s=n), 1.35, 1.45),
     "backlog: quota": (SLOW, HEALTHY, lambda n: build_second(hung=30) | {"sql_throttled_s/batch": n}, 20.1, 19.9),
-    "hung statements: sessions": (SLOW, None, lambda n: build_second(0, hung=n), 2.9, 3),
-    "hung statements: latency": (SLOW, None, lambda n: build_second(n, hung=8), 0.82, 0.78),
-    "hung statements: progress": (SLOW, None, lambda n: build_second(0, hung=8) | {"sql_read_s/1": n}, 5.1, 5),
     "quota queue: sessions": (SLOW, None, lambda n: throttled(n, 1), 2.9, 3),
     "quota queue: latency": (SLOW, None, lambda n: throttled(8, n), 4.1, 4),
 }

@@ -18,6 +18,7 @@ from console.model.fault import InjectionRequest
 from console.model.view import View
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.util.structs import replace
+from tests.support.impact import measure_impact
 
 pytestmark = pytest.mark.thorough
 
@@ -114,7 +115,9 @@ def test_short_outage_is_measured(seed: int) -> None:
     result = run_fault(ClusterSpec(seed=seed, raft=TUNED.raft), "kill", seconds=10)
     cluster = result.view.cluster
     assert find_lease(cluster) == TUNED.raft.lease_s
-    assert list_cluster_outages(cluster)[-1].seconds == pytest.approx(result.leaderless_s, abs=1.0)
+    assert list_cluster_outages(cluster, measure_impact(cluster))[-1].seconds == pytest.approx(
+        result.leaderless_s, abs=1.0
+    )
     assert result.view.latest_record.impact.stalled_s == pytest.approx(result.client_stall_s, abs=1.0)
 
 

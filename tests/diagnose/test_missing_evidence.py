@@ -91,4 +91,4 @@ def test_read_probes_over_a_cut_link_measure_no_outage():
         pipeline.feed(obs)
     assert pipeline.cluster.contact.resumed_at > 0
     assert pipeline.diagnosed == ()
-    assert [period.type for period in pipeline.list_impact_periods()] == ["unknown"]
+    assert [period.type for period in pipeline.measure_impact().periods] == ["unknown"]

@@ -105,7 +105,6 @@ def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
     ("before", "after"),
     [
         pytest.param(NORMAL, IDLE, id="client finishes"),
-        pytest.param(IDLE, failing(DUPLICATE_KEY, percent=100), id="client starts with duplicate keys"),
         pytest.param(NORMAL, failing(DUPLICATE_KEY, percent=50) | {"sql_n": 150}, id="new client with duplicate keys"),
         pytest.param(failing(NO_SUCH_TABLE, percent=20), failing(NO_SUCH_TABLE, percent=30), id="normal errors"),
         pytest.param(NORMAL, {"sql_n": 800, "sql_in_flight": 9, "sql_s": 9}, id="more traffic at the same latency"),

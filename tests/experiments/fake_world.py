@@ -15,6 +15,8 @@ from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import DiagnosisSummary, RunState
 from console.experiments.validation import check_experiment
+from console.impact.measurement import ImpactLog
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
@@ -57,6 +59,7 @@ class FakeWorld:
     blame: tuple[str, ...] = ("tikv1",)
     states: list[HypothesisState] = field(default_factory=list)
     intervals: list[TrafficSample] = field(default_factory=list)
+    impact_log: ImpactLog = field(default_factory=ImpactLog)
 
     @property
     def hurt(self) -> bool:
@@ -84,6 +87,11 @@ class FakeWorld:
             workload=Workload(intervals=steps),
             sources={"docker": SourceHealth("docker", ok=True, since=self.t, at=self.t, last_ok=self.t)},
         )
+
+    def measure_impact(self, since: float | None = None) -> ClientImpact:
+        if since is not None:
+            self.impact_log.start_test(since)
+        return self.impact_log.update(self.cluster(), self.list_incidents())
 
     def list_incidents(self) -> Sequence[Incident]:
         if self.injected is None:

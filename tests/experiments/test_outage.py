@@ -21,9 +21,9 @@ from .fake_world import FakeWorld, run_experiment
         ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Clients stalled for 3s (5s total)"),
         # Stalls less than 3s apart are one outage. One of its six seconds was served.
         ([0, 0, 100, 0, 0, 0, 100], 5, "Clients stalled for 5s"),
-        # A drop below half of the baseline is an outage if it lasts up to 5s, and otherwise a slowdown.
+        # A drop below half of the baseline is an outage, however long it lasts.
         ([45, 35, 40, 100, 100, 100, 100], 3, "Clients dropped to 40 ops/s (baseline 100) for 3s"),
-        ([*[40] * 20, 100, 100, 100, 100], 0, "Clients dropped to 40 ops/s (baseline 100) for 20s"),
+        ([*[40] * 20, 100, 100, 100, 100], 20, "Clients dropped to 40 ops/s (baseline 100) for 20s"),
     ],
     ids=["no impact", "one stall", "two stalls", "merged stalls", "short drop", "long slowdown"],
 )

@@ -101,7 +101,7 @@ def run_flight(flight: dict[str, Any]) -> None:
         if flight["sparse"]:
             watch.advance(seen.t)
         watch.feed(seen)
-        timeline.observe(seen, watch.cluster)
+        timeline.observe(seen, watch.cluster, watch.measure_impact)
         for event in incidents.find_changes(seen.t, (j.incident for j in watch.diagnosed)):
             timeline.take(event)
         if n % 50 == 0:

@@ -8,13 +8,14 @@ from typing import NamedTuple
 
 from console.cluster import fold
 from console.impact.attribution import summarize_span
-from console.impact.measurement import ClientImpact, measure_impact
 from console.model.application import Period
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, Workload
 from console.model.impact_summary import ImpactSummary
 from console.model.observation import Observation
 from console.model.reads import READER
 from tests.support.builders import build_traffic
+from tests.support.impact import measure_impact
 
 FAULT_AT = 30  # `build_cluster` generates a steady baseline until this time
 DURING_FAULT = (Period(FAULT_AT, math.inf),)

@@ -10,12 +10,14 @@ import pytest
 
 from console.impact.attribution import FaultSpan, summarize_faults, summarize_span
 from console.impact.impact_text import summarize_impact
-from console.impact.measurement import ClientImpact, measure_impact
+from console.impact.measurement import ImpactLog
+from console.model.client_impact import ClientImpact
 from console.model.fault import Injection, InjectionState, Target
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.session_events import FaultRemoved
 from console.session.records.tracker import FaultTracker
 from console.util.structs import replace
+from tests.support.impact import measure_impact
 
 from .clusters import DURING_FAULT, FAULT_AT, build_cluster
 
@@ -43,7 +45,7 @@ def test_stall_attribution_persists_after_fault_record_closes() -> None:
     def inject(name: str, kind: str, t: float) -> Injection:
         return Injection(name, "lab", kind, (Target(name, "c", "n", "s"),), state=InjectionState.VERIFIED, called=t)
 
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     latency = inject("pd1", "latency", FAULT_AT)
     kill = inject("tikv1", "kill", FAULT_AT + 50)
     tracker.take(FaultRemoved(FAULT_AT + 80, kill))  # The kill is reverted after 30s.

@@ -11,11 +11,11 @@ from statistics import median
 import pytest
 
 from console.impact.attribution import summarize_span
-from console.impact.measurement import measure_impact
 from console.model.application import Period
 from console.model.cluster import Cluster, Workload
 from console.model.impact_periods import ImpactType
 from tests.support.builders import build_traffic
+from tests.support.impact import measure_impact
 
 from .clusters import FAULT_AT, build_cluster
 
@@ -67,7 +67,7 @@ def test_repeated_faults_do_not_lower_a_noisy_baseline(source: str, seed: int) -
 def test_noise_during_harmless_faults_is_not_a_long_stall(source: str, seed: int) -> None:
     impact = measure_impact(build_noisy_cluster(seed, source, stall_s=0), FAULTS)
 
-    assert max(summarize_span(impact, *fault).stalled_s for fault in FAULTS) < 5
+    assert max(summarize_span(impact, *fault).stalled_s or 0 for fault in FAULTS) < 5
 
 
 @pytest.mark.parametrize("seconds", [1, 5, 10])

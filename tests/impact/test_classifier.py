@@ -18,8 +18,6 @@ import pytest
 
 from console.impact.cluster_status import build_cluster_status
 from console.impact.impact_text import describe_impact, summarize_impact
-from console.impact.measurement import measure_impact
-from console.impact.thresholds import MAX_INTERVALS
 from console.model.application import Period
 from console.model.cluster import SqlServer
 from console.model.fault_record import FaultRecord
@@ -28,6 +26,7 @@ from console.model.incident import Incident
 from console.session.records.events import list_record_events
 from console.ui.host import BLANK_VIEW
 from console.util.structs import replace
+from tests.support.impact import add_impact, measure_impact
 
 from .clusters import (
     DURING_FAULT,
@@ -89,42 +88,6 @@ def test_probes_locate_a_stall_that_is_shorter_than_two_samples() -> None:
     # The probes give the start (37s). The length is the missed work: 60% of two 5s samples.
     cluster = fold_rounds({t: {} for t in range(1, 56)} | build_stall(first=38, last=44), cluster)
     assert list_periods(measure_impact(cluster, DURING_FAULT)) == [RelativePeriod("stalled", after_s=7, seconds=6)]
-
-
-@pytest.mark.parametrize("discarded", range(0, 110, 3))
-@pytest.mark.parametrize("source", ["client reports", "TiDB counters"])
-def test_baseline_survives_discarded_samples(source: str, discarded: int) -> None:
-    """Only `MAX_INTERVALS` samples are kept, so the history can start in any phase of a 70s fault cycle."""
-    slowdown = [40] * 25
-    catch_up = [200] * 15
-    normal = [100] * 30
-    cluster = build_cluster((slowdown + catch_up + normal) * 15, **SOURCES[source])
-    faults = tuple(Period(FAULT_AT + 70 * run, FAULT_AT + 70 * run + 25) for run in range(15))
-    kept = cluster.workload.intervals[discarded : discarded + MAX_INTERVALS]
-    cluster = replace(cluster, t=kept[-1].t, workload=replace(cluster.workload, intervals=kept))
-
-    impact = measure_impact(cluster, faults)
-
-    assert impact.traffic.baseline_ops == 100
-    assert RelativePeriod("degraded", after_s=770, seconds=25) in list_periods(impact)  # the 12th of the 70s cycles
-
-
-@pytest.mark.parametrize(
-    ("during_fault", "discarded"),
-    [
-        pytest.param([0] * 12 + [600] * 3 + [100] * 15, 5, id="catch-up burst before the revert"),
-        pytest.param([0] * 30, 0, id="client starts after the fault"),
-    ],
-)
-def test_history_that_starts_in_a_fault_shows_no_false_impact(during_fault: list[int], discarded: int) -> None:
-    cluster = build_cluster(during_fault + [100] * MAX_INTERVALS, **FROM_TIDB_COUNTERS)
-    kept = tuple(each for each in cluster.workload.intervals if each.t > FAULT_AT + discarded)
-    cluster = replace(cluster, workload=replace(cluster.workload, intervals=kept))
-
-    impact = measure_impact(cluster, (Period(FAULT_AT, FAULT_AT + 30),))
-
-    assert impact.traffic.baseline_ops == 100
-    assert impact.periods == ()
 
 
 def test_brief_recovery_does_not_end_stall() -> None:
@@ -237,7 +200,7 @@ def test_probe_stall_is_reported_if_a_tidb_cluster_has_only_store_counters() -> 
 
 def read_client_state(cluster, *incidents: Incident) -> str:
     view = replace(BLANK_VIEW, cluster=cluster, now=cluster.t, incidents=incidents, starting="")
-    state = build_cluster_status(view).client_state
+    state = build_cluster_status(add_impact(view)).client_state
     return "" if state is None else state.summary
 
 

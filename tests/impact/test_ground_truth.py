@@ -10,13 +10,13 @@ import pytest
 
 from console.cluster import fold
 from console.impact.attribution import FaultSpan, summarize_faults
-from console.impact.measurement import measure_impact
 from console.model.cluster import Cluster, SqlServer
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.model.impact_periods import ImpactType, measure_overlap, merge_periods
 from console.model.reads import READER
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from tests.support.impact import measure_impact
 from tests.support.marks import parametrize_first_quick
 
 from .simulation import BASELINE_S, FAULT_S, RECOVERY_S, SOURCES, Simulation

@@ -12,7 +12,6 @@ from console.experiments.criteria import parse_criterion, take_sample
 from console.experiments.criterion_metrics import RunMeasures
 from console.impact.attribution import summarize_span
 from console.impact.impact_text import describe_impact, summarize_impact
-from console.impact.measurement import measure_impact
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.model.error_codes import count_errors, describe_error_codes, read_error_codes, sum_error_codes
@@ -23,6 +22,7 @@ from console.model.observation import BUILTIN_LOAD, CONSOLE, LOAD_TOOL, YCSB, Ob
 from console.observe.ycsb import LogThinner
 from console.tikv.ycsb_output import parse_error_code
 from console.util.structs import replace
+from tests.support.impact import measure_impact
 
 SYSBENCH = "[ {n}s ] thds: 4 tps: {ops} qps: 1.0 (r/w/o: 1/1/1) lat (ms,95%): 31.37 err/s: 0.00 reconn/s: 0.00"
 GO_TPC = "[Current] {op} - Takes(s): {takes}, Count: {count}, TPM: 1.0, Sum(ms): 8.0, Avg(ms): 16.0, 50th(ms): 14.0"

@@ -15,7 +15,6 @@ from console.experiments.criteria import parse_criterion
 from console.experiments.criterion_metrics import RunMeasures
 from console.impact.attribution import summarize_span
 from console.impact.impact_text import summarize_impact
-from console.impact.measurement import measure_impact
 from console.impact.thresholds import MIN_MISSED_S
 from console.model.application import Period
 from console.model.cluster import Cluster, SqlServer
@@ -29,6 +28,7 @@ from console.trials.cluster.measurement import add_rejoin, measure_fault
 from console.trials.cluster.results import ScenarioMeasurement
 from console.util.structs import replace
 from tests.support.gaps import add_gap
+from tests.support.impact import measure_impact
 from tests.support.marks import parametrize_first_quick
 from tests.trials.cluster.builders import judge
 

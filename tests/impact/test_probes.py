@@ -13,7 +13,6 @@ import pytest
 from console.cluster import fold
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.impact.impact_text import NOT_MEASURED, describe_impact, summarize_impact
-from console.impact.measurement import measure_impact
 from console.model.cluster import Cluster, Workload
 from console.model.observation import CHECK, YCSB, Observation
 from console.model.reads import OwnReads, ReadRound
@@ -26,6 +25,7 @@ from console.ui.styled_text import get_plain_text
 from console.ui.widgets.header import build_header_fields, compose_header
 from console.util.structs import replace
 from tests.support.builders import build_traffic
+from tests.support.impact import measure_impact
 
 from .clusters import build_stall, fold_rounds, summarize
 
@@ -157,7 +157,13 @@ def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
 
     def read_header_after(seconds: float) -> str:
         simulation.world.advance(simulation.world.now + seconds)
-        view = replace(BLANK_VIEW, cluster=simulation.pipeline.cluster, now=simulation.observer.t, starting="")
+        view = replace(
+            BLANK_VIEW,
+            cluster=simulation.pipeline.cluster,
+            now=simulation.observer.t,
+            starting="",
+            impact=simulation.pipeline.measure_impact(),
+        )
         fields = build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False)
         return get_plain_text(compose_header(fields, kill_style="kill", columns=160))
 

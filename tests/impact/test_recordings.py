@@ -74,3 +74,23 @@ def test_sysbench_stall_excludes_its_slow_tail_and_the_load_of_the_data_check(re
     assert impact.stalled_s == pytest.approx(13, abs=1.5)
     assert impact.slow_tail_s > 0
     assert impact.find_longest(ImpactType.STALLED).baseline_ops == pytest.approx(6.5, abs=1)
+
+
+def test_routine_error_with_backoff_is_a_critical_outage(records: Path) -> None:
+    with (records / "clients" / "duplicate_key_outage.csv").open() as file:
+        rows = [row for row in csv.DictReader(file) if int(row["second"]) > 600]
+    diagnosed = evaluate_record(read_record(records / "clients" / "duplicate_key_outage.jsonl.gz")).diagnosed[-1]
+
+    assert diagnosed.diagnosis.severity == "critical"
+    assert diagnosed.impact.stalled_s == pytest.approx(sum(row["succeeded"] == "0" for row in rows), abs=2)
+    assert diagnosed.impact.error_codes == (("1062", sum(int(row["failed"]) for row in rows)),)
+
+
+def test_errors_of_a_long_outage_are_counted_once(records: Path) -> None:
+    """The client failed from its first statement. TiDB had counted 2,285 errors when the recording ends."""
+    pipeline = evaluate_record(read_record(records / "clients" / "long_error_outage.jsonl.gz"))
+    (diagnosed,) = [each for each in pipeline.diagnosed if each.diagnosis.fault == "schema-mismatch"]
+
+    assert diagnosed.diagnosis.severity == "critical"
+    assert [period.type for period in diagnosed.impact.periods] == [ImpactType.STALLED, ImpactType.FAILING]
+    assert diagnosed.impact.errors == pytest.approx(2285, rel=0.01)

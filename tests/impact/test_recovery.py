@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from console.impact.impact_text import describe_impact
-from console.impact.measurement import measure_impact
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.trials.cluster.measurement import measure_fault
 from console.util.structs import replace
+from tests.support.impact import measure_impact
 
 from .clusters import DURING_FAULT, FAULT_AT, build_cluster, list_periods, summarize
 

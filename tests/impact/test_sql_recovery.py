@@ -17,6 +17,7 @@ def list_effects_after_stall(after: dict) -> list[str]:
         view = replace(
             BLANK_VIEW,
             cluster=pipeline.cluster,
+            impact=pipeline.measure_impact(),
             incidents=tuple(each.incident for each in pipeline.diagnosed),
             verdicts={each.incident.id: each.diagnosis for each in pipeline.diagnosed},
         )

@@ -4,11 +4,11 @@ import pytest
 
 from console.impact.attribution import FaultSpan, summarize_faults
 from console.impact.impact_text import DURING_ANOTHER, summarize_impact
-from console.impact.measurement import measure_impact
 from console.impact.sql_text import describe_database_time
 from console.model.database_time import Wait
 from console.model.sql_causes import Layer
 from console.model.sql_evidence import SqlMetric, SqlRates
+from tests.support.impact import measure_impact
 
 from .clusters import FAULT_AT, build_cluster, build_stall, fold_rounds
 

@@ -13,9 +13,9 @@ import pytest
 
 from console.impact.cluster_status import build_cluster_status
 from console.impact.impact_text import describe_impact, summarize_impact
-from console.impact.measurement import measure_impact
 from console.model.observation import Observation, is_urgent
 from console.model.reads import READER
+from tests.support.impact import measure_impact
 from tests.support.results import format_session
 from tests.ui.map_reading import read_map
 from tests.ui.playing import play

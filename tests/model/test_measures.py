@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from console.impact.reference_rates import measure_baseline_ops
 from console.model.cluster import Cluster, Regions, Store, StoreMetrics, TrafficSample, Workload
 from console.model.experiment import Sample, SteadyStateLimits
 from console.model.measures import MEASURES_BY_NAME, SAMPLED_MEASURES, Bound, measure_cluster, measure_stores_p99_ms
@@ -89,18 +88,6 @@ def test_cpu_is_measured_on_the_busiest_store() -> None:
 
 def test_empty_cluster_has_no_affected_components() -> None:
     assert measure_cluster("affected", Cluster()) == 0
-
-
-def test_the_baseline_is_the_median_of_the_last_minute() -> None:
-    cluster = build_cluster(
-        build_interval(t=10, ops=5),  # too old
-        build_interval(t=98, ops=900),
-        build_interval(t=99, ops=1000),
-        build_interval(t=100, ops=1100),
-        t=100,
-    )
-    assert measure_baseline_ops(cluster) == 1000
-    assert measure_baseline_ops(Cluster()) is None
 
 
 def test_unknown_measure_is_refused() -> None:

@@ -18,6 +18,7 @@ import pytest
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.revert_scheduler import OTHER_PROCESS_GRACE_S
+from console.impact.measurement import ImpactLog
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.model.observation import LAB, Observation
@@ -81,7 +82,7 @@ async def session(tmp_path: Path) -> AsyncIterator[LocalSession]:
     actor = Actor(lab, own_db, Policy("tester", "console a"), clock=lambda: NOW)
     recording = Recording(tmp_path / "records", "lab", {"started_at": "x"}, megabytes=1)
     reported = EventSink()
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     components = SimpleNamespace(
         actor=actor,
         clock=StoppedClock(),

@@ -12,6 +12,8 @@ import pytest
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.impact.fault_outcome import build_outcome
+from console.impact.measurement import ImpactLog
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, EngineEvent, Instance, SourceHealth
 from console.model.component import Role
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
@@ -74,7 +76,7 @@ def build_foreign_injection() -> Injection:
 
 
 def test_record_has_injection_time_and_per_signal_detection_times() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2, probe=10.5)])
 
     record = tracker.records[-1]
@@ -84,7 +86,7 @@ def test_record_has_injection_time_and_per_signal_detection_times() -> None:
 
 
 def test_incident_of_another_component_or_time_is_ignored() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     too_early = build_incident(began=3.0, docker=3.0)
     other_store = build_incident(began=11.0, component="tikv2", id_="i2", docker=11.0)
 
@@ -94,7 +96,7 @@ def test_incident_of_another_component_or_time_is_ignored() -> None:
 
 
 def test_revert_and_recovery_are_timed_separately() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2)])
     tracker.take(FaultRemoved(t=30.0, injection=build_injection()))
     update(tracker, [build_injection()], [build_incident(began=10.1, ended=41.0, docker=10.2)], MODEL_RUN)
@@ -108,7 +110,7 @@ def test_revert_and_recovery_are_timed_separately() -> None:
 
 
 def test_repeated_diagnosis_keeps_the_first_time() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     incidents = [build_incident(began=10.1, docker=10.2)]
     second_run = replace(MODEL_RUN, started=27.0, first_text=27.2, finished=28.0)
 
@@ -120,7 +122,7 @@ def test_repeated_diagnosis_keeps_the_first_time() -> None:
 
 
 def test_a_correct_model_diagnosis_outlasts_its_run() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     misdiagnosed = replace(
         build_incident(began=10.1, docker=10.2), diagnosis=build_diagnosis("loss", "tikv1", confidence=0.5)
     )
@@ -149,7 +151,7 @@ def test_a_correct_model_diagnosis_outlasts_its_run() -> None:
 
 def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:
     """The first fault's incident goes on when the second fault begins, and so does its diagnosis."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2)], MODEL_RUN)
 
     injections = [build_injection(), build_injection(t=20.0, id_="x2")]
@@ -163,7 +165,7 @@ def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:
 
 def test_second_fault_on_the_same_component_is_timed_by_its_own_findings() -> None:
     """Both faults belong to one incident, which had not ended when the second one began."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     diagnosed = build_incident(began=10.1, docker=10.2, probe=10.5, pd=25.0)
     update(tracker, [build_injection()], [diagnosed])
 
@@ -178,7 +180,7 @@ def test_second_fault_on_the_same_component_is_timed_by_its_own_findings() -> No
 
 
 def test_findings_of_the_revert_do_not_time_the_fault() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [build_injection()], [build_incident(began=10.1, probe=10.5)])
     tracker.take(FaultRemoved(t=14.0, injection=build_injection()))
     update(tracker, [build_injection()], [build_incident(began=10.1, probe=10.5, docker=14.2, workload=15.0)])
@@ -186,14 +188,14 @@ def test_findings_of_the_revert_do_not_time_the_fault() -> None:
 
 
 def test_external_fault_is_timed_from_its_onset() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [], [build_incident(began=7.5, docker=8.0)])
     assert tracker.records[-1].began == 7.5
     assert tracker.records[-1].injections == ()
 
 
 def test_newer_injection_becomes_latest_record() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [build_injection()], [])
     update(tracker, [build_injection(), build_injection(t=50.0, service="tikv2", id_="x2")], [])
     assert tracker.records[-1].began == 50.0
@@ -202,7 +204,7 @@ def test_newer_injection_becomes_latest_record() -> None:
 @pytest.mark.parametrize("is_seen_first", [False, True])
 def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: bool) -> None:
     """The cluster may show the fault before the journal is read."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     incidents = [build_incident(began=10.1, docker=10.2)]
     update(tracker, [], incidents if is_seen_first else [])
     tracker.take(Injected(t=10.0, began=10.0, injection=build_injection(), shown=build_injection(), elsewhere=True))
@@ -217,7 +219,7 @@ def test_a_fault_of_another_process_is_timed_from_its_injection(is_seen_first: b
 
 def test_a_fault_from_before_the_session_is_marked() -> None:
     """A fault that predates the session is dated at 0s."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     tracker.take(Injected(t=0.0, began=0.0, injection=build_injection(), shown=build_injection(), elsewhere=True))
     update(tracker, [build_foreign_injection()], [build_incident(began=0.0, docker=0.3)])
 
@@ -228,7 +230,7 @@ def test_a_fault_from_before_the_session_is_marked() -> None:
 
 @pytest.mark.parametrize("was_detected", [True, False])
 def test_external_incident_after_revert_gets_new_record(was_detected: bool) -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     first = [build_incident(began=10.1, ended=25.0, docker=10.2)] if was_detected else []
     update(tracker, [build_injection()], first)
     tracker.take(FaultRemoved(t=20.0, injection=build_injection()))
@@ -252,7 +254,7 @@ def test_external_incident_after_revert_gets_new_record(was_detected: bool) -> N
 
 def test_catch_up_snapshots_get_no_separate_record() -> None:
     """A returning store needs Raft snapshots because of the kill, so they are its side effect."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     absence = build_incident(began=10.1, ended=25.0, docker=10.2)
     snapshots = Finding(
         DetectionSource.PROBE,
@@ -271,7 +273,7 @@ def test_catch_up_snapshots_get_no_separate_record() -> None:
 
 
 def test_a_confident_diagnosis_on_another_component_is_a_separate_failure() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     incidents = [
         build_incident(began=10.1, docker=10.2),
         build_incident(began=15.0, component="tikv2", id_="i2", probe=15.5),
@@ -283,7 +285,7 @@ def test_a_confident_diagnosis_on_another_component_is_a_separate_failure() -> N
 @pytest.mark.parametrize("id_", ["i1", "i2"], ids=["same incident", "merged into another"])
 def test_external_fault_record_follows_revised_incident(id_: str) -> None:
     """Client symptoms first point to tikv0. Docker's finding then moves the incident to tikv1."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [], [build_incident(began=30.5, component="tikv0", workload=31.0)])
     update(tracker, [], [build_incident(began=30.0, id_=id_, workload=31.0, docker=32.0)])
 
@@ -296,7 +298,7 @@ def test_external_fault_record_follows_revised_incident(id_: str) -> None:
 
 def test_late_heartbeat_is_a_signal_but_not_pd_detection() -> None:
     """The console infers a late heartbeat from PD's data. `pd_noticed` is when PD itself reports the store."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     incident = build_incident(began=10.1, docker=10.2)
     late = Finding(DetectionSource.PD, Symptom.HEARTBEAT_LATE, "tikv1", onset=10.0, seen=15.0, text="text")
     disconnected = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
@@ -313,13 +315,13 @@ def test_late_heartbeat_is_a_signal_but_not_pd_detection() -> None:
 @pytest.mark.parametrize(("kind", "pd_sees"), [("kill", True), ("isolate-clients", False)])
 def test_pd_visibility_depends_on_fault_type(kind: str, pd_sees: bool) -> None:
     """A store that is isolated only from its clients still sends heartbeats."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [replace(build_injection(), kind=kind)], [])
     assert tracker.records[-1].pd_sees is pd_sees
 
 
 def build_view(injection: Injection, *diagnosed: DiagnosedIncident) -> View:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [injection], diagnosed)
     return fakes.build_view(fault_records=tracker.records)
 
@@ -351,7 +353,7 @@ def build_uncertain_incident(began: float, component: str | None, id_: str, **de
 
 
 def test_record_merges_incidents_and_prefers_known_cause() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, started=13.0)
     unknown_cause = build_uncertain_incident(began=10.5, component=None, id_="i1", workload=12.6)
     known_cause = build_incident(began=20.0, id_="i2", probe=23.6)
@@ -372,7 +374,7 @@ def test_record_merges_incidents_and_prefers_known_cause() -> None:
 
 
 def test_a_slow_store_eviction_is_a_side_effect_of_the_earlier_fault_on_that_store() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     hang = replace(build_injection(), kind="disk-hang", state=InjectionState.REVERTED)
     eviction = Finding(
         DetectionSource.PD, Symptom.HELD_AS_SLOW, "tikv1", onset=55.0, seen=55.0, text="text", fault=FaultType.EVICTION
@@ -402,7 +404,7 @@ def test_an_uncertain_symptom_on_another_component_is_a_side_effect() -> None:
 
 def test_a_slow_revert_is_dated_when_it_took_effect() -> None:
     """The revert call runs from 30s to 38s, but the incident shows that the store was back at 31s."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     tracker.take(RevertBegun(t=30.0, injections=[build_injection()], reason=""))
     tracker.take(
         RevertBegun(t=34.0, injections=[build_injection()], reason="this console joins the revert of another process")
@@ -416,7 +418,7 @@ def test_a_slow_revert_is_dated_when_it_took_effect() -> None:
 
 def test_a_fault_is_not_healthy_before_its_revert() -> None:
     """The symptoms end at 39.9s, before the revert begins, so they cannot date it."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     tracker.take(RevertBegun(t=49.0, injections=[build_injection()], reason=""))
     tracker.take(FaultRemoved(t=49.6, injection=build_injection()))
     update(tracker, [build_injection()], [build_incident(began=10.1, ended=39.9, docker=10.2)])
@@ -426,7 +428,7 @@ def test_a_fault_is_not_healthy_before_its_revert() -> None:
 
 
 def list_lines(injections: list[Injection], *diagnosed: DiagnosedIncident) -> list[tuple[float, str]]:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     timeline = Timeline()
     update(tracker, injections, diagnosed)
     timeline.set_records(tracker.records)
@@ -452,7 +454,7 @@ def test_the_timeline_is_bounded_and_clean() -> None:
 
 
 def test_two_causes_have_a_record_each() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     injections = [replace(build_injection(), kind="latency"), build_injection(t=20.0, service="pd2", id_="x2")]
     incidents = [
         build_incident(began=10.1, probe=11.5),
@@ -466,7 +468,7 @@ def test_two_causes_have_a_record_each() -> None:
 
 
 def test_crash_during_injected_fault_gets_separate_record() -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     exited = Finding(
         DetectionSource.DOCKER, Symptom.EXITED, "tikv2", onset=15.0, seen=15.1, text="text", fault=FaultType.CRASH
     )
@@ -500,7 +502,7 @@ def test_no_recovery_is_reported_while_the_fault_lasts() -> None:
 def test_timeline_describes_source_failure(failure: str, expected: str) -> None:
     timeline = Timeline()
     cluster = Cluster(sources={"pd": SourceHealth("pd", ok=False, error=failure)})
-    timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
+    timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster, ClientImpact)
     assert timeline.events[-1].text == f"source pd unavailable: {expected}"
 
 
@@ -509,7 +511,7 @@ def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
     timeline = Timeline()
     cluster = Cluster(events=(EngineEvent(t=1.0, action="die", container="c", service="tikv1", exit_code=137),))
     for t in (1.0, 2.0):
-        timeline.observe(Observation(t, "docker", "event", {}), cluster)
+        timeline.observe(Observation(t, "docker", "event", {}), cluster, ClientImpact)
     assert [event.text for event in timeline.events] == ["tikv1 exited with code 137"]
 
 
@@ -524,7 +526,7 @@ def test_timeline_does_not_repeat_pd_prefix() -> None:
 
 @pytest.mark.parametrize(("service", "pd_sees"), [("tikv1", True), ("tidb0", False)])
 def test_pd_is_not_expected_to_notice_a_tidb_server(service: str, pd_sees: bool) -> None:
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     update(tracker, [build_injection(service=service)], [build_incident(began=10.1, component=service, docker=10.2)])
     assert tracker.records[-1].pd_sees is pd_sees
 
@@ -548,7 +550,7 @@ def test_end_of_errors_during_a_stall_is_no_recovery(stall_ended: int, is_ongoin
 @pytest.mark.parametrize(("service", "role", "pd_sees"), [("sql-a", Role.TIDB, False), ("tidb0", Role.STORE, True)])
 def test_the_reported_role_outranks_the_name(service: str, role: Role, pd_sees: bool) -> None:
     """PD tracks the health of stores but not of TiDB servers, whatever they are called."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     cluster = Cluster(t=100.0, instances={service: Instance(service, service, role)})
     tracker.update(
         [build_injection(service=service)], [build_incident(began=10.1, component=service, docker=10.2)], None, cluster

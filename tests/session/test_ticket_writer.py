@@ -21,6 +21,7 @@ import pytest
 
 from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosedIncident
+from console.impact.measurement import ImpactLog
 from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
@@ -74,7 +75,7 @@ class TicketSession:
         )
 
     def find_record(self, injection: str) -> FaultRecord | None:
-        tracker = FaultTracker()
+        tracker = FaultTracker(ImpactLog())
         tracker.update([replace(KILL_INJECTION, called=99.9)], self.incidents, None, build_healthy_cluster())
         return tracker.find_record(injection)
 

@@ -9,7 +9,6 @@ import re
 
 import pytest
 
-from console.impact.cluster_status import build_cluster_status
 from tests.ui.playing import play
 
 
@@ -37,7 +36,7 @@ def test_long_injection_is_listed_once_from_its_start() -> None:
 @pytest.mark.thorough
 def test_brief_recovery_does_not_duplicate_stall_event() -> None:
     for view in play(4, "crash-loop tikv1", 45):
-        stalls = [each for each in build_cluster_status(view).client_impact.periods if each.type == "stalled"]
+        stalls = [each for each in view.impact.periods if each.type == "stalled"]
         assert sum(event.text == "clients stalled" for event in view.timeline) <= len(stalls)
 
 

@@ -12,6 +12,7 @@ import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.diagnose.pipeline import DiagnosedIncident
+from console.impact.measurement import ImpactLog
 from console.model.cluster import Cluster
 from console.model.correct_diagnosis import find_answer_word
 from console.model.diagnosis import Diagnosis, Hypothesis
@@ -84,7 +85,7 @@ def build_diagnosed_incident(
 
 def score_injection(injection: Injection, diagnosed: list[DiagnosedIncident]) -> tuple[str, str]:
     """Return the result line and its tone."""
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     tracker.update([injection], diagnosed, None, Cluster())
     return describe_result(tracker.latest_injected)
 

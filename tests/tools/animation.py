@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 from console.demo.tape.camera import draw_frames
-from console.impact.cluster_status import build_cluster_status
 from console.model.view import View
 
 SIZE = (120, 40)
@@ -23,11 +22,7 @@ Frame = tuple[float, str]  # timestamp and terminal output
 
 def record_frames(views: Sequence[View]) -> list[Frame]:
     """Render the demo views as frames, skipping those that have no regions or live traffic yet."""
-    running = [
-        view
-        for view in views
-        if view.cluster.region_list.regions and build_cluster_status(view).client_impact.is_traffic_live
-    ]
+    running = [view for view in views if view.cluster.region_list.regions and view.impact.is_traffic_live]
 
     async def record() -> list[Frame]:
         return [(view.now, text) async for view, text in draw_frames(running[::VIEW_STEP], SIZE, "chaos")]

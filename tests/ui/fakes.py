@@ -25,6 +25,7 @@ from console.model.view import (
     View,
 )
 from console.util.structs import replace
+from tests.support.impact import add_impact
 
 from .kill_samples import (
     COMPLETE_REVERT,
@@ -53,6 +54,10 @@ from .parts import (
 from .screen_data import DRILL_SHEET
 
 
+def change_view(view: View, **changes: object) -> View:
+    return add_impact(replace(view, **changes))
+
+
 def build_view(**changes: object) -> View:
     """Build a view of a healthy cluster with the workload running, then apply `changes`."""
     base = View(
@@ -67,7 +72,7 @@ def build_view(**changes: object) -> View:
         incidents=(OLD_INCIDENT,),
         load_on=True,
     )
-    return replace(base, **changes)
+    return change_view(base, **changes)
 
 
 EXPERIMENTS = (
@@ -186,7 +191,7 @@ def build_detected() -> View:
     timer = build_kill_record(
         (("docker", FAULT_AT + 0.3), ("probe", FAULT_AT + 0.6), ("workload", FAULT_AT + 2.1), ("pd", None)),
     )
-    return replace(
+    return change_view(
         build_injected(),
         seq=2,
         now=NOW,
@@ -201,7 +206,7 @@ def build_diagnosing() -> View:
     streaming = build_diagnosis_run(DiagnosisStatus.STREAMING, text=NARRATIVE[:230])
     timer = build_detected().latest_record
     assert timer is not None
-    return replace(
+    return change_view(
         build_detected(), seq=3, diagnosis=streaming, fault_records=(replace(timer, first_token=FAULT_AT + 2.7),)
     )
 
@@ -214,7 +219,7 @@ def build_diagnosed() -> View:
         first_token=FAULT_AT + 2.7,
         diagnosed=FAULT_AT + 9.4,
     )
-    return replace(
+    return change_view(
         build_detected(),
         seq=4,
         now=NOW + 10,
@@ -231,7 +236,7 @@ def build_explained() -> View:
     assert view.latest_record is not None
     lanes = tuple({**dict(view.latest_record.lanes), "pd": FAULT_AT + 11.5}.items())
     run = replace(build_diagnosis_run(author="rules", answer=RULES_DIAGNOSIS), first_text=None)
-    return replace(
+    return change_view(
         view,
         fault_records=(replace(view.latest_record, lanes=lanes, first_token=None, diagnosed=FAULT_AT + 0.9),),
         diagnosis=replace(run, text=RULES_DIAGNOSIS.narrative),
@@ -276,7 +281,7 @@ def build_contradicting() -> View:
         narrative="by rule",
         hypotheses=(KILL_DIAGNOSIS.hypotheses[1], KILL_DIAGNOSIS.hypotheses[0]),
     )
-    return replace(build_diagnosed(), seq=5, earlier=(build_diagnosis_run(author="rules", answer=rules),))
+    return change_view(build_diagnosed(), seq=5, earlier=(build_diagnosis_run(author="rules", answer=rules),))
 
 
 def build_reverting() -> View:
@@ -284,7 +289,7 @@ def build_reverting() -> View:
         build_injection(InjectionState.REVERTING),
         build_injection(InjectionState.REVERTING, "latency", "tikv2", "inj-8"),
     )
-    return replace(
+    return change_view(
         build_detected(), seq=6, injections=two, revert=RevertProgress(2, 1, (COMPLETE_REVERT,), finished=False, at=NOW)
     )
 
@@ -302,7 +307,7 @@ def build_disarmed() -> View:
 
 def build_stuck() -> View:
     bad = replace(build_injection(InjectionState.FAILED), note="docker start: no such container")
-    return replace(build_detected(), seq=8, injections=(bad,), disarmed="a rollback failed")
+    return change_view(build_detected(), seq=8, injections=(bad,), disarmed="a rollback failed")
 
 
 def build_blind() -> View:
@@ -338,12 +343,12 @@ def build_electing(stores: int = 3, total: int = 8) -> View:
         for n, change in enumerate(changes)
     )
     listed = RegionList(view.now, total, regions, is_whole=total == len(regions))
-    return replace(view, cluster=replace(view.cluster, region_list=listed))
+    return change_view(view, cluster=replace(view.cluster, region_list=listed))
 
 
 def build_replay(playing: bool = True) -> View:
     marks = ((FAULT_AT, "fault"), (FAULT_AT + 0.6, "detected"), (340.0, "reverted"))
-    return replace(
+    return change_view(
         build_diagnosed(),
         seq=12,
         mode=Mode.REPLAY,
@@ -358,13 +363,13 @@ def build_demo() -> View:
         "The console was not notified. Docker detected the exit in 0.3s and the probe in 0.6s; PD needs another "
         "sixteen seconds, because it waits for two missed heartbeats."
     )
-    return replace(build_detected(), seq=13, chapter=Chapter(4, 7, "Detection", caption, waiting=True))
+    return change_view(build_detected(), seq=13, chapter=Chapter(4, 7, "Detection", caption, waiting=True))
 
 
 def build_drilling() -> View:
     """Build a view of a paused-store drill, in which the console hides its diagnosis."""
     caption = f"{DRILL_SHEET.goal}  w: question and answer form; Space: hint"
-    return replace(build_view(), seq=14, chapter=Chapter(1, 1, DRILL_SHEET.level, caption), drill=DRILL_SHEET)
+    return change_view(build_view(), seq=14, chapter=Chapter(1, 1, DRILL_SHEET.level, caption), drill=DRILL_SHEET)
 
 
 def build_hostile() -> View:
@@ -443,7 +448,7 @@ def build_checking(*, is_violated: bool = False) -> View:
         history="/data/histories/run",
     )
     view = build_detected()
-    return replace(view, cluster=replace(view.cluster, consistency=check))
+    return change_view(view, cluster=replace(view.cluster, consistency=check))
 
 
 STATES: Mapping[str, View] = {

@@ -16,6 +16,7 @@ from console.model.incident import Incident
 from console.model.view import RevertProgress, TimelineEvent, View
 from console.util.structs import replace
 from tests.support.builders import build_traffic
+from tests.support.impact import add_impact
 
 from . import fakes, kill_samples, parts
 from .fake_session import FakeSession
@@ -52,7 +53,7 @@ class MovingSession(FakeSession):
 
     def view(self) -> View:
         if self._cached is None or self._cached[0] != self.version:
-            self._cached = (self.version, self._build_view(self.now()))
+            self._cached = (self.version, add_impact(self._build_view(self.now())))
         return self._cached[1]
 
     def _build_view(self, now: float) -> View:

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.impact.measurement import list_fault_times, measure_impact
+from console.impact.measurement import ImpactLog
 from console.model.cluster import Cluster, TrafficSample, Workload
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
@@ -26,6 +26,7 @@ from console.ui.widgets.chart_marks import MAX_SHIFT_COLUMNS, draw_mark
 from console.ui.widgets.time_axis import TimeAxis, fit_time_axis, scroll_time_axis
 from console.util.structs import replace
 from tests.support.builders import build_traffic
+from tests.support.impact import measure_impact
 
 WIDTH = 100
 
@@ -37,7 +38,7 @@ def build_intervals(values: list[float], start: int = 0) -> tuple[TrafficSample,
 def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=(), by_stores=False, periods=()):
     now = intervals[-1].t if now is None else now
     cluster = Cluster(t=now, workload=Workload(intervals, by_stores=by_stores))
-    impact = measure_impact(cluster, list_fault_times(incidents))
+    impact = ImpactLog().update(cluster, incidents)
     axis = scroll_time_axis(intervals, marks, now, width)
     return draw_chart(impact.shown, (*impact.periods, *periods), marks, axis, rows=rows)
 

@@ -6,29 +6,8 @@ import asyncio
 
 import pytest
 
-from console.impact.history import extend_history
-from console.impact.measurement import ClientImpact
-from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.traffic_history import TrafficHistory
-
 from .driving import open_app
 from .playing import play
-
-CLIENT_STALL = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, 10, 20)
-
-
-@pytest.mark.parametrize(("probed", "added"), [((9, 22), []), ((9, 40), [(30, 40)]), ((35, 40), [(35, 40)])])
-def test_probes_add_periods_only_after_the_switch(probed: tuple[int, int], added: list[tuple[int, int]]) -> None:
-    impact = ClientImpact(50, (ImpactPeriod(ImpactType.STALLED, Source.PROBES, *probed),))
-    first, *rest = extend_history(TrafficHistory(t=30, periods=(CLIENT_STALL,)), impact).periods
-    assert first == CLIENT_STALL
-    assert [(period.began, period.ended) for period in rest] == added
-
-
-def test_a_tso_outage_continues_across_the_switch() -> None:
-    before = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 25, 30, is_ongoing=True)
-    after = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 25, 36)
-    assert extend_history(TrafficHistory(t=30, periods=(before,)), ClientImpact(50, (after,))).periods == (after,)
 
 
 @pytest.mark.thorough

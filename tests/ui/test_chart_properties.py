@@ -11,7 +11,6 @@ from unittest import mock
 
 import pytest
 
-from console.impact.measurement import measure_impact
 from console.model.cluster import Cluster, Workload
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.view import ChartMark
@@ -20,6 +19,7 @@ from console.ui.widgets import chart
 from console.ui.widgets.chart_periods import AREA_STYLES, BAND_STYLES
 from console.ui.widgets.time_axis import fit_time_axis, scroll_time_axis
 from tests.support.builders import build_traffic
+from tests.support.impact import measure_impact
 
 BLANK_CELL = (" ", "t")
 FILLS = {style.fill for style in (*AREA_STYLES.values(), *BAND_STYLES.values())}

@@ -13,6 +13,7 @@ import pytest
 
 from console.demo.script import find_script
 from console.demo.tape.virtual_session import play_demo
+from console.impact.measurement import ImpactLog
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.crash import Crash, CrashLog
 from console.model.fault_record import FaultRecord
@@ -106,7 +107,7 @@ def test_summary_of_ten_faults_fits_narrow_terminal(columns: int) -> None:
 def test_summary_marks_detected_but_misdiagnosed_fault() -> None:
     """The evidence shows a SIGKILL at time `ENDED`, but the fault injected at that time is a disk hang."""
     pipeline = end_server("tikv1", code=137)
-    tracker = FaultTracker()
+    tracker = FaultTracker(ImpactLog())
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
     tracker.update([injection], pipeline.diagnosed, None, pipeline.cluster)
     card = ClosingCard(replace(fakes.build_view(), fault_records=tracker.records))

@@ -323,7 +323,7 @@ def test_old_store_load_shows_its_age(age_s: int, text: str) -> None:
 
 
 def remove_workload(view: View) -> View:
-    return replace(view, cluster=replace(view.cluster, workload=Cluster().workload))
+    return fakes.change_view(view, cluster=replace(view.cluster, workload=Cluster().workload))
 
 
 def read_server_labels(room: int, second_state: str = "running", view: View | None = None) -> str:

@@ -137,7 +137,7 @@ async def test_no_requests_during_fault_shows_zero_rate() -> None:
         *earlier, last = view.cluster.workload.intervals
         intervals = (*earlier, replace(last, count=0, ops=0.0))
         workload = replace(view.cluster.workload, intervals=intervals, by_stores=True)
-        return replace(view, cluster=replace(view.cluster, workload=workload))
+        return fakes.change_view(view, cluster=replace(view.cluster, workload=workload))
 
     assert " 0 req/s" in await read_pane(stop_requests(fakes.build_detected()), "#throughput")
     assert find_load_state(stop_requests(fakes.build_view())) is LoadState.IDLE

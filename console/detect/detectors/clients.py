@@ -15,7 +15,7 @@ from console.impact.thresholds import (
     HIGH_LATENCY_RATIO,
     STALL_SHARE,
 )
-from console.model.cluster import Cluster, Instance, TrafficSample, Workload
+from console.model.cluster import Cluster, Instance, Outage, TrafficSample, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.observation import name_engine_source
@@ -47,8 +47,7 @@ class _IntervalDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate the workload intervals added since the last call."""
         load = cluster.workload
-        is_off = is_load_off(cluster) and not (load.by_check or load.by_application)
-        if load.counters.restarts != self._restarts or load.finished or is_off:
+        if load.counters.restarts != self._restarts or _has_ended(cluster):
             self._restarts = load.counters.restarts
             self._series = Baseline(self.tuning)
             ledger.clear_all(self.raises)
@@ -69,6 +68,18 @@ class ThroughputDetector(_IntervalDetector):
 
     raises = (Symptom.STALLED, Symptom.FALLEN)
     tuning = THROUGHPUT_TUNING
+    _outage: Outage | None = None
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Report an outage whatever the baseline says, and otherwise compare the new intervals with it."""
+        load = cluster.workload
+        outage = None if _has_ended(cluster) or cluster.is_tool_down else load.outages.ongoing
+        if outage is not None:
+            ledger.report(Symptom.STALLED, None, outage.began, detail="the clients")
+        elif self._outage is not None and load.by_stores:  # Lower traffic alone is no stall at the servers.
+            ledger.clear(Symptom.STALLED, None, (load.outages.current or self._outage).ended)
+        self._outage = outage
+        super().update_findings(cluster, ledger)
 
     def _evaluate_interval(self, interval: TrafficSample, load: Workload, ledger: Ledger) -> None:
         # The client's average since its own start provides a baseline from before the session.
@@ -78,7 +89,7 @@ class ThroughputDetector(_IntervalDetector):
         baseline_ops = self._series.expected or lifetime_ops
         midpoint = interval.t - interval.seconds / 2
 
-        is_stalled = _evaluate_stall(load, baseline_ops, midpoint, ledger)
+        is_stalled = self._outage is not None or _evaluate_stall(load, baseline_ops, midpoint, ledger)
         self._series.add_value(midpoint, interval.ops, learn=not is_stalled)
         if load.by_application:  # the console controls the probe rate, and lowers it while a probe is pending
             return
@@ -130,6 +141,11 @@ class ClientLatencyDetector(_IntervalDetector):
         if interval.mean_us is not None and interval.count >= MIN_OPS_PER_S * max(1.0, interval.seconds):
             self._series.add_value(interval.t, interval.mean_us / 1000)
             ledger.report_series(Symptom.CLIENT_SLOW, None, self._series, is_strong=not load.by_stores)
+
+
+def _has_ended(cluster: Cluster) -> bool:
+    load = cluster.workload
+    return load.finished or (is_load_off(cluster) and not (load.by_check or load.by_application or load.by_sql))
 
 
 def is_load_off(cluster: Cluster) -> bool:

@@ -36,12 +36,13 @@ class SqlTrafficDetector(Detector):
         if rates is None or cluster.t - rates.began < WINDOW_S - 0.5:
             return
         window = rules.SqlWindow(rates, cluster.sql.measure_rates(cluster.t, math.inf) or rates, self._baseline)
-        for symptom, value in self._measure_symptoms(cluster.sql, window).items():
+        is_outage = cluster.workload.outages.ongoing is not None
+        for symptom, value in self._measure_symptoms(cluster.sql, window, is_outage=is_outage).items():
             self._last_seen[symptom] = cluster.t
             onset = self._slow_since if symptom is Symptom.SQL_STUCK else None
             ledger.report(symptom, None, onset or rates.began, value=round(value, 1))
 
-        if self._last_seen or ledger.find(Symptom.SQL_ENDPOINT_DOWN, None):
+        if self._last_seen or is_outage or ledger.find(Symptom.SQL_ENDPOINT_DOWN, None):
             self._baseline.pending.clear()
         elif self._slow_since is None:
             self._baseline.add_healthy(rates)
@@ -53,12 +54,14 @@ class SqlTrafficDetector(Detector):
                 ledger.clear(symptom, None, seen)
                 del self._last_seen[symptom]
 
-    def _measure_symptoms(self, evidence: SqlEvidence, window: rules.SqlWindow) -> dict[Symptom, float]:
+    def _measure_symptoms(
+        self, evidence: SqlEvidence, window: rules.SqlWindow, *, is_outage: bool
+    ) -> dict[Symptom, float]:
         rates = window.rates
         values = {}
         groups = [each for each in evidence.list_sustained_errors() if self._is_failing(window, each)]
-        errors = sum(map(rates.sum_errors, groups))
-        if errors >= rules.MIN_FAILURES_PER_S:
+        errors = rates.get(SqlMetric.ERRORS) if is_outage else sum(map(rates.sum_errors, groups))
+        if errors >= rules.MIN_FAILURES_PER_S or (errors and is_outage):
             values[Symptom.SQL_ERRORS] = 100 * errors / max(errors, rates.get(SqlMetric.STATEMENTS))
         if evidence.is_sustained(SqlMetric.FAILED_LOGINS) and rules.has_failed_logins(window):
             values[Symptom.SQL_LOGINS_FAIL] = rates.get(SqlMetric.FAILED_LOGINS)
@@ -79,7 +82,7 @@ class SqlTrafficDetector(Detector):
         if recent is None and rules.has_quota_queue(rates):
             return True
         if normal is None or recent is None or recent.successes < MIN_CLIENT_OPS:
-            return rules.has_lock_queue(rates, None) or rules.has_hung_statements(rates, self._baseline)
+            return rules.has_lock_queue(rates, None)
         was_slow = self._slow_since is not None or Symptom.SQL_STUCK in self._last_seen
         return (
             rules.has_late_statements(rates, self._baseline, was_slow=was_slow)

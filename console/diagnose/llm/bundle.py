@@ -7,7 +7,6 @@ fence. The same evidence always produces the same text.
 
 from __future__ import annotations
 
-import math
 import re
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -17,15 +16,13 @@ from statistics import median
 
 from console.diagnose.commands import KnownComponent, find_component
 from console.diagnose.election_text import describe_pd_wait, describe_raft_wait, format_setting
-from console.impact.attribution import summarize_span
 from console.impact.impact_text import describe_impact
-from console.impact.measurement import measure_impact
-from console.model.application import Period
 from console.model.cluster import Cluster, Probe, format_source
 from console.model.component import Role, natural_sort_key
 from console.model.election_settings import read_pd_settings, read_raft_settings
 from console.model.health.membership import list_components, list_plain_servers
 from console.model.impact_periods import Source
+from console.model.impact_summary import NO_MEASUREMENT, ImpactSummary
 from console.model.incident import Incident
 from console.model.locations import map_zones
 from console.model.observation import Reach
@@ -117,6 +114,7 @@ def build_bundle(
     earlier_tickets: tuple[str, ...] = (),
     changes: tuple[str, ...] = (),
     calm: BaselineHistory | None = None,
+    impact: ImpactSummary = NO_MEASUREMENT,
 ) -> Bundle:
     """Build the evidence bundle for an incident.
 
@@ -136,7 +134,7 @@ def build_bundle(
         lines.add_section(title, list(describe_inspection(inspection)))
     _add_topology(lines, cluster, began)
     _add_election_settings(lines, cluster)
-    _add_load(lines, cluster, began, baseline)
+    _add_load(lines, cluster, began, baseline, impact)
     _add_probes(lines, cluster, began, baseline)
     _add_regions(lines, cluster)
     _add_collection_gaps(lines, cluster, began)
@@ -283,7 +281,9 @@ def _add_election_settings(lines: _Lines, cluster: Cluster) -> None:
     lines.add_section("ELECTION SETTINGS", facts)
 
 
-def _add_load(lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[str, float]) -> None:
+def _add_load(
+    lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[str, float], impact: ImpactSummary
+) -> None:
     lines.add_heading('LOAD ("usual" is from before the incident)')
     earlier_ops = [interval.ops for interval in cluster.workload.intervals if interval.t < began][-BASELINE_SAMPLES:]
     baseline_ops = baseline.get("throughput", median(earlier_ops) if earlier_ops else None)
@@ -293,7 +293,6 @@ def _add_load(lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[s
     )
     by_servers = " by the servers' counters" if cluster.workload.by_stores else ""
     lines.add_evidence(f"throughput in ops/s{by_servers}{format_baseline(baseline_ops)}, last intervals: {recent_ops}")
-    impact = summarize_span(measure_impact(cluster, (Period(began, math.inf),)), began)
     if impact.source is not Source.CLIENT:
         description = describe_impact(impact, is_open=True)
         if description:

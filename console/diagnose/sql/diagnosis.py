@@ -148,8 +148,8 @@ def apply_explanation(
 
 
 def _describe_clients(explanation: SqlExplanation, incident: Incident, impact: ImpactSummary) -> tuple[str, ...]:
-    """Prefer the symptoms if requests are rejected, which is no stall, or if there was no baseline to compare with."""
+    """Prefer the symptoms if only some requests are rejected, or if there was no baseline to compare with."""
     symptoms = [finding.text for finding in incident.findings if finding.symptom.has(Trait.SQL)]
-    if symptoms and (explanation.is_rejection or not impact.periods):
+    if symptoms and (not impact.periods or (explanation.is_rejection and not impact.stalled_s)):
         return tuple(f"{text[:1].upper()}{text[1:]}." for text in symptoms)
     return tuple(list_impact_sentences(impact, is_open=incident.ended is None))

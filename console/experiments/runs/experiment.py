@@ -28,6 +28,7 @@ from console.faults.pd.admin import expect_cluster
 from console.faults.scratch.evidence import read_destroyed_logs
 from console.faults.store_status import write_raft_settings
 from console.faults.write_consent import Writer, wait_for_consent
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.crash import Crash
@@ -107,6 +108,11 @@ class SessionContext:
 
     def list_incidents(self) -> Sequence[Incident]:
         return self._session.view().incidents
+
+    def measure_impact(self, since: float | None = None) -> ClientImpact:
+        if since is not None:
+            self._harness.pipeline.impact_log.start_test(since)
+        return self._session.view().impact
 
     async def list_crashes(self, expected_exits: Sequence[ExpectedExit], *, allows_kills: bool) -> tuple[Crash, ...]:
         return await self._session.list_crashes(self._watched_since, expected_exits, allows_kills=allows_kills)
@@ -340,7 +346,10 @@ async def _run_and_store(
     has_own_lab = scratch is not None and scratch.is_temporary
     refusal = await _find_refusal(harness, experiment, file_error, has_own_lab=has_own_lab)
     if refusal is None:
-        await _run_under_load(harness, execution, report_step)
+        try:
+            await _run_under_load(harness, execution, report_step)
+        finally:
+            harness.pipeline.impact_log.end_test()
     else:
         state.refusal = refusal  # Still store a run, which a campaign needs to stop and resume.
     await verify_application(session, state, report_step)

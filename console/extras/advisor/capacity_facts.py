@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from statistics import linear_regression
 from typing import NamedTuple
 
-from console.impact.reference_rates import measure_baseline_ops
 from console.model.cluster import Store
 from console.model.component import Role, natural_sort_key
 from console.model.diagnosis import SuggestedAction
@@ -126,7 +125,7 @@ def _describe_store_growth(name: str, samples: Sequence[StoreSpace]) -> str:
 async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
     """Compare the current throughput with the cluster's measured peak."""
     peak = await _find_peak(request)
-    current = measure_baseline_ops(request.view.cluster) if request.cluster_view is not None else None
+    current = request.view.impact.baseline_ops if request.cluster_view is not None else None
     if peak is None:
         proposals = (SuggestedAction("experiments", "`load-ramp` measures it"),)
         current_text = "" if current is None else f"Current throughput is {current:,.0f} ops/s. "

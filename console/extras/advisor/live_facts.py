@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 
-from console.impact.reference_rates import measure_baseline_ops
 from console.model.cluster import Probe, Store
 from console.model.component import Role, natural_sort_key
 from console.model.diagnosis import Diagnosis, SuggestedAction, format_confidence
@@ -348,7 +347,7 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
             return [Fact("No throughput data: the workload is off.", source, (SuggestedAction("load"),))]
         return [Fact("No throughput data: no client has reported yet.", source)]
 
-    baseline = measure_baseline_ops(cluster)
+    baseline = request.view.impact.baseline_ops
     message = f"Throughput is {throughput:,.0f} ops/s"
     if baseline is not None:
         message += f" (baseline {baseline:,.0f})"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 
-from console.impact.reference_rates import measure_baseline_ops
 from console.model.fault import Injection
 from console.model.health.cluster_level import is_console_delayed, is_load_stalled
 from console.model.health.component_health import list_failing
@@ -126,7 +125,7 @@ class _RefutationEvaluator(_Evaluator):
         # `called` is the session time of the inject call, so `active_s` is the age of the newest active injection.
         active = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]
         active_s = min((view.now - (i.called or view.now) for i in active), default=0.0)
-        baseline = measure_baseline_ops(self._drill_start.cluster) or 0.0
+        baseline = self._drill_start.impact.baseline_ops or 0.0
         throughput = MEASURES_BY_NAME["throughput"].read_cluster(view.cluster)
         is_low = throughput is not None and throughput < HYPOTHESIS_SHARE * baseline
         if is_low and active_s > HYPOTHESIS_RECOVERY_S:

@@ -173,7 +173,9 @@ def has_lost_sql(cluster: Cluster) -> bool:
 def is_load_stalled(cluster: Cluster) -> bool:
     """Return whether clients send requests and none succeeds. A cluster without any load is not stalled."""
     load = cluster.workload
-    if load.finished or load.by_stores or cluster.is_tool_down:
+    if load.by_stores:
+        return load.outages.ongoing is not None
+    if load.finished or cluster.is_tool_down:
         return False
     if not load.by_application and is_load_running(cluster) is False:
         return False

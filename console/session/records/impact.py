@@ -7,16 +7,18 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from console.diagnose.narrative import diagnose
-from console.diagnose.pipeline import DiagnosedIncident, affects_clients
+from console.diagnose.pipeline import DiagnosedIncident
 from console.diagnose.sql.diagnosis import apply_explanation
 from console.impact.attribution import FaultSpan
 from console.impact.lag import (
     find_cluster_return,
     list_cluster_outages,
 )
+from console.impact.measurement import affects_clients
 from console.impact.thresholds import (
     MAX_APP_SILENCE_S,
 )
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
@@ -60,13 +62,13 @@ def _list_targets(record: FaultRecord) -> list[str]:
 
 
 def add_impact(
-    record: FaultRecord, previous: FaultRecord | None, impact: ImpactSummary, cluster: Cluster
+    record: FaultRecord, previous: FaultRecord | None, impact: ImpactSummary, cluster: Cluster, measured: ClientImpact
 ) -> FaultRecord:
     """Return the record with its client impact, and the milestones that depend on it."""
     if previous is not None and impact is previous.impact:
         cluster_recovered = previous.cluster_recovered
     else:
-        cluster_recovered = _find_cluster_recovery(impact, cluster)
+        cluster_recovered = _find_cluster_recovery(impact, cluster, measured)
 
     # The header shows client impact before a detector reports it, so that counts as a detection.
     impact_shown_at = cluster.t if record.is_active and impact.periods else None
@@ -74,13 +76,13 @@ def add_impact(
     return replace(record, impact=impact, cluster_recovered=cluster_recovered, lanes=lanes)
 
 
-def _find_cluster_recovery(impact: ImpactSummary, cluster: Cluster) -> float | None:
+def _find_cluster_recovery(impact: ImpactSummary, cluster: Cluster, measured: ClientImpact) -> float | None:
     """Return when the cluster recovered during the app's last stall, if the app stayed down after that."""
     stalls = [period.span for period in impact.select(ImpactType.STALLED) if period.source is Source.APPLICATION]
     if not stalls:
         return None
     last_stall = stalls[-1]
-    recovered = find_cluster_return(list_cluster_outages(cluster), last_stall)
+    recovered = find_cluster_return(list_cluster_outages(cluster, measured), last_stall)
     if last_stall.began < recovered < last_stall.ended - MAX_APP_SILENCE_S:
         return recovered
     return None

@@ -15,19 +15,17 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.attribution import is_settled, summarize_faults
-from console.impact.history import extend_history
-from console.impact.measurement import list_fault_times, measure_impact
+from console.impact.attribution import FaultSpan, is_settled, summarize_faults
+from console.impact.measurement import ImpactLog
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, RegionList
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.diagnosis import DiagnosisRun
 from console.model.fault import Injection, Outcome, group_by_request
 from console.model.fault_record import FaultRecord, RecordedIncident, list_injected_spans
-from console.model.impact_periods import ImpactPeriod
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
-from console.model.traffic_history import TrafficHistory
 from console.session.diagnosis_policy import SETTLE_S
 from console.util.structs import replace
 
@@ -56,12 +54,10 @@ class FaultTracker:
     The tracker is a sink, because revert times are available only from session events.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, impact_log: ImpactLog) -> None:
         self.records: tuple[FaultRecord, ...] = ()  # oldest first
-        self.earlier_traffic = TrafficHistory()
-        self._cluster = Cluster()  # as of the last update
+        self._impact_log = impact_log
         self._times: dict[str, InjectionTimes] = {}  # by injection
-        self._periods: tuple[ImpactPeriod, ...] = ()  # including those whose samples have expired
         self._inputs: _UpdateInputs | None = None  # of the last update
 
     @property
@@ -112,7 +108,6 @@ class FaultTracker:
         cluster: Cluster,
     ) -> None:
         """Rebuild the records that can still change. This is cheap while the inputs are the same."""
-        self._keep_replaced_traffic(diagnosed, cluster)
         # The newest sample stands for each series. `int(cluster.t)` makes the inputs differ at least once per second.
         samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application, int(cluster.t))
         diagnosable_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
@@ -123,15 +118,6 @@ class FaultTracker:
         records = self._rebuild_records(injections, diagnosed, run, cluster)
         if records != self.records:  # otherwise keep the old tuple, which the timeline compares by identity
             self.records = records
-
-    def _keep_replaced_traffic(self, diagnosed: Sequence[DiagnosedIncident], cluster: Cluster) -> None:
-        """Store the last measurement of a workload whose samples the cluster has just discarded."""
-        before = self._cluster.workload.intervals
-        after = cluster.workload.intervals
-        if before and (not after or after[0].t > before[-1].t):
-            fault_times = list_fault_times((each.incident for each in diagnosed), list_injected_spans(self.records))
-            self.earlier_traffic = extend_history(self.earlier_traffic, measure_impact(self._cluster, fault_times))
-        self._cluster = cluster
 
     def _rebuild_records(
         self,
@@ -155,39 +141,15 @@ class FaultTracker:
         )
         records = list(closed.values())
         if attributed_records:
-            impacts = self._summarize_impacts(attributed_records, list(closed.values()), previous, diagnosed, cluster)
+            all_records = [*records, *attributed_records]
+            self._impact_log.injected = list_injected_spans(all_records)
+            impact = self._impact_log.update(cluster, (each.incident for each in diagnosed))
+            summaries = _summarize_impacts(attributed_records, build_spans(all_records, cluster), previous, impact)
             for record in attributed_records:
-                records.append(_complete_record(record, previous.get(record.key), impacts[record.key], run, cluster))
+                before = previous.get(record.key)
+                with_impact = add_impact(record, before, summaries[record.key], cluster, impact)
+                records.append(_complete_record(with_impact, before, run, cluster))
         return tuple(sorted(records, key=lambda record: record.began))
-
-    def _summarize_impacts(
-        self,
-        records: Sequence[FaultRecord],
-        closed: Sequence[FaultRecord],
-        previous: Mapping[str, FaultRecord],
-        diagnosed: Sequence[DiagnosedIncident],
-        cluster: Cluster,
-    ) -> dict[str, ImpactSummary]:
-        """Return the client impact of each of `records`, by key.
-
-        The `closed` records get no result, but are still considered so that their impact is not attributed to others.
-        """
-        all_records = [*closed, *records]
-        fault_times = list_fault_times((each.incident for each in diagnosed), list_injected_spans(all_records))
-        impact = measure_impact(cluster, fault_times)
-        self._periods = impact.add_expired(self._periods)
-        spans = build_spans(all_records, cluster)
-        final_impacts = dict[str, ImpactSummary]()
-        for record in records:
-            before = previous.get(record.key)
-            if before is None or before.running:
-                continue
-            if is_settled(before.impact, spans[record.key], impact):
-                final_impacts[record.key] = before.impact
-        changing_spans = [spans[record.key] for record in records if record.key not in final_impacts]
-        return final_impacts | summarize_faults(
-            impact, changing_spans, rivals=list(spans.values()), periods=self._periods
-        )
 
     def _list_faults(self, injections: Sequence[Injection]) -> Iterator[InjectedFault]:
         """Yield the requests that have at least one started injection, oldest first."""
@@ -209,15 +171,26 @@ def _date_injection(injection: Injection, times: InjectionTimes) -> Injection:
     return injection if times.external_began is None else replace(injection, called=times.external_began)
 
 
+def _summarize_impacts(
+    records: Sequence[FaultRecord],
+    spans: Mapping[str, FaultSpan],
+    previous: Mapping[str, FaultRecord],
+    impact: ClientImpact,
+) -> dict[str, ImpactSummary]:
+    """Return the client impact of each record, by key. `spans` includes closed records, which keep their impact."""
+    final_impacts = dict[str, ImpactSummary]()
+    for record in records:
+        before = previous.get(record.key)
+        if before is not None and not before.running and is_settled(before.impact, spans[record.key], impact):
+            final_impacts[record.key] = before.impact
+    changing_spans = [spans[record.key] for record in records if record.key not in final_impacts]
+    return final_impacts | summarize_faults(impact, changing_spans, rivals=list(spans.values()))
+
+
 def _complete_record(
-    record: FaultRecord,
-    before: FaultRecord | None,
-    impact: ImpactSummary,
-    run: DiagnosisRun | None,
-    cluster: Cluster,
+    record: FaultRecord, before: FaultRecord | None, run: DiagnosisRun | None, cluster: Cluster
 ) -> FaultRecord:
-    """Return the record with its client impact, its remaining milestones, and the diagnoses that use them."""
-    record = add_impact(record, before, impact, cluster)
+    """Return the record with its remaining milestones, and the diagnoses that use them."""
     record = add_healthy_time(add_diagnosis_time(record, before, run, cluster.t))
     if before is not None and not record.running and _has_same_facts(record, before):
         return before  # the current cluster state is irrelevant to a fault that has ended

@@ -37,7 +37,7 @@ def build_report(
         "incidents": incidents,
         "flickers": [_build_incident(each) for each in pipeline.diagnosed if each.incident.is_transient],
         "throughput": _summarize_throughput(pipeline.cluster.workload),
-        "periods": [period.to_data() for period in pipeline.list_impact_periods()],
+        "periods": [period.to_data() for period in pipeline.measure_impact().periods],
     }
     if record.bad_lines:
         report["skipped_lines"] = record.bad_lines

@@ -16,6 +16,7 @@ from console.boundary.shapes import read_mapping
 from console.detect.detection import MAX_DETECTOR_WAIT_S
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
 from console.extras import load_extra
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Revert
@@ -25,7 +26,6 @@ from console.model.health.component_health import is_load_running
 from console.model.observation import LAB, YCSB, Observation
 from console.model.session_api import AdvisorApi
 from console.model.session_events import FaultRemoved, RevertBegun
-from console.model.traffic_history import TrafficHistory
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, View
 from console.observe.record import FlightRecord
 from console.session.records.rendering import apply_records, list_marks
@@ -89,7 +89,7 @@ class _Frame(Struct, frozen=True):
     events: tuple[TimelineEvent, ...] = ()
     fault_records: tuple[FaultRecord, ...] = ()
     injections: tuple[Injection, ...] = ()
-    earlier_traffic: TrafficHistory = TrafficHistory()
+    impact: ClientImpact = ClientImpact()
 
 
 class ReplaySession(ShownSession):
@@ -103,7 +103,7 @@ class ReplaySession(ShownSession):
         self._blind = blind
         self._pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
         self._timeline = Timeline()
-        self._tracker = FaultTracker()
+        self._tracker = FaultTracker(self._pipeline.impact_log)
         self._frames: list[_Frame] = [_Frame(0.0, Cluster(sparse=record.sparse), ())]
         self._times: list[float] = [0.0]  # the time of each frame, for bisection
         self._frame_period_s = FRAME_PERIOD_S  # doubles whenever frames are dropped
@@ -212,7 +212,7 @@ class ReplaySession(ShownSession):
 
     def _add_observation(self, obs: Observation, changed: bool) -> None:
         changed |= self._pipeline.feed(obs)
-        self._timeline.observe(obs, self._pipeline.cluster)
+        self._timeline.observe(obs, self._pipeline.cluster, self._pipeline.measure_impact)
         if changed or obs.t - self._times[-1] >= self._frame_period_s:
             self._add_frame(obs.t)
 
@@ -233,7 +233,7 @@ class ReplaySession(ShownSession):
                 diagnosed=diagnosed_incidents,
                 events=self._timeline.events,
                 fault_records=self._tracker.records,
-                earlier_traffic=self._tracker.earlier_traffic,
+                impact=self._pipeline.measure_impact(),
                 injections=self._injections,
             )
         )
@@ -327,7 +327,7 @@ class ReplaySession(ShownSession):
                 marks=list_marks(self._tracker.records),
                 evaluated=self.ready,
             ),
-            earlier_traffic=frame.earlier_traffic,
+            impact=frame.impact,
             load_on=is_load_running(frame.cluster),
             starting="" if has_frames else "the recording",
             record_path=str(self._record.path),

@@ -186,7 +186,9 @@ def _find_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> Diagnos
 
 def _build_bundle(pipeline: DiagnosisPipeline, fault_t: float, healthy_history: BaselineHistory) -> Bundle | None:
     diagnosed = _find_first_incident(pipeline, fault_t)
-    return build_bundle(diagnosed.incident, pipeline.cluster, calm=healthy_history) if diagnosed else None
+    if diagnosed is None:
+        return None
+    return build_bundle(diagnosed.incident, pipeline.cluster, calm=healthy_history, impact=diagnosed.impact)
 
 
 def _rank_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> Ranking:

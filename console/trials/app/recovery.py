@@ -24,11 +24,11 @@ from console.impact.lag import (
 )
 from console.impact.thresholds import MAX_APP_SILENCE_S
 from console.model.application import ApplicationState, Period, ProbeErrorKind
+from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.impact_periods import clip_periods
-from console.model.probe_errors import ProbeCounts, count_probes, discount_baseline_errors, has_sustained_errors
+from console.model.probe_errors import ProbeCounts, count_probes, has_sustained_errors
 from console.util.formatting import format_duration
-from console.util.structs import replace
 
 from .faults import ApplicationFault
 from .result import FaultTrial, Survival
@@ -69,6 +69,8 @@ class _Downtime(Struct, frozen=True, kw_only=True):
     cluster_recovered_at: float  # The cluster recovery that corresponds to that outage.
     hang: Period  # The worst hung request. Its duration is 0 if there was none.
     hang_lag_s: float
+    lease_s: float
+    is_serving: bool
 
 
 class _Judgment(Struct, frozen=True):
@@ -81,6 +83,7 @@ class _Judgment(Struct, frozen=True):
 def evaluate_trial(
     fault: ApplicationFault,
     cluster: Cluster,
+    impact: ClientImpact,
     injected: Period,
     doubt: str = "",
     *,
@@ -94,34 +97,32 @@ def evaluate_trial(
         doubt: Why the application cannot be judged. Empty if the cluster recovered.
         cluster_down: The period in which all servers were stopped, if the fault stopped them.
     """
-    raw_app = cluster.application
-    assert raw_app is not None, "no fault is injected before the application is ready"
-    # Outages are measured without the errors that the app also has when nothing is injected.
-    discounted_app = discount_baseline_errors(raw_app, baseline.counts)
+    application = cluster.application
+    assert application is not None, "no fault is injected before the application is ready"
     start = injected.began
-    downtime = _measure_downtime(cluster, discounted_app, start, list_cluster_outages(cluster))
-    judgment = _judge_recovery(fault, cluster, discounted_app, injected, baseline, downtime)
+    downtime = _measure_downtime(cluster, impact, start, list_cluster_outages(cluster, impact))
+    judgment = _judge_recovery(fault, application, injected, baseline, downtime)
 
     # Unmeasured time never counts against the app, but a pass must hold even if the cluster was available then.
-    observed = _measure_downtime(cluster, discounted_app, start, list_observed_outages(cluster))
+    observed = _measure_downtime(cluster, impact, start, list_observed_outages(cluster, impact))
     if not doubt and judgment.verdict is Survival.SURVIVED:
-        worst_case = _judge_recovery(fault, cluster, discounted_app, injected, baseline, observed)
+        worst_case = _judge_recovery(fault, application, injected, baseline, observed)
         doubt = "" if worst_case.verdict is Survival.SURVIVED else _CLUSTER_UNMEASURED
 
     # Any doubt about the evidence makes the trial inconclusive.
     has_passed = not doubt and judgment.verdict is Survival.SURVIVED
-    has_missed_app = has_passed and _has_missed_app(fault, raw_app, downtime.hang, injected, baseline)
+    has_missed_app = has_passed and _has_missed_app(fault, application, downtime.hang, injected, baseline)
     if has_missed_app:
         inconclusive_reason = _FAULT_MISSED_APP
     else:
-        inconclusive_reason = doubt or _find_probe_problem(judgment.verdict, raw_app, baseline, start)
+        inconclusive_reason = doubt or _find_probe_problem(judgment.verdict, application, baseline, start)
     verdict = Survival.NOT_JUDGED if inconclusive_reason else judgment.verdict
 
-    has_app_recovered = is_serving(discounted_app) and verdict is not Survival.NEVER
+    has_app_recovered = downtime.is_serving and verdict is not Survival.NEVER
     has_cluster_recovered = downtime.cluster_recovered_at < cluster.t
     cluster_recovery_s = max(0.0, downtime.cluster_recovered_at - start)
-    has_failed_probe = _has_failed_since(raw_app, start)
-    panics = dict.fromkeys(panic.text for panic in discounted_app.panics if panic.t > start)
+    has_failed_probe = _has_failed_since(application, start)
+    panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > start)
     return FaultTrial(
         fault=fault.name,
         verdict=verdict,
@@ -130,10 +131,10 @@ def evaluate_trial(
         cluster_back_s=round(cluster_recovery_s, 1) if has_cluster_recovered else None,
         application_back_s=round(judgment.recovery_s, 1) if has_app_recovered else None,
         lag_s=None if inconclusive_reason else round(judgment.lag_s, 1),
-        stalls=_list_relative_stalls(discounted_app, Period(start, cluster.t)),
-        error=raw_app.error if has_failed_probe else "",
-        error_kind=raw_app.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
-        probe_uses_cluster=_infer_probe_uses_cluster(raw_app, observed, cluster_down),
+        stalls=_list_relative_stalls(impact, Period(start, cluster.t)),
+        error=application.error if has_failed_probe else "",
+        error_kind=application.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
+        probe_uses_cluster=_infer_probe_uses_cluster(application, observed, cluster_down),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
         hung_s=round(downtime.hang.seconds, 1),
         hung_until_s=round(downtime.hang.ended - start, 1),
@@ -141,15 +142,14 @@ def evaluate_trial(
     )
 
 
-def _measure_downtime(
-    cluster: Cluster, discounted_app: ApplicationState, start: float, outages: Sequence[Period]
-) -> _Downtime:
+def _measure_downtime(cluster: Cluster, impact: ClientImpact, start: float, outages: Sequence[Period]) -> _Downtime:
+    assert cluster.application is not None
     watched = Period(start, cluster.t)
     cluster_outages = clip_periods(outages, watched)
-    app_outages = clip_periods(list_outages(discounted_app), watched)
+    app_outages = clip_periods(list_outages(impact), watched)
     lease_s = find_lease(cluster)
     lag_s_by_outage = {outage: find_lag(cluster_outages, outage, lease_s).seconds for outage in app_outages}
-    reported_outage = _choose_reported_outage(lag_s_by_outage, discounted_app.within_s)
+    reported_outage = _choose_reported_outage(lag_s_by_outage, cluster.application.within_s)
     hang, hang_lag_s = find_worst_hang(cluster, cluster_outages, watched) or (Period(start, start), 0.0)
     return _Downtime(
         cluster_outages=cluster_outages,
@@ -159,13 +159,14 @@ def _measure_downtime(
         cluster_recovered_at=_find_matching_cluster_recovery(cluster_outages, reported_outage, lease_s),
         hang=hang,
         hang_lag_s=hang_lag_s,
+        lease_s=lease_s,
+        is_serving=is_serving(cluster.application, impact),
     )
 
 
 def _judge_recovery(
     fault: ApplicationFault,
-    cluster: Cluster,
-    discounted_app: ApplicationState,
+    application: ApplicationState,
     injected: Period,
     baseline: ProbeBaseline,
     downtime: _Downtime,
@@ -175,8 +176,11 @@ def _judge_recovery(
     If a hung request shows that the app trailed the cluster's recovery by longer than the probes indicate, and by more
     than the allowed time, that request decides the verdict instead.
     """
-    within_s = discounted_app.within_s
-    verdict, reason = _judge_probes(fault, cluster, discounted_app, injected, baseline, downtime)
+    within_s = application.within_s
+    verdict, reason = _judge_lag(fault, application, injected, downtime)
+    if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
+        by_error_rate = _judge_error_rate(fault, application, injected, baseline.counts, downtime.cluster_outages)
+        verdict, reason = by_error_rate or (verdict, reason)
     is_hang_worse = downtime.hang_lag_s > max(downtime.lag_s, within_s)
     if is_hang_worse and verdict in (Survival.SURVIVED, Survival.LATE):
         hang_verdict, hang_reason = _judge_hang(fault, downtime.hang, downtime.hang_lag_s, injected, within_s)
@@ -186,9 +190,9 @@ def _judge_recovery(
     return _Judgment(verdict, reason, downtime.lag_s, recovery_s)
 
 
-def _list_relative_stalls(application: ApplicationState, watched: Period) -> tuple[Period, ...]:
+def _list_relative_stalls(impact: ClientImpact, watched: Period) -> tuple[Period, ...]:
     """Return the app's stalls within a period, in seconds since that period began."""
-    stalls = clip_periods(list_stalls(application), watched)
+    stalls = clip_periods(list_stalls(impact), watched)
     start = watched.began
     return tuple(Period(round(stall.began - start, 1), round(stall.ended - start, 1)) for stall in stalls)
 
@@ -238,48 +242,26 @@ def _find_matching_cluster_recovery(cluster_outages: Sequence[Period], outage: P
     return max((period.ended for period in cluster_outages if period.began < limit), default=0.0)
 
 
-def _judge_probes(
-    fault: ApplicationFault,
-    cluster: Cluster,
-    discounted_app: ApplicationState,
-    injected: Period,
-    baseline: ProbeBaseline,
-    downtime: _Downtime,
-) -> tuple[Survival, str]:
-    """Return the verdict and reason based on the app's probe results.
-
-    The verdict comes from the app's outages, unless probes kept failing after the cluster recovered and that is worse.
-    """
-    verdict, reason = _judge_lag(fault, replace(cluster, application=discounted_app), injected, downtime)
-    if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
-        by_error_rate = _judge_error_rate(fault, cluster, injected, baseline.counts, downtime.cluster_outages)
-        if by_error_rate is not None:
-            return by_error_rate
-    return verdict, reason
-
-
 def _judge_lag(
-    fault: ApplicationFault, cluster: Cluster, injected: Period, downtime: _Downtime
+    fault: ApplicationFault, application: ApplicationState, injected: Period, downtime: _Downtime
 ) -> tuple[Survival, str]:
     """Judge by the longest time that the app was down while the cluster was serving."""
-    application = cluster.application
-    assert application is not None
     if application.end:
         return Survival.CRASHED, f"the app exited with {application.end}"
     lag_s = downtime.lag_s
     lag = format_duration(lag_s)
     if lag_s <= application.within_s:
-        if not is_serving(application):
+        if not downtime.is_serving:
             return Survival.NOT_JUDGED, "the app was still unstable at the end of the observation window"
         if not downtime.app_outages:
             return Survival.SURVIVED, "the app stayed up"
         return Survival.SURVIVED, f"the app recovered within {application.within_s:g}s of cluster recovery"
-    if not is_serving(application):
+    if not downtime.is_serving:
         return Survival.NEVER, f"the app was still down {lag} after the cluster recovered"
 
     # The app recovered late. Determine whether it took the revert to bring it back.
-    at_revert = [outage for outage in list_outages(application) if outage.began < injected.ended <= outage.ended]
-    lag_at_revert_s = find_longest_lag(downtime.cluster_outages, clip_periods(at_revert, injected), find_lease(cluster))
+    at_revert = [outage for outage in downtime.app_outages if outage.began < injected.ended <= outage.ended]
+    lag_at_revert_s = find_longest_lag(downtime.cluster_outages, clip_periods(at_revert, injected), downtime.lease_s)
     if fault.fails_over and lag_at_revert_s > application.within_s:
         lag_at_revert = format_duration(lag_at_revert_s)
         reason = f"the app stayed down until the revert, {lag_at_revert} after the cluster recovered"
@@ -304,7 +286,7 @@ def _judge_hang(
 
 def _judge_error_rate(
     fault: ApplicationFault,
-    cluster: Cluster,
+    application: ApplicationState,
     injected: Period,
     baseline: ProbeCounts,
     cluster_outages: Sequence[Period],
@@ -313,8 +295,6 @@ def _judge_error_rate(
 
     This catches error rates that are too low to count as an outage.
     """
-    application = cluster.application
-    assert application is not None
     phases = [(Survival.NEVER, Period(injected.ended, application.decided_until), "after the cluster recovered")]
     if fault.fails_over:
         phases.append((Survival.AFTER_REVERT, injected, "from the failover until the revert"))

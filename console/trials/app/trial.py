@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from console.experiments.runs.harness import POLL_S, RunHarness
-from console.impact.lag import is_serving
 from console.model.application import NOT_VERIFIED, DataStatus, Period, ProbeErrorKind, Verification
 from console.model.fault import Injection, InjectionRequest
 from console.model.fault_catalogue import FAULTS
@@ -209,6 +208,7 @@ class ApplicationTrial(Trial):
         trial = evaluate_trial(
             self._fault,
             session.cluster,
+            self._watch.impact,
             injected,
             doubt=doubt,
             baseline=self._watch.baseline,
@@ -253,7 +253,7 @@ class ApplicationTrial(Trial):
         application = self.session.application
         if self._stop_reason:
             return trial
-        has_recovered = is_serving(self._watch.application) and trial.verdict is not Survival.NEVER
+        has_recovered = self._watch.is_app_serving and trial.verdict is not Survival.NEVER
         if has_recovered:
             return trial
         if not application.can_restart:

@@ -17,11 +17,12 @@ from console.impact.thresholds import (
     MAX_APP_SILENCE_S,
 )
 from console.model.application import ApplicationState, Period, ProbeErrorKind
+from console.model.client_impact import ClientImpact
 from console.model.component import SERVER_ROLES
 from console.model.health.cluster_level import list_open
 from console.model.health.component_health import evaluate_components
 from console.model.impact_periods import clip_periods
-from console.model.probe_errors import count_probes, discount_baseline_errors
+from console.model.probe_errors import count_probes
 from console.trials.runner import InconclusiveError
 
 from .recovery import ProbeBaseline
@@ -47,18 +48,21 @@ class ApplicationWatch:
         self.baseline = ProbeBaseline()
 
     @property
-    def _measured(self) -> ApplicationState:
+    def application(self) -> ApplicationState:
         assert self._session.cluster.application is not None, "it has been ready"
         return self._session.cluster.application
 
     @property
-    def application(self) -> ApplicationState:
-        """The app's state, ignoring probe failures that the baseline error rate explains."""
-        return discount_baseline_errors(self._measured, self.baseline.counts)
+    def impact(self) -> ClientImpact:
+        return self._session.pipeline.measure_impact()
+
+    @property
+    def is_app_serving(self) -> bool:
+        return is_serving(self.application, self.impact)
 
     async def warm_up(self) -> None:
         """Wait for the probes to write some data."""
-        await self._harness.wait_until(lambda: bool(self._measured.end), CALM_S)
+        await self._harness.wait_until(lambda: bool(self.application.end), CALM_S)
 
     async def measure_baseline(self) -> None:
         """Measure the probes with no active fault. Raises InconclusiveError if they are too slow or too unreliable."""
@@ -68,28 +72,29 @@ class ApplicationWatch:
         def is_finished() -> bool:
             if rates := self._list_store_request_rates():
                 store_rates.append(sum(rates))
-            if self._measured.end:  # The app has exited, so there is nothing left to wait for.
+            if self.application.end:  # The app has exited, so there is nothing left to wait for.
                 return True
             window = self._find_last_window(began)
             return window is not None and not self._find_baseline_problem(window)
 
         await self._harness.wait_until(is_finished, MAX_STEADYING_S)
-        window = self._find_last_window(began) or Period(began, self._measured.t)
+        window = self._find_last_window(began) or Period(began, self.application.t)
         if problem := self._find_baseline_problem(window):
             raise InconclusiveError(problem)
         self.baseline = ProbeBaseline(
-            counts=count_probes(self._measured, window),
+            counts=count_probes(self.application, window),
             latency_s=self._measure_latency(window),
             are_stores_idle=bool(store_rates) and not any(store_rates),
         )
+        self._session.pipeline.impact_log.set_probe_baseline(self.baseline.counts)
 
     def _find_baseline_problem(self, window: Period) -> str:
-        application = self._measured
+        application = self.application
         counts = count_probes(application, window)
         middle = window.began + window.seconds / 2
         early_s = self._measure_latency(Period(window.began, middle))
         late_s = self._measure_latency(Period(middle, window.ended))
-        has_stalled = bool(clip_periods(list_stalls(application), window))
+        has_stalled = bool(clip_periods(list_stalls(self.impact), window))
         if application.end:
             return "it exited"
         if counts.failed and application.error_kind is ProbeErrorKind.RATE_LIMITED:
@@ -108,7 +113,7 @@ class ApplicationWatch:
 
     def _find_last_window(self, since: float) -> Period | None:
         """Return the latest `STEADY_S` window in which all probes finished, or None if it starts before `since`."""
-        ended = self._measured.decided_until
+        ended = self.application.decided_until
         return Period(ended - STEADY_S, ended) if ended - STEADY_S >= since else None
 
     def _measure_latency(self, period: Period) -> float:
@@ -132,11 +137,11 @@ class ApplicationWatch:
 
         def is_steady() -> bool:
             window = self._find_last_window(began)
-            if window is None or self._measured.end or clip_periods(list_outages(self.application), window):
+            if window is None or self.application.end or clip_periods(list_outages(self.impact), window):
                 return False
-            return count_probes(self._measured, window).count_excess(self.baseline.counts) <= 1
+            return count_probes(self.application, window).count_excess(self.baseline.counts) <= 1
 
-        await self._harness.wait_until(lambda: is_steady() or bool(self._measured.end), MAX_STEADYING_S)
+        await self._harness.wait_until(lambda: is_steady() or bool(self.application.end), MAX_STEADYING_S)
         return is_steady()
 
     async def wait_for_steady_state(self) -> None:
@@ -145,15 +150,15 @@ class ApplicationWatch:
         await self._harness.wait_until(lambda: not list_open(session.view().incidents), MAX_SETTLING_S)
         since = session.now() - CALM_S
         await self._harness.wait_until(
-            lambda: not self._find_unsteadiness(since) or bool(self._measured.end), MAX_RECOVERY_S
+            lambda: not self._find_unsteadiness(since) or bool(self.application.end), MAX_RECOVERY_S
         )
         if reason := self._find_unsteadiness(since):
             raise InconclusiveError(f"nothing was injected because {reason}")
 
     def _find_unsteadiness(self, since: float) -> str:
         cluster = self._session.cluster
-        if self._measured.end:
-            return f"the app exited with {self._measured.end} while no fault was active"
+        if self.application.end:
+            return f"the app exited with {self.application.end} while no fault was active"
         for role in SERVER_ROLES:
             for health in evaluate_components(cluster, role):
                 if not health.well:
@@ -162,8 +167,8 @@ class ApplicationWatch:
             return f"cluster availability is unknown: {cluster.reads.pause_reason}"
         if self.measure_service(since) < CALM_S:
             return f"the cluster is unstable{self.describe_sql_error()}"
-        if self._measured.passes[-1] < cluster.t - MAX_APP_SILENCE_S or not is_serving(self.application):
-            return f"the app is unstable ({self._measured.error or 'no probe passes'})"
+        if self.application.passes[-1] < cluster.t - MAX_APP_SILENCE_S or not self.is_app_serving:
+            return f"the app is unstable ({self.application.error or 'no probe passes'})"
         return ""
 
     async def watch_recovery(self, is_stopped: Callable[[], bool]) -> bool:
@@ -189,8 +194,8 @@ class ApplicationWatch:
         stuck_after_s = self._within_s + PATIENCE_S
         if application.has_hung_request:
             return min(served_s, application.hangs[-1].seconds) >= stuck_after_s
-        if not is_serving(application):
-            outages = list_outages(application)
+        if not self.is_app_serving:
+            outages = list_outages(self.impact)
             down_s = application.t - outages[-1].began if outages else 0.0
             return min(served_s, down_s) >= stuck_after_s
 
@@ -199,25 +204,25 @@ class ApplicationWatch:
         decided_until = application.decided_until
         # Requests that were in flight during the outage may fail just after it.
         recent = Period(max(returned_at + MAX_APP_SILENCE_S, decided_until - STEADY_S), decided_until)
-        has_extra_errors = count_probes(self._measured, recent).count_excess(self.baseline.counts) > 0
+        has_extra_errors = count_probes(self.application, recent).count_excess(self.baseline.counts) > 0
         return decided_until - returned_at >= CALM_S and not has_extra_errors
 
     def measure_service(self, since: float) -> float:
         """Return the seconds that the cluster has been continuously available, counting no earlier than `since`."""
         cluster = self._session.cluster
-        return cluster.t - find_cluster_return(list_cluster_outages(cluster), Period(since, cluster.t))
+        return cluster.t - find_cluster_return(list_cluster_outages(cluster, self.impact), Period(since, cluster.t))
 
     def describe_sql_error(self) -> str:
         """Return a recent SQL probe error in parentheses, or an empty string."""
         since = self._session.cluster.t - CALM_S
-        errors = [probe.error for probe in self._measured.sql_rounds if probe.error and probe.t >= since]
+        errors = [probe.error for probe in self.application.sql_rounds if probe.error and probe.t >= since]
         return f" ({errors[-1]})" if errors else ""
 
     def describe_state(self) -> str:
         """Describe the current availability of the cluster and the app."""
         cluster = "available" if self.measure_service(0.0) > MAX_APP_SILENCE_S else "unavailable"
-        if end := self._measured.end:
+        if end := self.application.end:
             return f"cluster {cluster}; app exited with {end}"
-        app = "available" if is_serving(self.application) else "down"
+        app = "available" if self.is_app_serving else "down"
         hang = ", but a request hung" if app == "available" and self.application.has_hung_request else ""
         return f"cluster {cluster}; app {app}{hang}"

@@ -223,7 +223,7 @@ def _check_writes(evidence: ScenarioEvidence) -> CheckResult:
     if evidence.rto_s < gap_s < math.inf:  # If it is unknown, so is `data-intact`.
         symptom = f"A key range of the data check committed no write for {format_duration(gap_s)}"
         return _fail_rto(name, symptom, evidence)
-    if evidence.data.unwritten_s > evidence.rto_s + MAX_WRITE_INTERVAL_S:
+    if evidence.data.unwritten_s > max(evidence.rto_s, MAX_WRITE_INTERVAL_S):
         duration = format_duration(evidence.data.unwritten_s)
         explanation = f"The data check attempted too few writes to a key range for {duration} to rule out an outage."
         return CheckResult(name, CheckStatus.UNKNOWN, explanation, REPLAY_STEP)

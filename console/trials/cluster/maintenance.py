@@ -73,6 +73,7 @@ class MaintenanceTrial(ScenarioTrial):
         process = await self._start()
         began = self.session.now()
         evidence.fault = Period(began, began)
+        self.harness.pipeline.impact_log.start_test(began)
         try:
             async with (
                 run_concurrently("servers", self._track_servers()),
@@ -154,9 +155,9 @@ class MaintenanceTrial(ScenarioTrial):
             return
         super()._measure_fault()
         if since > began:
-            self._measure_across_parts(began, Period(max(began, since - OVERLAP_S), self.session.now()))
+            self._measure_across_parts(Period(max(began, since - OVERLAP_S), self.session.now()))
         outages = {(outage.began_s, outage.type): outage for outage in evidence.command.outages}
-        periods = list_client_periods(self._watch.measure_impact(began), Period(since, self.session.now()))
+        periods = list_client_periods(self._watch.measure_impact(), Period(since, self.session.now()))
         for period in periods:
             if period.type in (ImpactType.STALLED, ImpactType.FAILING) and len(outages) < MAX_OUTAGES:
                 began_s = round(max(0.0, period.began - began), 1)
@@ -170,9 +171,9 @@ class MaintenanceTrial(ScenarioTrial):
                 )
         evidence.command = replace(evidence.command, outages=tuple(outages.values()))
 
-    def _measure_across_parts(self, began: float, window: Period) -> None:
+    def _measure_across_parts(self, window: Period) -> None:
         """Count an interruption in full, even if it began in the previous part."""
-        impact = self._watch.measure_impact(began)
+        impact = self._watch.measure_impact()
         overlapping = measure_fault(impact, window, self._baseline_ops, self._capacity, is_series=True)
         assert self.evidence.measurement is not None
         self.evidence.measurement = keep_longest(self.evidence.measurement, overlapping)

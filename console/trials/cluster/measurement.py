@@ -7,7 +7,6 @@ from collections.abc import Sequence
 
 from console.impact.attribution import summarize_span
 from console.impact.impact_text import summarize_impact
-from console.impact.measurement import ClientImpact
 from console.impact.recovery import (
     Bounds,
     find_longest_s,
@@ -19,6 +18,7 @@ from console.impact.recovery import (
 from console.impact.reference_rates import select_baseline
 from console.impact.thresholds import BASELINE_S, MIN_MISSED_S, RECOVERED_SHARE, UNEXPLAINED_SHARE
 from console.model.application import Period
+from console.model.client_impact import ClientImpact
 from console.model.cluster import TrafficSample
 from console.model.error_codes import sum_error_codes
 from console.model.impact_periods import ImpactType, clip_periods, measure_overlap, measure_slow_tail, merge_periods

@@ -239,7 +239,7 @@ class ScenarioTrial(Trial):
         assert evidence.fault is not None
         began = evidence.fault.began
         window = Period(began if self._measured is None else self._measured.ended, self.session.now())
-        impact = self._watch.measure_impact(began)
+        impact = self._watch.measure_impact()
         measurement = measure_fault(impact, window, self._baseline_ops, self._capacity, is_series=self._is_restart)
         if evidence.measurement is not None:
             measurement = add_restart(evidence.measurement, measurement)
@@ -303,7 +303,7 @@ class ScenarioTrial(Trial):
         if self._is_restart and evidence.fault is not None and not evidence.is_complete:
             self._measure_fault()
         if evidence.measurement is not None and self._measured is not None:
-            impact = self._watch.measure_impact(self._measured.began)
+            impact = self._watch.measure_impact()
             is_finished = evidence.is_complete and not evidence.unrecovered
             evidence.measurement = add_rejoin(evidence.measurement, impact, self._measured, is_finished=is_finished)
             self.chart = self._capture_chart(self._measured, evidence.measurement.recovery_s)

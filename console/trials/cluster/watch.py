@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import math
-
 from console.experiments.runs.harness import RunHarness
 from console.impact.impact_text import label_period
-from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
 from console.impact.recovery import list_client_samples, list_unmeasured
 from console.impact.sources import convert_tso_probe
 from console.impact.thresholds import FAILOVER_S, MAX_RECURRENCE_GAP_S
 from console.model.application import Period
+from console.model.client_impact import ClientImpact
 from console.model.component import SERVER_ROLES
-from console.model.fault_record import list_injected_spans
 from console.model.health.component_health import evaluate_components
 from console.model.impact_periods import ImpactType
 
@@ -33,19 +30,14 @@ class ClusterWatch:
         self.rto_s = rto_s
         self.fault_duration_s = rto_s + OVERTIME_S + EXPIRY_MARGIN_S
 
-    def measure_impact(self, since: float | None = None) -> ClientImpact:
-        """Return the client impact. All time after `since` is attributed to a fault, even after its incident ends."""
-        view = self._session.view()
-        spans = list_injected_spans(view.fault_records)
-        if since is not None:
-            spans.append(Period(since, math.inf))
-        return measure_impact(view.cluster, list_fault_times(view.incidents, spans))
+    def measure_impact(self) -> ClientImpact:
+        self._session.update_records()
+        return self._session.pipeline.measure_impact()
 
     @property
     def baseline_ops(self) -> float | None:
         """The workload's normal throughput."""
-        traffic = self.measure_impact().traffic
-        return None if traffic is None else traffic.baseline_ops
+        return self.measure_impact().baseline_ops
 
     def find_unhealthy_server(self) -> str:
         """Describe a server that is not healthy, or return an empty string."""
@@ -95,7 +87,7 @@ class ClusterWatch:
 
     def has_failed_over(self, began: float, baseline_ops: float | None, capacity: float) -> bool:
         """Return whether service has recovered from the fault that was injected at `began`, and is stable."""
-        impact = self.measure_impact(began)
+        impact = self.measure_impact()
         if impact.traffic is None or not impact.is_traffic_live or impact.find_ongoing(ImpactType.BLOCKED):
             return False
         measured = Period(began, impact.traffic.span.ended)

@@ -147,7 +147,7 @@ class MapReader:
     @property
     def _shows_server_rates(self) -> bool:
         """They would contradict a client's rate, because they lag, count other units, and include the data check."""
-        impact = self._status.client_impact
+        impact = self._view.impact
         has_client_rate = impact.traffic is not None and not impact.traffic.source.is_server_side
         if self._status.is_unknown or (has_client_rate and impact.is_traffic_live):
             return False
@@ -473,12 +473,12 @@ def shorten_address(name: str, names: Collection[str]) -> str:
 
 def _describe_service(view: View, status: ClusterStatus) -> Span:
     """Return the client status based on the available measurements."""
-    series = status.client_impact.shown
+    series = view.impact.shown
     if status.is_unknown:
         return ("unknown", "dim")
     if (clients := status.client_state) is not None:
         text = clients.effect if clients.effect and not clients.brief else clients.summary
-        if series is not None and status.client_impact.find_ongoing(ImpactType.DEGRADED) is not None:
+        if series is not None and view.impact.find_ongoing(ImpactType.DEGRADED) is not None:
             unit = "QPS" if series.source is Source.TIDB else "ops/s"
             text = f"{format_count(round_to_two_digits(series.latest.ops))} {unit}, {text}"
         return (text, IMPACT_TONES[clients.impact])
@@ -486,7 +486,7 @@ def _describe_service(view: View, status: ClusterStatus) -> Span:
         return ("read probes OK", "dim")
 
     state = find_load_state(view)
-    has_sql_traffic = state is LoadState.SQL and status.client_impact.is_traffic_live
+    has_sql_traffic = state is LoadState.SQL and view.impact.is_traffic_live
     if state is LoadState.FLOWS or has_sql_traffic:
         check = view.cluster.consistency
         has_both = check is not None and check.is_running and not view.cluster.workload.by_check

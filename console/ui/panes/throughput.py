@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections import deque
 
 from console.impact.cluster_status import build_cluster_status
-from console.impact.history import extend_history
 from console.impact.impact_text import round_rate
 from console.impact.lag import is_serving
-from console.impact.measurement import ClientImpact
 from console.impact.thresholds import CATCH_UP_S
 from console.model.cluster import Cluster, TrafficSample
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
@@ -105,13 +103,9 @@ class Throughput(Pane):
         self._smooth = SteadyFigures()
         self._store_latencies = StoreLatencies()
 
-    @property
-    def _impact(self) -> ClientImpact:
-        return build_cluster_status(self.view).client_impact
-
     def _find_charted_read_round(self) -> ReadRound | None:
         """Return the latest read probe round if the chart shows read probes, otherwise None."""
-        measurement = self._impact.shown
+        measurement = self.view.impact.shown
         return (
             self.view.cluster.reads.rounds[-1]
             if measurement is not None and measurement.source is Source.PROBES
@@ -120,7 +114,7 @@ class Throughput(Pane):
 
     def _find_traffic_baseline_ops(self) -> float | None:
         """Return the baseline rate if the chart shows traffic, otherwise None."""
-        impact = self._impact
+        impact = self.view.impact
         if impact.traffic is None or impact.shown is not impact.traffic:
             return None
         return impact.traffic.baseline_ops
@@ -131,8 +125,8 @@ class Throughput(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
-        impact = self._impact
-        history = extend_history(view.earlier_traffic, impact)
+        impact = self.view.impact
+        history = impact.history
         current = impact.shown or history
         if not current.samples or columns < MIN_CHART_COLUMNS:
             return [Row(), Row(line(("No throughput data yet.", "dim"))), Row(self._build_load_hint())]
@@ -147,7 +141,7 @@ class Throughput(Pane):
         has_traffic = bool(history.samples) and history.samples[-1].t > axis.began
         measurement = history if has_traffic else current
         probes = impact.probes.samples if has_traffic and impact.probes is not None else ()
-        periods = align_periods(history.periods, view.fault_records)
+        periods = align_periods(impact.periods, view.fault_records)
         lines = draw_chart(measurement, periods, view.marks, axis, rows - latency_rows, probes=probes)
         if check is not None:
             lines.append(draw_check_line(check, axis))
@@ -198,7 +192,7 @@ class Throughput(Pane):
     def _build_rate(self, interval: TrafficSample, unit: str) -> Line:
         """Return the latest rate, with the baseline if the two differ significantly."""
         status = build_cluster_status(self.view)
-        impact = status.client_impact
+        impact = self.view.impact
         baseline_ops = self._find_traffic_baseline_ops()
         rate = format_count(interval.ops)
         if not baseline_ops or impact.traffic is None or self.size.width < MIN_BASELINE_COLUMNS:
@@ -259,7 +253,7 @@ class Throughput(Pane):
         mean_ms = read_mean_ms(interval)
         if mean_ms is not None:
             mean_ms = self._smooth(("mean",), mean_ms, interval.t, LATENCY_NOISE)
-        slow_period = self._impact.find_ongoing(ImpactType.HIGH_LATENCY)
+        slow_period = self.view.impact.find_ongoing(ImpactType.HIGH_LATENCY)
         if slow_period is not None and slow_period.latency_ms is not None:
             return round_rate(slow_period.latency_ms)
         return mean_ms
@@ -301,7 +295,11 @@ class Throughput(Pane):
         """Return notes on the workload, such as the server-reported rate, why read probes are off, or client errors."""
         cluster = self.view.cluster
         load = cluster.workload
-        if cluster.application is not None and cluster.application.error and not is_serving(cluster.application):
+        if (
+            cluster.application is not None
+            and cluster.application.error
+            and not is_serving(cluster.application, self.view.impact)
+        ):
             return [line(("last failed probe: ", "dim"), (clean_text(cluster.application.error), "warn"))]
         if cluster.load_tool is not None and cluster.load_tool.failure is not None:
             return [line((clean_text(cluster.load_tool.failure.describe()), "warn"))]
@@ -331,12 +329,11 @@ class Throughput(Pane):
         return line((f"{label} ", "dim"), format_count(interval.ops), (f" {UNIT_BY_STATE[load_state]}", "dim"))
 
     def build_summary(self) -> list[Line]:
-        impact = self._impact
+        impact = self.view.impact
         first, *rest = self._list_metrics()
         sparkline = EMPTY_LINE
         if impact.shown is not None:
-            periods = extend_history(self.view.earlier_traffic, impact).periods
-            sparkline = line(*draw_throughput_line(impact.shown, periods, self.view.now, SPARKLINE_WIDTH), " ")
+            sparkline = line(*draw_throughput_line(impact.shown, impact.periods, self.view.now, SPARKLINE_WIDTH), " ")
         parts = [line(*sparkline, *first)]
         if (check := self.view.cluster.consistency) is not None:
             verdict, *_ = describe_check(check, self.summary_width)

@@ -206,7 +206,7 @@ def _build_load(view: View) -> Line:
     if last is None:
         return ()
     unit = _UNITS.get(state, "ops/s")
-    impact = status.client_impact
+    impact = view.impact
     is_traffic_shown = impact.traffic is not None and impact.shown is impact.traffic
     if status.client_state is not None and not is_traffic_shown:
         return line((f"— {unit}", "dim"))

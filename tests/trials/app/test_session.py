@@ -99,7 +99,7 @@ def test_demo_shows_app_in_map_status_and_summary() -> None:
     # The summary shows its stall, and the chart shows the same impact periods as the fault's record.
     final_view = demo.frames[-1]
     assert "app stalled" in format_session(final_view)
-    charted = align_periods(build_cluster_status(final_view).client_impact.periods, final_view.fault_records)
+    charted = align_periods(final_view.impact.periods, final_view.fault_records)
     assert charted == list(final_view.fault_records[0].impact.periods)
 
     # The timeline lists the events in order. Durations and details in parentheses are stripped.

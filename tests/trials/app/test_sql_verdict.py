@@ -25,8 +25,9 @@ from console.observe.tidb_metrics import count_store_requests, reduce_sql_metric
 from console.tikv.key_encoding import encode_table_range
 from console.trials.app.advice import list_advice
 from console.trials.app.faults import APPLICATION_FAULTS
-from console.trials.app.recovery import evaluate_trial
 from console.trials.app.result import FaultTrial, Survival
+
+from .judging import evaluate_trial
 
 PAUSE = next(fault for fault in APPLICATION_FAULTS if fault.name == "tidb-pause")
 LOCK_WAIT_SURGE = [*range(121), *[*range(25, 41)] * 3]  # 1 per second throughout, but 4 from 25s to 40s

@@ -36,10 +36,13 @@ from console.model.reads import READER, ROUND_KIND
 from console.trials.app.advice import list_advice
 from console.trials.app.checks import judge_trial
 from console.trials.app.faults import APPLICATION_FAULTS
-from console.trials.app.recovery import ProbeBaseline, evaluate_trial
+from console.trials.app.recovery import ProbeBaseline
 from console.trials.app.result import FaultTrial, Survival, choose_exit_code
 from console.trials.evidence import Evidence
 from tests.impact.clusters import summarize
+from tests.support.impact import measure_impact
+
+from .judging import evaluate_trial
 
 FAULT_BY_NAME = {fault.name: fault for fault in APPLICATION_FAULTS}
 PAUSE = FAULT_BY_NAME["pd-leader-pause"]
@@ -239,18 +242,21 @@ def test_worst_exit_code_wins_and_all_skipped_does_not_pass(trials: list[FaultTr
 
 def test_app_lag_is_reported_after_the_cluster_has_recovered() -> None:
     cluster = fold_seconds(until=50, no_timestamps=range(21, 35), silent=range(21, 51))
-    assert describe_lag(cluster) == "the cluster has recovered, but the app is still down after 30s"
+    assert (
+        describe_lag(cluster, measure_impact(cluster))
+        == "the cluster has recovered, but the app is still down after 30s"
+    )
 
 
 def test_app_lag_is_not_reported_if_the_cluster_has_only_just_recovered() -> None:
     """The cluster has been back for 6s, which is within the app's 10s."""
     cluster = fold_seconds(until=50, no_timestamps=range(21, 45), silent=range(21, 51))
-    assert not describe_lag(cluster)
+    assert not describe_lag(cluster, measure_impact(cluster))
 
 
 def test_app_lag_is_not_reported_if_the_cluster_was_not_measured() -> None:
     cluster = fold_seconds(until=50, unread=range(1, 51), silent=range(21, 51))
-    assert not describe_lag(cluster)
+    assert not describe_lag(cluster, measure_impact(cluster))
 
 
 def test_failed_probes_count_as_client_errors() -> None:
@@ -415,5 +421,7 @@ def test_unfinished_trial_keeps_failure_and_never_passes(verdict: Survival, gap:
 
 def test_experiment_lag_is_unknown_if_cluster_was_not_measured() -> None:
     outage = range(21, 45)
-    assert measure_lag(fold_seconds(silent=outage), INJECTED) == 25  # from 20s to 45s
-    assert measure_lag(fold_seconds(silent=outage, unread=outage), INJECTED) is None
+    cluster = fold_seconds(silent=outage)
+    assert measure_lag(cluster, measure_impact(cluster), INJECTED) == 25  # from 20s to 45s
+    cluster = fold_seconds(silent=outage, unread=outage)
+    assert measure_lag(cluster, measure_impact(cluster), INJECTED) is None

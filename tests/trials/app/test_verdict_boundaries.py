@@ -18,15 +18,18 @@ from console.model.application import (
     ProbeErrorKind,
     Verification,
 )
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, Workload
 from console.model.probe_errors import ProbeCounts
 from console.trials.app import recovery
 from console.trials.app.checks import judge_trial
 from console.trials.app.faults import APPLICATION_FAULTS
-from console.trials.app.recovery import ProbeBaseline, evaluate_trial
+from console.trials.app.recovery import ProbeBaseline
 from console.trials.app.result import FaultTrial, Survival
 from console.trials.evidence import Evidence
 from console.util.structs import replace
+from tests.support.builders import build_traffic
+
+from .judging import evaluate_trial
 
 FAULT_BY_NAME = {fault.name: fault for fault in APPLICATION_FAULTS}
 PASSES = tuple(quarter / 4 for quarter in range(441))
@@ -53,12 +56,12 @@ def evaluate(monkeypatch: pytest.MonkeyPatch):
         *, fault="store-kill", outages=((21, 30),), stalls=(), hangs=(), latency_s=0.0, reverted=70, down=None, **fields
     ) -> FaultTrial:
         for name in ("list_cluster_outages", "list_observed_outages"):
-            monkeypatch.setattr(recovery, name, lambda _: build_periods(outages))
+            monkeypatch.setattr(recovery, name, lambda *_: build_periods(outages))
         app = replace(HEALTHY_APP, stalls=build_periods(stalls), hangs=build_periods(hangs), **fields)
         baseline = ProbeBaseline(ProbeCounts(passed=1000), latency_s)
         return evaluate_trial(
             FAULT_BY_NAME[fault],
-            Cluster(t=110.0, application=app),
+            Cluster(t=110.0, application=app, workload=Workload((build_traffic(t=110.0, ops=4),), by_application=True)),
             Period(20, reverted),
             baseline=baseline,
             cluster_down=down,

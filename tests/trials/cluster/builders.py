@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from console.impact.measurement import measure_impact
 from console.model.application import Period
 from console.model.load_tool import LoadToolState, ToolPhase
 from console.trials.cluster.checks import judge_run
@@ -13,6 +12,7 @@ from console.trials.cluster.results import DataResult, DataVerdict
 from console.trials.cluster.scenarios import SCENARIOS
 from console.util.structs import replace
 from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
+from tests.support.impact import measure_impact
 
 INTACT = DataResult(DataVerdict.INTACT)
 

@@ -64,11 +64,11 @@ CASES_BY_CHECK = {
         ({"measurement": None}, "unknown", "not measured"),
     ],
     "writes-within-rto": [
-        ({"write_gap_s": 30, "unwritten_s": 40}, "pass", ""),
+        ({"write_gap_s": 30, "unwritten_s": 30}, "pass", ""),
         ({"write_gap_s": 1}, "pass", ""),
         ({"write_gap_s": float("inf")}, "pass", ""),  # `data-intact` reports a check that did not run.
         ({"write_gap_s": OVER_S}, "fail", "committed no write"),
-        ({"unwritten_s": 40.5}, "unknown", "too few writes"),
+        ({"write_gap_s": 22, "unwritten_s": OVER_S}, "unknown", "too few writes"),
     ],
     "reads-within-rto": [
         ({"probe_stall_s": 30}, "pass", ""),

@@ -7,7 +7,6 @@ from xml.etree.ElementTree import fromstring
 import pytest
 
 from console.cli.cluster_result import to_data
-from console.impact.measurement import measure_impact
 from console.model.application import Period
 from console.model.checks import CheckResult, CheckStatus
 from console.model.exit_codes import ExitCode
@@ -18,6 +17,7 @@ from console.trials.cluster.junit import build_cluster_suite
 from console.trials.cluster.measurement import measure_fault
 from console.trials.cluster.results import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
 from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
+from tests.support.impact import measure_impact
 from tests.ui.checklists import RUNNING
 
 

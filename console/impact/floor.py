@@ -1,0 +1,144 @@
+"""The floor below every baseline: if clients keep trying and nothing succeeds for `OUTAGE_S`, that is an outage.
+
+The fold applies this rule to each new interval. It knows nothing about faults, so detection and client impact both use
+its result.
+
+A load tool or a probe is always trying. TiDB cannot tell its clients apart, so there an attempt is a failed statement,
+a failed login beyond those of health checks, or a waiting session beyond those that always wait.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from operator import attrgetter
+from statistics import fmean
+
+from console.model.cluster import Outage, OutageState, TrafficSample, Workload
+from console.model.impact_periods import Source
+from console.util.structs import replace
+
+from .thresholds import (
+    ERROR_RATE_RATIO,
+    GAP_SHARE,
+    HOLD_S,
+    MAX_BRIDGED_S,
+    MAX_HEALTH_CHECKS_PER_S,
+    MIN_BASELINE_INTERVALS,
+    MIN_CLIENT_OPS,
+    MIN_HUNG_SESSIONS,
+    MIN_UNEXPLAINED_ERRORS,
+    OUTAGE_S,
+    STALL_SHARE,
+)
+
+_MAX_TOLERATED_SUCCESSES = MIN_CLIENT_OPS * OUTAGE_S
+
+
+def update_outages(load: Workload) -> Workload:
+    """Apply the intervals that are new, and the latest one again if it has changed."""
+    source = Source(load.counted_by)
+    if source is Source.STORES:  # Clients retry the errors of stores.
+        return load
+    earlier, state = load.earlier_outages, load.outages
+    if load.intervals and load.intervals[-1].t <= state.t:
+        state = earlier
+    for interval in load.intervals[bisect_right(load.intervals, state.t, key=attrgetter("t")) :]:
+        earlier, state = state, _add_interval(state, interval, source)
+    return replace(load, earlier_outages=earlier, outages=state)
+
+
+def shows_failing_clients(interval: TrafficSample) -> bool:
+    """Return whether an interval of TiDB could begin an outage, although no client has been seen before."""
+    return _add_interval(OutageState(), interval, Source.TIDB).current is not None
+
+
+def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -> OutageState:
+    began = interval.t - interval.seconds
+    if state.current is not None and not state.current.is_confirmed and began - state.t > HOLD_S:
+        state = replace(state, current=None)  # Unmeasured time does not count toward `OUTAGE_S`.
+    state, failed_logins = _discount_health_checks(replace(state, t=interval.t), interval)
+    outage = state.current
+    if outage is None:
+        usual_logins_per_s = state.healthy_failed_logins / max(1.0, state.healthy_s)
+        outage = Outage(began, began, began, _find_min_waiting(state, began), usual_logins_per_s)
+
+    attempts = interval.errors + failed_logins
+    if source is not Source.TIDB:
+        attempts += interval.seconds
+    elif interval.sessions.waiting >= outage.min_waiting:
+        attempts += interval.sessions.waiting * interval.seconds
+
+    if (attempts or state.current) and (continued := _continue_outage(outage, interval, attempts, source)):
+        return replace(state, current=continued)
+    if outage.is_confirmed:
+        earlier = (*state.earlier, replace(outage, is_ongoing=False))
+        state = replace(state, earlier=earlier[-MIN_BASELINE_INTERVALS:])
+    return _learn_background(replace(state, current=None), interval)
+
+
+def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, source: Source) -> Outage | None:
+    """Return the outage with one more interval, or None if clients are served again or have left."""
+    successes = interval.ops * interval.seconds
+    if successes <= GAP_SHARE * interval.errors:  # The counters of one page are not read at the same moment.
+        successes = 0.0
+    tolerated = outage.tolerated_successes - successes
+    if source is Source.TIDB:  # It also counts monitoring queries, including the console's own.
+        tolerated += min(STALL_SHARE * attempts, MIN_CLIENT_OPS * interval.seconds)
+    silence_s = interval.t - interval.seconds - outage.tried_at
+    if (successes and tolerated <= 0) or silence_s > MAX_BRIDGED_S:
+        return None
+    outage = replace(outage, tolerated_successes=min(tolerated, _MAX_TOLERATED_SUCCESSES))
+
+    if attempts:
+        ended = interval.t if successes <= MIN_CLIENT_OPS * interval.seconds else outage.ended
+        outage = replace(outage, tried_at=interval.t, ended=ended, is_ongoing=True)
+        outage = replace(outage, attempts=outage.attempts + attempts, backoff_s=max(outage.backoff_s, silence_s))
+        is_long = interval.t - outage.began >= OUTAGE_S and outage.attempts >= MIN_UNEXPLAINED_ERRORS
+        if is_long and not outage.is_confirmed:
+            tolerated = _MAX_TOLERATED_SUCCESSES if source is Source.TIDB else 0.0
+            return replace(outage, is_confirmed=True, tolerated_successes=tolerated)
+        return outage
+    if silence_s > max(OUTAGE_S, ERROR_RATE_RATIO * outage.backoff_s):  # too long even for an exponential backoff
+        return replace(outage, ended=min(outage.ended, outage.tried_at), is_ongoing=False)
+    has_had_success = bool(interval.count) or interval.t - interval.seconds - outage.ended > interval.seconds / 2
+    return outage if has_had_success else replace(outage, ended=interval.t)
+
+
+def _discount_health_checks(state: OutageState, interval: TrafficSample) -> tuple[OutageState, float]:
+    """Return the new state, and the failed logins beyond those that a proxy's health checks can explain."""
+    max_per_s = MAX_HEALTH_CHECKS_PER_S
+    if len(state.served) == MIN_BASELINE_INTERVALS:  # A rare check may not have been seen yet, so count one more.
+        max_per_s = ERROR_RATE_RATIO * (state.healthy_failed_logins + 1) / state.healthy_s
+    tolerated = state.tolerated_logins + max_per_s * interval.seconds - interval.sessions.failed_logins
+    return replace(state, tolerated_logins=min(max(0.0, tolerated), max_per_s * OUTAGE_S + 1)), max(0.0, -tolerated)
+
+
+def _find_min_waiting(state: OutageState, t: float) -> float:
+    """Return how many sessions must wait from time `t` on to show that clients hang.
+
+    One or two sessions are more likely an export or a standby worker, unless they are the last ones of a pool whose
+    traffic has just stopped. Limits lie halfway between whole sessions, because the measurements are means.
+    """
+    served = state.served
+    has_just_stopped = len(served) == MIN_BASELINE_INTERVALS and t - served[-1].t <= HOLD_S
+    if not has_just_stopped or sum(each.count for each in served) < MIN_CLIENT_OPS * (t - served[0].t):
+        return state.standing_sessions + MIN_HUNG_SESSIONS - 0.5
+    busy = fmean(each.sessions.in_flight for each in served) - state.standing_sessions
+    connected = fmean(each.sessions.connected for each in served) or MIN_HUNG_SESSIONS
+    rise = min(MIN_HUNG_SESSIONS, 1 + busy / 2) - 0.5  # A busier client leaves more doubt about the standing sessions.
+    return max(state.standing_sessions + rise, min(MIN_HUNG_SESSIONS, connected) - 0.5)
+
+
+def _learn_background(state: OutageState, interval: TrafficSample) -> OutageState:
+    served = state.served
+    standing_sessions = min(state.standing_sessions, interval.sessions.in_flight)
+    if interval.count:
+        served = (*served, interval)[-MIN_BASELINE_INTERVALS:]
+        standing_sessions = fmean(each.sessions.unfinished for each in served)
+    return replace(
+        state,
+        served=served,
+        standing_sessions=standing_sessions,
+        healthy_s=state.healthy_s + interval.seconds,
+        healthy_failed_logins=state.healthy_failed_logins + interval.sessions.failed_logins,
+    )
