@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from console.impact.floor import discount_inspection
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.observation import Observation
 from console.model.sql_evidence import (
@@ -70,7 +71,9 @@ def fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_inspection(cluster: Cluster, obs: Observation) -> Cluster:
     inspection = replace(msgspec.convert(obs.data, SqlInspection), t=obs.t)
-    return replace(cluster, sql=replace(cluster.sql, inspection=inspection))
+    return replace(
+        cluster, sql=replace(cluster.sql, inspection=inspection), workload=discount_inspection(cluster.workload)
+    )
 
 
 def fold_login(cluster: Cluster, obs: Observation) -> Cluster:

@@ -187,6 +187,9 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
     findings = list_findings(incident, name)
     if {each.symptom for each in findings} == {Symptom.PEERS_PENDING}:
         return True  # The lagging replicas may be on another store that is catching up.
+    is_first_heartbeat_due = all((each.cleared or cluster.t) < OLD_HEARTBEATS_S / 2 for each in findings)
+    if is_first_heartbeat_due and {SYMPTOMS[each.symptom].signal for each in findings} == {Signal.HEARTBEATS}:
+        return True  # PD may have failed over just before the session began.
     if _may_be_starting(evidence, findings, cluster):
         return True
     onsets = [each.onset for each in findings if each.symptom in _OUTAGE_SYMPTOMS and each.active]
@@ -194,20 +197,18 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
         return False
     if Clue.ALIVE_BUT_REFUSED in evidence.clues:  # It may be an exit that the platform has yet to list.
         return cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
-    return evidence.lacks_direct_result
+    return evidence.lacks_direct_result and cluster.get_probe(name, "direct").last_ok is not None
 
 
 def _lacks_direct_result(evidence: Evidence, cluster: Cluster) -> bool:
-    """Return whether a silent server can be probed directly, but has no result that tells a pause from a partition."""
+    """Return whether a silent server is behind a proxy, and no direct probe has told a pause from a partition."""
     name = evidence.component
     if Symptom.SILENT not in evidence.clues or cluster.sparse or cluster.get_probe(name, "direct").lost:
         return False
     if Symptom.HANGS in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues:
         return False
-    # A server that failed before the session has never responded directly, so its neighbors count too.
-    hosts = {service: instance.host for service, instance in cluster.instances.items()}
-    neighbors = (other for other in cluster.probes if hosts.get(other) == hosts.get(name))
-    return any(cluster.get_probe(other, "direct").last_ok is not None for other in neighbors)
+    # A server that failed before the session has never responded directly, so the others count too.
+    return any(cluster.get_probe(other, "direct").last_ok is not None for other in cluster.probes)
 
 
 def _may_be_starting(evidence: Evidence, findings: list[Finding], cluster: Cluster) -> bool:

@@ -10,7 +10,7 @@ from console.model.health.cluster_level import is_host_busy
 from console.model.impact_periods import Source
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
-from console.model.vocabulary import FaultType, Trait
+from console.model.vocabulary import FaultType, Symptom, Trait
 
 from .rules import is_stop_unsettled
 
@@ -25,6 +25,9 @@ def evaluate_severity(
     Args:
         baseline: The fault type's default severity, used if client impact was not measured.
     """
+    is_stalled = incident.ended is None and any(each.symptom is Symptom.STALLED for each in incident.findings)
+    if is_stalled and cluster.workload.outages.ongoing is not None:  # even if it began under another incident
+        return "critical"
     if _is_harmless(best_hypothesis, incident, cluster):
         return "info"
     if best_hypothesis.fault in (FaultType.INCONSISTENCY, FaultType.QUORUM_LOSS):

@@ -218,6 +218,7 @@ def sum_samples(period: ImpactPeriod, samples: Samples) -> ImpactPeriod:
     inside = [sample for sample in select_inside(overlapping, period.span) if sample.ended not in served_ends]
     latencies = [sample.latency_ms for sample in inside if sample.latency_ms is not None]
     operations = sum(sample.ops * sample.seconds for sample in inside)
+    attempts = [sample for sample in overlapping if sample.is_in_outage]
     errors = sum(sample.errors for sample in overlapping)
     error_codes = sum_error_codes((sample.error_codes for sample in overlapping), total=errors)
     return replace(
@@ -228,5 +229,5 @@ def sum_samples(period: ImpactPeriod, samples: Samples) -> ImpactPeriod:
         error_codes=error_codes,
         baseline_ms=overlapping[0].baseline.latency_ms,
         latency_ms=median(latencies) if latencies else None,
-        tried_until=max((sample.ended for sample in overlapping if sample.is_in_outage), default=None),
+        tried=Period(attempts[0].began, attempts[-1].ended) if attempts else None,
     )

@@ -10,6 +10,7 @@ a failed login beyond those of health checks, or a waiting session beyond those 
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections.abc import Sequence
 from operator import attrgetter
 from statistics import fmean
 
@@ -24,6 +25,7 @@ from .thresholds import (
     MAX_BRIDGED_S,
     MAX_HEALTH_CHECKS_PER_S,
     MIN_BASELINE_INTERVALS,
+    MIN_BASELINE_S,
     MIN_CLIENT_OPS,
     MIN_HUNG_SESSIONS,
     MIN_UNEXPLAINED_ERRORS,
@@ -32,6 +34,7 @@ from .thresholds import (
 )
 
 _MAX_TOLERATED_SUCCESSES = MIN_CLIENT_OPS * OUTAGE_S
+_BURST_SUCCESSES = _MAX_TOLERATED_SUCCESSES / 2  # of one round of monitoring queries
 
 
 def update_outages(load: Workload) -> Workload:
@@ -45,6 +48,15 @@ def update_outages(load: Workload) -> Workload:
     for interval in load.intervals[bisect_right(load.intervals, state.t, key=attrgetter("t")) :]:
         earlier, state = state, _add_interval(state, interval, source)
     return replace(load, earlier_outages=earlier, outages=state)
+
+
+def discount_inspection(load: Workload) -> Workload:
+    """Keep the statements with which the console has just inspected TiDB from ending an outage."""
+    outage = load.outages.current
+    if outage is None or not load.by_sql:
+        return load
+    outage = replace(outage, tolerated_successes=outage.tolerated_successes + _BURST_SUCCESSES)
+    return replace(load, outages=replace(load.outages, current=outage))
 
 
 def shows_failing_clients(interval: TrafficSample) -> bool:
@@ -73,7 +85,7 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
     if outage.is_confirmed:
         earlier = (*state.earlier, replace(outage, is_ongoing=False))
         state = replace(state, earlier=earlier[-MIN_BASELINE_INTERVALS:])
-    return _learn_background(replace(state, current=None), interval)
+    return _learn_background(replace(state, current=None), interval, interval.sessions.failed_logins - failed_logins)
 
 
 def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, source: Source) -> Outage | None:
@@ -85,7 +97,10 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
     if source is Source.TIDB:  # It also counts monitoring queries, including the console's own.
         tolerated += min(STALL_SHARE * attempts, MIN_CLIENT_OPS * interval.seconds)
     silence_s = interval.t - interval.seconds - outage.tried_at
-    if (successes and tolerated <= 0) or silence_s > MAX_BRIDGED_S:
+    # Monitoring queries come in bursts, so an outage can run into debt until it is long enough to be confirmed.
+    may_borrow = source is Source.TIDB and outage.attempts and not outage.is_confirmed
+    min_tolerated = -_BURST_SUCCESSES if may_borrow else 0.0
+    if (successes and tolerated <= min_tolerated) or silence_s > MAX_BRIDGED_S:
         return None
     outage = replace(outage, tolerated_successes=min(tolerated, _MAX_TOLERATED_SUCCESSES))
 
@@ -94,20 +109,20 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
         outage = replace(outage, tried_at=interval.t, ended=ended, is_ongoing=True)
         outage = replace(outage, attempts=outage.attempts + attempts, backoff_s=max(outage.backoff_s, silence_s))
         is_long = interval.t - outage.began >= OUTAGE_S and outage.attempts >= MIN_UNEXPLAINED_ERRORS
-        if is_long and not outage.is_confirmed:
+        if is_long and tolerated >= 0 and not outage.is_confirmed:
             tolerated = _MAX_TOLERATED_SUCCESSES if source is Source.TIDB else 0.0
             return replace(outage, is_confirmed=True, tolerated_successes=tolerated)
         return outage
     if silence_s > max(OUTAGE_S, ERROR_RATE_RATIO * outage.backoff_s):  # too long even for an exponential backoff
         return replace(outage, ended=min(outage.ended, outage.tried_at), is_ongoing=False)
-    has_had_success = bool(interval.count) or interval.t - interval.seconds - outage.ended > interval.seconds / 2
+    has_had_success = interval.count or interval.t - max(outage.ended, outage.tried_at) > 1.5 * interval.seconds
     return outage if has_had_success else replace(outage, ended=interval.t)
 
 
 def _discount_health_checks(state: OutageState, interval: TrafficSample) -> tuple[OutageState, float]:
     """Return the new state, and the failed logins beyond those that a proxy's health checks can explain."""
     max_per_s = MAX_HEALTH_CHECKS_PER_S
-    if len(state.served) == MIN_BASELINE_INTERVALS:  # A rare check may not have been seen yet, so count one more.
+    if state.served and state.healthy_s >= MIN_BASELINE_S:  # A rare check may not have been seen, so count one more.
         max_per_s = ERROR_RATE_RATIO * (state.healthy_failed_logins + 1) / state.healthy_s
     tolerated = state.tolerated_logins + max_per_s * interval.seconds - interval.sessions.failed_logins
     return replace(state, tolerated_logins=min(max(0.0, tolerated), max_per_s * OUTAGE_S + 1)), max(0.0, -tolerated)
@@ -121,7 +136,7 @@ def _find_min_waiting(state: OutageState, t: float) -> float:
     """
     served = state.served
     has_just_stopped = len(served) == MIN_BASELINE_INTERVALS and t - served[-1].t <= HOLD_S
-    if not has_just_stopped or sum(each.count for each in served) < MIN_CLIENT_OPS * (t - served[0].t):
+    if not has_just_stopped or not _has_client(served, t):
         return state.standing_sessions + MIN_HUNG_SESSIONS - 0.5
     busy = fmean(each.sessions.in_flight for each in served) - state.standing_sessions
     connected = fmean(each.sessions.connected for each in served) or MIN_HUNG_SESSIONS
@@ -129,16 +144,22 @@ def _find_min_waiting(state: OutageState, t: float) -> float:
     return max(state.standing_sessions + rise, min(MIN_HUNG_SESSIONS, connected) - 0.5)
 
 
-def _learn_background(state: OutageState, interval: TrafficSample) -> OutageState:
+def _has_client(served: Sequence[TrafficSample], t: float) -> bool:
+    """Return whether more statements succeeded than monitoring queries can explain."""
+    return sum(each.count for each in served) > MIN_CLIENT_OPS * max(HOLD_S, t - served[0].t + served[0].seconds)
+
+
+def _learn_background(state: OutageState, interval: TrafficSample, health_checks: float) -> OutageState:
     served = state.served
     standing_sessions = min(state.standing_sessions, interval.sessions.in_flight)
     if interval.count:
         served = (*served, interval)[-MIN_BASELINE_INTERVALS:]
-        standing_sessions = fmean(each.sessions.unfinished for each in served)
+        if _has_client(served, interval.t):
+            standing_sessions = fmean(each.sessions.unfinished for each in served)
     return replace(
         state,
         served=served,
         standing_sessions=standing_sessions,
         healthy_s=state.healthy_s + interval.seconds,
-        healthy_failed_logins=state.healthy_failed_logins + interval.sessions.failed_logins,
+        healthy_failed_logins=state.healthy_failed_logins + health_checks,
     )

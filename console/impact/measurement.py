@@ -35,12 +35,13 @@ class ImpactLog:
 
     Attributes:
         injected: When each injected fault was active. Detection never reads the log, so it stays blind to them.
+        latest: The result of the last update.
     """
 
     def __init__(self) -> None:
         self.injected: Sequence[Period] = ()
         self._test: tuple[Period, ...] = ()
-        self._impact = ClientImpact()
+        self.latest = ClientImpact()
         self._cluster = Cluster()  # as of the last update
         self._faults: list[Period] = []
         self._probe_track = ProbeTrack()
@@ -68,15 +69,13 @@ class ImpactLog:
         before = self._cluster
         has_same_faults = faults == self._faults
         if cluster is before and has_same_faults:
-            return self._impact
+            return self.latest
         if is_workload_replaced(before, cluster):
             self._finish_workload()
         self._cluster = cluster
         self._faults = faults
 
-        impact = replace(
-            self._impact, t=cluster.t, has_tidb=traffic_source.has_tidb(cluster), load_changes=load_changes
-        )
+        impact = replace(self.latest, t=cluster.t, has_tidb=traffic_source.has_tidb(cluster), load_changes=load_changes)
         if not has_same_faults or cluster.reads.rounds is not before.reads.rounds:
             impact = replace(impact, probes=self._probe_track.update(cluster.reads.rounds, faults))
         is_probing = cluster.reads.find_present_round(cluster.t) is not None
@@ -91,10 +90,10 @@ class ImpactLog:
         impact, recent = self._merge_sources(impact, probe_periods, is_probing=is_probing)
         periods = self._add_recent(recent, [*probe_periods, *recent])
         history = impact.history
-        if impact.traffic is not self._impact.traffic or impact.shows_probes != self._impact.shows_probes:
+        if impact.traffic is not self.latest.traffic or impact.shows_probes != self.latest.shows_probes:
             history = _extend_history(self._earlier_traffic, impact)
-        self._impact = replace(impact, periods=periods, history=replace(history, periods=periods))
-        return self._impact
+        self.latest = replace(impact, periods=periods, history=replace(history, periods=periods))
+        return self.latest
 
     def _select_recent(self, measurement: Measurement | None, *, is_live: bool) -> list[ImpactPeriod]:
         periods = () if measurement is None else measurement.periods
@@ -165,12 +164,12 @@ class ImpactLog:
 
     def _finish_workload(self) -> None:
         """Keep what the previous workload measured. Only the ongoing periods of the probes can still change."""
-        impact = self._impact
+        impact = self.latest
         recent = [period for period in impact.periods if period.ended > self._final_until and period not in self._final]
         self._finalize(impact.t, [each for each in recent if each.source is not Source.PROBES or not each.is_ongoing])
         self._earlier_traffic = impact.history
         self._traffic_track = None
-        self._impact = replace(impact, traffic=None)
+        self.latest = replace(impact, traffic=None)
 
 
 def is_workload_replaced(before: Cluster, after: Cluster) -> bool:

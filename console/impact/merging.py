@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.application import Period
-from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap
 from console.util.structs import replace
 
 from .thresholds import HOLD_S, MAX_DETECTION_LAG_S, MAX_RETURN_S, MIN_MISSED_S, MIN_RESUMED_S
@@ -26,7 +26,7 @@ def interpret_server_periods(
     discarded unless a fault explains it, and split if a stall lasts well beyond that fault.
     """
     interpreted = list[ImpactPeriod]()
-    for period in periods:
+    for period in (_trim_idle_start(each, faults) for each in periods):
         if period.type not in _LOSS_TYPES:
             interpreted.append(period)
             continue
@@ -34,8 +34,8 @@ def interpret_server_periods(
         slowdowns = (each for each in interpreted if each.type is ImpactType.DEGRADED and each.ended == period.began)
         drop = Period(next(slowdowns, period).began, period.ended)
         cause = next((fault for fault in faults if measure_overlap(fault, drop)), None)
-        if period.tried_until is not None:
-            cause = Period(period.began, max(period.tried_until, cause.ended if cause else 0.0))
+        if period.tried is not None:
+            cause = Period(period.began, max(period.tried.ended, cause.ended if cause else 0.0))
         if cause is None:
             continue
         if period.began < cause.began - MAX_DETECTION_LAG_S:
@@ -50,13 +50,24 @@ def interpret_server_periods(
     return interpreted
 
 
+def _trim_idle_start(period: ImpactPeriod, faults: Sequence[Period]) -> ImpactPeriod:
+    """Start an outage at the first attempt, if clients had gone quiet earlier and no fault explains that."""
+    if period.tried is None or period.type is not ImpactType.STALLED:
+        return period
+    quiet = Period(period.began, period.tried.began - HOLD_S)
+    if quiet.seconds <= 0 or any(measure_overlap(fault, quiet) for fault in faults):
+        return period
+    span = Period(period.tried.began, period.ended)
+    return replace(period, began=span.began, gaps=tuple(clip_periods(period.gaps, span)), mean_ops=0.0)
+
+
 def _split_overdue_stall(period: ImpactPeriod, cause: Period, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
     """Split a stall that outlasted its fault into two periods.
 
     The part that attempts or read probes confirm remains a stall, unless it is very short. The rest is `NO_TRAFFIC`.
     """
     confirmed = (stall.ended for stall in probe_stalls if stall.began < cause.ended and period.began < stall.ended)
-    stalled_until = min(max([period.tried_until or period.began, *confirmed]), period.ended)
+    stalled_until = min(max([period.tried.ended if period.tried else period.began, *confirmed]), period.ended)
     no_traffic = replace(period, type=ImpactType.NO_TRAFFIC, began=stalled_until, gaps=())
     if stalled_until - period.began <= MIN_MISSED_S:
         return [no_traffic]

@@ -71,13 +71,14 @@ def _join(earlier: ImpactPeriod, later: ImpactPeriod) -> ImpactPeriod:
         return first + (second - first) * later.span.seconds / (later.ended - earlier.began)
 
     latencies_ms = [each.latency_ms for each in (earlier, later) if each.latency_ms is not None]
+    tried = [each.tried for each in (earlier, later) if each.tried is not None]
     errors = earlier.errors + later.errors
     return replace(
         earlier,
         ended=later.ended,
         is_ongoing=later.is_ongoing,
         is_end_unknown=later.is_end_unknown,
-        tried_until=later.tried_until or earlier.tried_until,
+        tried=Period(tried[0].began, tried[-1].ended) if tried else None,
         mean_ops=weigh(earlier.mean_ops, later.mean_ops),
         latency_ms=weigh(latencies_ms[0], latencies_ms[-1]) if latencies_ms else None,
         errors=errors,

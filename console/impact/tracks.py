@@ -21,7 +21,7 @@ from . import sources
 from .baseline import Baseline, Facts, RatedSample, Rater, is_in_any
 from .classifier import classify_samples
 from .period_log import PeriodLog
-from .thresholds import GAP_SHARE, MAX_INTERVALS, MAX_MISSING_SAMPLES, REVISION_S
+from .thresholds import GAP_SHARE, HOLD_S, MAX_INTERVALS, MAX_MISSING_SAMPLES, REVISION_S
 
 _CONTEXT_S = REVISION_S / 2  # the settled time that the classifier still sees, and the step in which time is settled
 _FULL_AVAILABILITY = Baseline(ops=sources.AVAILABLE_OPS, errors_per_s=0.0)
@@ -89,13 +89,14 @@ class TrafficTrack:
         outages = [
             each for each in (*state.earlier, state.current) if each and each.is_confirmed and each.ended > since
         ]
-        if state.ongoing is not None and state.ongoing.tried_at == state.t:  # A few successes do not interrupt it.
+        if state.ongoing is not None:  # A few successes do not interrupt it.
             outages.append(replace(state.ongoing, ended=state.t))
         facts = []
         for sample in sources.convert_intervals(intervals, self._source):
             outage = _find_outage(sample, outages) if outages else None
-            if outage is not None and sample.sessions.failed_logins:
-                logins = sample.sessions.failed_logins - outage.usual_logins_per_s * sample.seconds
+            # Logins begin to fail while the last statements still succeed.
+            if sample.sessions.failed_logins and (nearby := _find_outage(sample, outages, HOLD_S)):
+                logins = sample.sessions.failed_logins - nearby.usual_logins_per_s * sample.seconds
                 sample = replace(sample, errors=sample.errors + max(0, round(logins)))
             facts.append(Facts(sample, bool(faults) and is_in_any(sample, faults), outage is not None))
         return facts
@@ -128,8 +129,9 @@ def _count_until(series: Sequence[_Timed], t: float) -> int:
     return bisect_right(series, t, key=attrgetter("t"))
 
 
-def _find_outage(sample: TrafficSample, outages: Sequence[Outage]) -> Outage | None:
-    return next((each for each in outages if each.began < sample.t - sample.seconds / 2 < each.ended), None)
+def _find_outage(sample: TrafficSample, outages: Sequence[Outage], margin_s: float = 0.0) -> Outage | None:
+    middle = sample.t - sample.seconds / 2
+    return next((each for each in outages if each.began - margin_s < middle < each.ended + margin_s), None)
 
 
 def _label(sample: RatedSample, periods: Sequence[ImpactPeriod]) -> RatedSample:

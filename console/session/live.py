@@ -196,6 +196,7 @@ class Session(SessionParts):
         """Return the current view, cached until the next change."""
         if self._view is not None and self._view.seq == self.changes.version:
             return self._view
+        self.pipeline.measure_impact()  # first, so that the records show the same moment
         self.update_records()
         view = build_view(
             self, why_simulated=self.why_simulated, chapter=self._chapter, is_presented=self._is_presentation_mode

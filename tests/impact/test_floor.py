@@ -63,6 +63,10 @@ OUTAGES = {
     "hang beside standby workers": ([app() + waiting(4)] * 30, [waiting(4 + POOL)] * 30),
     "hang of a single connection": ([app(pool=1)] * 30, [waiting(1)] * 30),
     "pool hangs one connection at a time": (STEADY + hang_one_at_a_time(POOL, 40), [waiting(POOL)] * 30),
+    "pool hangs beside monitoring queries": (
+        [waiting(hung, sql_n=1) for hung in (1, 2, 2, 2, 2)],
+        [waiting(POOL, sql_n=4 * (t % 10 == 4)) for t in range(30)],
+    ),
     "logins before the session": ([], [Counter(sql_failed_logins=50)] * 30),
     "logins": (STEADY, [Counter(sql_failed_logins=POOL)] * 30),
 }

@@ -23,6 +23,7 @@ from console.model.consistency import CHECKED_COMPONENT
 from console.model.diagnosis import DiagnosisRun
 from console.model.fault import Injection, Outcome, group_by_request
 from console.model.fault_record import FaultRecord, RecordedIncident, list_injected_spans
+from console.model.impact_periods import ImpactType
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
@@ -110,8 +111,9 @@ class FaultTracker:
         """Rebuild the records that can still change. This is cheap while the inputs are the same."""
         # The newest sample stands for each series. `int(cluster.t)` makes the inputs differ at least once per second.
         samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application, int(cluster.t))
+        stall = self._impact_log.latest.find_ongoing(ImpactType.STALLED)  # It also ends when its samples stop.
         diagnosable_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
-        inputs = _UpdateInputs(injections, diagnosed, run, samples, cluster.region_list, diagnosable_count)
+        inputs = _UpdateInputs(injections, diagnosed, run, (*samples, stall), cluster.region_list, diagnosable_count)
         if inputs == self._inputs:
             return
         self._inputs = inputs

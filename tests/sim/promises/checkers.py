@@ -9,6 +9,7 @@ import json
 from collections.abc import Callable, Iterator
 
 from .history import Cause, Command, History, Listing, QuorumLoss, Request, Statement
+from .impact_checkers import check_impact_figures, check_outage_floor, check_periods, check_views
 from .plan import Setup
 from .verdicts import describe_contradiction, measure_disruption
 
@@ -20,6 +21,7 @@ LISTING_S = 10.0  # A dashboard shows another user's fault after this time.
 AFTERMATH_S = 90.0  # Elections, catching up and rebalancing end within this time.
 REMOVING_EFFECTS = ("exit", "freeze", "cut", "disk")
 # What must have happened to a server for each diagnosis to be true.
+SQL_OUTAGES_BY_DIAGNOSIS = {"schema-mismatch": "NO_SUCH_TABLE", "read-only": "READ_ONLY", "failed-logins": "logins"}
 EFFECTS_BY_DIAGNOSIS = {
     **dict.fromkeys(("kill", "crash", "stop", "restart", "crash-loop", "rolling-restart"), ("exit",)),
     **dict.fromkeys(("partition", "isolate-peers", "isolate-pd", "one-way", "flapping"), ("cut",)),
@@ -147,6 +149,10 @@ def _is_real(statement: Statement, history: History) -> bool:
         return any(cause in causes for loss in losses for cause in _list_causes_of(loss, history))
     if statement.fault == "leader-transfer":
         return any(since <= at <= statement.at for at in history.leader_changes)
+    if statement.fault in SQL_OUTAGES_BY_DIAGNOSIS:
+        return any(cause.kind == SQL_OUTAGES_BY_DIAGNOSIS[statement.fault] for cause in causes)
+    if statement.fault == "sql-errors":
+        return any(each.is_server_error and since <= each.ended <= statement.at for each in history.app_requests)
     if statement.fault == "endpoint-down":
         return any(statement.opened - NOTICE_S <= at <= statement.at for at in history.proxy_refusals)
     effects = EFFECTS_BY_DIAGNOSIS.get(statement.fault, ())
@@ -208,6 +214,10 @@ CHECKERS: tuple[Callable[[History, Setup], Iterator[str]], ...] = (
     check_causes,
     check_healthy_cluster,
     check_verdicts,
+    check_outage_floor,
+    check_impact_figures,
+    check_periods,
+    check_views,
 )
 
 

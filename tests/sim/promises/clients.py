@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from functools import partial
@@ -16,6 +17,7 @@ from console.sim.physics.kernel.event_queue import run_on_event_loop
 from console.sim.physics.pd.member import CLIENT_PORT
 from console.sim.physics.sql.errors import SqlError
 from console.sim.physics.sql.layer import BALANCER_HOST
+from console.sim.physics.sql.session import TidbSession
 from console.sim.physics.sql.tables import APP_TABLE
 from console.sim.physics.world import World
 from console.sim.wire.http import MetricsPage
@@ -24,9 +26,11 @@ from console.sim.wire.reachability import find_port_state
 from console.sim.wire.tidb import TidbStatusPort
 from console.tikv import timestamp_client
 
+from .history import ClientRequest, History
 from .lab import SharedLab
 from .network import CLOSING_STATES
 from .plan import Setup
+from .sql_outages import SqlOutages
 
 CONNECTIONS = 4
 ROWS = 50
@@ -42,7 +46,12 @@ READ = f"SELECT v FROM {APP_TABLE} WHERE k = %s"
 class AppClients:
     """An app that the console sees only through TiDB."""
 
-    def __init__(self, world: World, setup: Setup, is_watched: Callable[[], bool]) -> None:
+    def __init__(
+        self, world: World, setup: Setup, outages: SqlOutages, history: History, is_watched: Callable[[], bool]
+    ) -> None:
+        self._outages = outages
+        self._requests = history.app_requests
+        self._statements = set()
         self._is_watched = is_watched
         self._world = world
         self._setup = setup
@@ -51,8 +60,8 @@ class AppClients:
 
     async def run(self) -> None:
         clients = [self._keep_connected() for _ in range(CONNECTIONS)]
+        self._add_metrics()
         if self._setup.has_batch_jobs:
-            self._add_scan_metrics()
             clients.append(self._run_batch_jobs())
         await asyncio.gather(*clients)
 
@@ -63,16 +72,40 @@ class AppClients:
     async def _keep_connected(self) -> None:
         while True:
             with contextlib.suppress(SqlError, TimeoutError):
-                session = await self._call(self._world.sql.connect(BALANCER_HOST))
-                try:
-                    while True:
-                        await self._think()
-                        row = self._rng.randrange(ROWS)
-                        statement = self._rng.choice(((WRITE, ("order", row)), (READ, (row,))))
-                        await self._call(self._world.sql.execute(session, *statement))
-                finally:
-                    session.connection.is_closed = True
+                await self._use_connection(await self._call(self._world.sql.connect(BALANCER_HOST)))
             await asyncio.sleep(self._setup.client_backoff_s)
+
+    async def _use_connection(self, session: TidbSession) -> None:
+        if self._outages.rejects_logins:
+            self._outages.failed_logins[session.connection.server.server_id] += 1
+            now = self._world.now
+            self._requests.append(ClientRequest(now, now, has_failed=True, is_server_error=True, is_login=True))
+        else:
+            await self._think()
+        while not self._outages.rejects_logins:
+            statement = asyncio.create_task(self._execute(session))
+            self._statements.add(statement)
+            await asyncio.wait([statement], timeout=self._setup.client_timeout_s)
+            if not statement.done():  # TiDB finishes a statement even if its client has given up.
+                statement.add_done_callback(lambda _: setattr(session.connection, "is_closed", True))
+                return
+            if not statement.result():
+                break
+            await self._think()
+        session.connection.is_closed = True
+
+    async def _execute(self, session: TidbSession) -> bool:
+        row = self._rng.randrange(ROWS)
+        statement = self._rng.choice(((WRITE, ("order", row)), (READ, (row,))))
+        request = ClientRequest(self._world.now)
+        self._requests.append(request)
+        try:
+            await run_on_event_loop(self._world.sql.execute(session, *statement), lambda: None, asyncio.sleep)
+        except SqlError as error:
+            request.has_failed, request.is_server_error = True, bool(error.code.error_class)
+        request.ended = self._world.now
+        request.is_abandoned = request.ended - request.began > (self._setup.client_timeout_s or math.inf)
+        return not request.has_failed
 
     async def _think(self) -> None:
         if self._setup.traffic == "idle":
@@ -104,11 +137,12 @@ class AppClients:
             counters.seconds += self._world.now - began
             connection.is_closed = True
 
-    def _add_scan_metrics(self) -> None:
+    def _add_metrics(self) -> None:
         render = TidbStatusPort._render_metrics
 
         def render_with_scans(port: TidbStatusPort) -> str:
             page = MetricsPage()
+            page.add_sample("tidb_server_handshake_error_total", self._outages.failed_logins[port._server.server_id])
             for (server_id, store), seconds in self._scan_seconds.items():
                 if server_id == port._server.server_id:
                     labels = {"scope": "false", "store": str(store), "type": "Cop"}

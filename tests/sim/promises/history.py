@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 
 @dataclass(eq=False)
@@ -100,6 +101,32 @@ class ClientRequest:
     began: float
     ended: float = math.inf
     has_failed: bool = False
+    is_server_error: bool = False  # TiDB counted the failure.
+    is_login: bool = False
+    is_abandoned: bool = False  # TiDB finished it after its client had given up.
+
+
+class ShownPeriod(NamedTuple):
+    type: str
+    began: float
+    ended: float
+    errors: int
+    is_ongoing: bool
+
+
+@dataclass
+class Frame:
+    """What a dashboard showed about client impact at one moment."""
+
+    user: str
+    opened: float  # when the dashboard was opened
+    at: float
+    periods: list[ShownPeriod] = field(default_factory=list)
+    stalled_s_by_view: dict[str, float | None] = field(default_factory=dict)  # None if it shows no ongoing stall
+    severities: tuple[str, ...] = ()  # of the open incidents
+    is_header_critical: bool = False
+    is_green: bool = True
+    is_blind: bool = False  # It said that the state is unknown.
 
 
 @dataclass
@@ -111,6 +138,7 @@ class History:
     bad_links: list[Span] = field(default_factory=list)
     power_offs: list[Span] = field(default_factory=list)
     client_requests: list[ClientRequest] = field(default_factory=list)  # of the workload of `cluster test`
+    app_requests: list[ClientRequest] = field(default_factory=list)  # as TiDB ran them, even after a client timeout
     slowdowns: list[float] = field(default_factory=list)  # seconds in which host noise took half of the capacity
     proxy_refusals: list[float] = field(default_factory=list)  # when it had no backend, although a TiDB was serving
     has_lost_writes: bool = False
@@ -121,4 +149,5 @@ class History:
     commands: list[Command] = field(default_factory=list)
     listings: list[Listing] = field(default_factory=list)
     statements: list[Statement] = field(default_factory=list)
+    frames: list[Frame] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)  # unhandled exceptions, and failed invariants of the simulator

@@ -27,6 +27,7 @@ FAULTS = (
 )
 COMMON_FAULTS = ("kill", "pause", "partition")
 FAILURES = ("crash", "freeze", "cut")
+SQL_OUTAGES = ("WRITE_CONFLICT", "NO_SUCH_TABLE", "READ_ONLY", "hang", "gradual-hang", "logins")
 LINKS = ("slow", "lossy", "cut")
 SCENARIOS = ("store-kill", "store-pause", "pd-leader-kill", "tidb-kill", "tidb-pause", "tidb-partition", "zone-kill")
 # How often each action is chosen. A seed leaves some out entirely, which makes rare combinations of the others likely.
@@ -95,7 +96,22 @@ def generate_plan(seed: int) -> Plan:
     users = USERS[: rng.choice((1, 2, 2, 3))]
     setup = _generate_setup(seed, rng, users)
     steps = _StepGenerator(rng, setup, users).generate()
+    if setup.tidb and setup.traffic != "idle":
+        steps += _generate_sql_outage(Random(f"sql {seed}"))
     return Plan(setup, tuple(sorted(steps, key=lambda step: step.at)))
+
+
+def _generate_sql_outage(rng: Random) -> list[Step]:
+    """Sometimes break the app's SQL, before or after a user of its own has opened a dashboard."""
+    if rng.random() > 0.3:
+        return []
+    began = WARM_UP_S + rng.randint(0, 40)
+    seconds = rng.choice((15, 30, 50))
+    opened = rng.choice((WARM_UP_S, WARM_UP_S, began))
+    return [
+        Step(began, "", "sql-outage", (rng.choice(SQL_OUTAGES),), seconds),
+        Step(opened, "oncall", "dashboard", (rng.choice(("busy", "idle")),), began - opened + seconds + 20),
+    ]
 
 
 def _generate_setup(seed: int, rng: Random, users: tuple[str, ...]) -> Setup:

@@ -24,6 +24,7 @@ from .lab import SharedPlatform
 from .link import Link
 from .network import Network
 from .plan import WARM_UP_S, Plan, Setup, Step
+from .sql_outages import SqlOutages
 from .truth import Truth
 from .users import Users
 from .verdicts import time_requests
@@ -65,6 +66,7 @@ class _Simulation:
         self._world = platform.truth.world
         self._history = platform.truth.history
         self._failures = Failures(platform)
+        self._sql_outages = SqlOutages(self._world, self._history)
         self._actions = Users(host, self._history)
         self._users = {}
         for name in sorted({step.user for step in plan.steps} - {""}):
@@ -92,6 +94,8 @@ class _Simulation:
         action = step.action.replace("-", "_")
         if step.user:
             await getattr(self._actions, action)(self._users[step.user], step)
+        elif action == "sql_outage":
+            await self._sql_outages.run(step)
         else:
             await getattr(self._failures, action)(step)
         check_invariants(self._world)
@@ -108,7 +112,7 @@ class _Simulation:
 
     async def _run_clients(self) -> None:
         if self._plan.setup.tidb:
-            await AppClients(self._world, self._plan.setup, self._has_console).run()
+            await AppClients(self._world, self._plan.setup, self._sql_outages, self._history, self._has_console).run()
 
 
 def _build_spec(setup: Setup) -> ClusterSpec:

@@ -11,7 +11,19 @@ from dataclasses import replace
 import pytest
 
 from .checkers import find_violations
-from .history import Cause, ClientRequest, Command, History, Listing, QuorumLoss, Request, Span, Statement
+from .history import (
+    Cause,
+    ClientRequest,
+    Command,
+    Frame,
+    History,
+    Listing,
+    QuorumLoss,
+    Request,
+    ShownPeriod,
+    Span,
+    Statement,
+)
 from .plan import generate_plan
 
 SETUP = replace(generate_plan(1).setup, members=3)
@@ -59,6 +71,18 @@ def pass_test(waited_s: float, lost_write_reads: tuple[float, ...] = ()) -> Hist
     )
 
 
+def show_outage(*periods: ShownPeriod, at: float = 200, **changes: object) -> History:
+    """The app sends ten requests per second, which fail from 100s to 130s."""
+    times = [tenth / 10 for tenth in range(2000)]
+    requests = [ClientRequest(t, t, has_failed=100 <= t < 130, is_server_error=100 <= t < 130) for t in times]
+    frame = Frame("bob", 50, at, list(periods), severities=("critical",), is_header_critical=True, is_green=False)
+    return History(app_requests=requests, frames=[replace(frame, **changes)], ended=200)
+
+
+STALL = ShownPeriod("stalled", 100, 130, 300, is_ongoing=False)
+ERRORS = STALL._replace(type="failing")
+OVERLAPS = ((110, 0), (110, 1))
+ONGOING = STALL._replace(ended=119, is_ongoing=True)
 REFUSED = Request("bob", "kill", asked=1, duration_s=5, console_started=0, refusal="QUORUM: no")
 LATE_FAULT = inject("alice", "tikv0", 100, 200)
 INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=92)
@@ -86,6 +110,12 @@ INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=
         ("causes", *(replace(diagnose("endpoint-down", "proxy"), proxy_refusals=[at]) for at in (90, 60))),
         ("verdicts", pass_test(10), pass_test(50)),
         ("verdicts", pass_test(10), pass_test(10, lost_write_reads=(150,))),
+        ("outage_floor", show_outage(ONGOING, at=120), show_outage(at=120)),
+        ("outage_floor", show_outage(at=108), show_outage(ONGOING, at=120, severities=("warning",))),
+        ("impact_figures", show_outage(STALL, ERRORS), show_outage(STALL._replace(began=103), ERRORS)),
+        ("impact_figures", show_outage(STALL, ERRORS), show_outage(STALL, ERRORS._replace(errors=320))),
+        ("periods", *(show_outage(STALL._replace(ended=t), STALL._replace(began=t - s), at=90) for t, s in OVERLAPS)),
+        ("views", *(show_outage(at=90, stalled_s_by_view={"chart": 9, "header": s}) for s in (9, None))),
     ],
 )
 def test_checker_reports_only_the_broken_promise(checker: str, kept: History, broken: History) -> None:

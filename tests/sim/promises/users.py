@@ -16,6 +16,7 @@ from console.session.factory import open_session
 from console.session.live import Session
 from console.util.structs import replace
 
+from .frames import read_frame
 from .history import Command, History, Listing, Request, Span, Statement
 from .host import PROCESS, Host, Process, User
 from .lab import REQUEST
@@ -160,7 +161,8 @@ class Users:
         await session.start()
         session.start_task("keys", self._inject_from_dashboard(session, steps))
         session.relax_polling(step.words == ("idle",))
-        closes_at = self._now() + step.seconds
+        opened = self._now()
+        closes_at = opened + step.seconds
         statements = set()
         while self._now() < closes_at:
             await asyncio.sleep(FRAME_S)
@@ -169,6 +171,7 @@ class Users:
             statements.update(new_statements)
             self._history.statements += new_statements
             self._history.listings.append(self._read_listing(user, view))
+            self._history.frames.append(read_frame(user.name, opened, self._now(), view))
         await session.close("the user quit")
 
     async def _inject_from_dashboard(self, session: Session, steps: asyncio.Queue[Step]) -> None:

@@ -1,0 +1,156 @@
+"""The checkers for the promises about client impact. Like the others, they import nothing from the console."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import groupby, pairwise
+
+from .history import ClientRequest, Frame, History
+from .plan import Setup
+
+OUTAGE_S = 10.0
+SCRAPE_S = 5.0  # for an attempt to reach the screen, at the slowest scrapes of a cluster with clients
+STALL_TOLERANCE_S = 2.0
+ERROR_TOLERANCE = 0.05
+MIN_HUNG_SESSIONS = 3
+QUIET_S = 15.0  # A bursty app is never quiet for longer.
+LOW_RATE = 2.4  # 30% of the app's usual requests per second
+# A proxy's health checks are failed logins too. Fewer can be told from them once the console has seen the app.
+MIN_LOGINS_PER_S = 20
+MIN_LOGINS_PER_S_WITH_BASELINE = 2
+
+
+@dataclass
+class _Outage:
+    """A time between two successes of the app, in which it made these attempts."""
+
+    last_success: float
+    ended: float
+    attempts: list[ClientRequest]
+
+    @property
+    def began(self) -> float:
+        return max(self.last_success, self.attempts[0].began)
+
+    def is_certain(self, since: float, now: float) -> bool:
+        """Return whether TiDB has seen attempts that are 10s apart, or that have waited for so long."""
+        errors = [each for each in self.attempts if each.is_server_error and since < each.ended < now]
+        failures = [each.ended for each in errors if not each.is_login or self.has_many_logins(since)]
+        waiting = [each for each in self.attempts if max(since, each.began) + OUTAGE_S < now < each.ended]
+        return (len(failures) >= 3 and max(failures) - min(failures) > OUTAGE_S) or len(waiting) >= MIN_HUNG_SESSIONS
+
+    def has_many_logins(self, since: float) -> bool:
+        rate = sum(each.is_login for each in self.attempts) / (self.ended - self.began)
+        return rate >= (MIN_LOGINS_PER_S_WITH_BASELINE if since + OUTAGE_S < self.last_success else MIN_LOGINS_PER_S)
+
+
+def _list_successes(history: History) -> list[float]:
+    """The promises are about all SQL clients together, which is what TiDB counts."""
+    return sorted(each.ended for each in (*history.app_requests, *history.client_requests) if not each.has_failed)
+
+
+def _list_outages(history: History) -> Iterator[_Outage]:
+    requests = history.app_requests
+    successes = [t for t in _list_successes(history) if t < history.ended]
+    for last_success, ended in pairwise([0.0, *successes, history.ended]):
+        if ended - last_success > OUTAGE_S:
+            attempts = [each for each in requests if each.ended > last_success and each.began < ended]
+            if attempts:
+                yield _Outage(last_success, ended, attempts)
+
+
+def _list_dashboards(history: History) -> list[list[Frame]]:
+    """Return the frames of each dashboard that had a good link, because it cannot measure anything else."""
+    frames = [each for each in history.frames if all(link.user != each.user for link in history.bad_links)]
+    frames.sort(key=lambda frame: (frame.user, frame.opened))
+    return [list(group) for _, group in groupby(frames, lambda frame: (frame.user, frame.opened))]
+
+
+def check_outage_floor(history: History, _setup: Setup) -> Iterator[str]:
+    """If clients keep trying and nothing succeeds for 10s, every view shows a critical outage."""
+    for outage in _list_outages(history):
+        for frames in _list_dashboards(history):
+            for frame in frames:
+                if frame.at > outage.ended or frame.is_blind or _has_lost_tidb(history, outage.began, frame.at):
+                    continue
+                if outage.is_certain(frame.opened + SCRAPE_S, frame.at - SCRAPE_S) and (views := _list_calm(frame)):
+                    yield f"{frame.user} missed the outage of {outage.began:.1f}s in {views} at {frame.at:.1f}s"
+
+
+def _has_lost_tidb(history: History, began: float, ended: float) -> bool:
+    """Attempts at a TiDB server that cannot be scraped are not measured."""
+    causes = (cause for cause in history.causes if cause.server.startswith("tidb"))
+    return any(cause.began < ended and began < cause.recovered + SCRAPE_S for cause in causes)
+
+
+def _list_calm(frame: Frame) -> str:
+    shows_outage = {
+        "the header": frame.is_header_critical,
+        "the level": not frame.is_green,
+        "the severity": "critical" in frame.severities,
+        "the chart": any(period.type == "stalled" and period.is_ongoing for period in frame.periods),
+    }
+    return ", ".join(name for name, is_shown in shows_outage.items() if not is_shown)
+
+
+def check_impact_figures(history: History, _setup: Setup) -> Iterator[str]:
+    """Stalls are within 2s of the clients' own count, and errors within 5%."""
+    for outage in _list_outages(history):
+        for frames in _list_dashboards(history):
+            last = frames[-1]
+            is_watched = last.opened + OUTAGE_S < outage.last_success and outage.ended + OUTAGE_S < last.at
+            if not is_watched or not outage.is_certain(last.opened, outage.ended - SCRAPE_S):
+                continue
+            if _has_lost_tidb(history, outage.began, outage.ended):
+                continue
+            periods = [each for each in last.periods if each.began < outage.ended and outage.began < each.ended]
+            stalls = [each for each in periods if each.type == "stalled"]
+            shown_s = sum(each.ended - each.began for each in stalls)
+            shortest_s = outage.ended - outage.began
+            longest_s = _measure_low_time(history, outage)
+            if not shortest_s - STALL_TOLERANCE_S <= shown_s <= longest_s + STALL_TOLERANCE_S:
+                yield f"{last.user} was told {shown_s:.1f}s of the {shortest_s:.1f}s stall at {outage.began:.1f}s"
+
+    for frames in _list_dashboards(history):
+        last = frames[-1]
+        times = [each.ended for each in history.app_requests if each.is_server_error]
+        is_watched = bool(times) and last.opened + OUTAGE_S < min(times) and max(times) + OUTAGE_S < last.at
+        logins = [each for each in history.app_requests if each.is_login]  # These count only during an outage.
+        outages = (each for each in _list_outages(history) if each.ended - each.began > OUTAGE_S)
+        if logins and not any(logins[-1] in each.attempts and each.has_many_logins(last.opened) for each in outages):
+            continue
+        if is_watched and not _has_lost_tidb(history, min(times), max(times)):
+            shown = sum(each.errors for each in last.periods if each.type == "failing")
+            if abs(shown - len(times)) > max(1, ERROR_TOLERANCE * len(times)):
+                yield f"{last.user} was told of {shown} errors, but there were {len(times)}"
+
+
+def _measure_low_time(history: History, outage: _Outage) -> float:
+    """Return the duration of an outage, with the adjacent time in which the app got almost nothing either."""
+    abandoned = {each.ended for each in history.app_requests if each.is_abandoned}
+    successes = [t for t in _list_successes(history) if t not in abandoned]
+    before = sorted(outage.last_success - t for t in successes if 0 < outage.last_success - t < QUIET_S)
+    after = [t - outage.ended for t in successes if 0 < t - outage.ended < QUIET_S]
+    low_s = [
+        max((distance_s for count, distance_s in enumerate(side) if count <= LOW_RATE * distance_s), default=0.0)
+        for side in (before, after)
+    ]
+    return outage.ended - outage.last_success + sum(low_s)
+
+
+def check_periods(history: History, _setup: Setup) -> Iterator[str]:
+    """Periods of one type never overlap."""
+    for frame in history.frames:
+        for earlier, later in pairwise(sorted(frame.periods)):
+            if earlier.type == later.type and later.began < earlier.ended - 1e-6:
+                yield f"{frame.user} was shown {earlier} and {later} at {frame.at:.1f}s"
+
+
+def check_views(history: History, _setup: Setup) -> Iterator[str]:
+    """No two views of the same moment disagree."""
+    for frame in history.frames:
+        durations = [seconds for seconds in frame.stalled_s_by_view.values() if seconds is not None]
+        is_missing = len(durations) not in (0, len(frame.stalled_s_by_view))
+        if is_missing or (durations and max(durations) - min(durations) > 3.5):
+            yield f"{frame.user} was shown these stalls at {frame.at:.1f}s: {frame.stalled_s_by_view}"
