@@ -1,8 +1,8 @@
 """The watchdog: a separate process that reverts injections if their console dies.
 
 It reverts an injection when the console loses its lease, or when the injection has expired and the console has not
-reverted it. It survives the terminal closing, needs only the database and the engine, and exits when no injections
-remain.
+reverted it. It survives the terminal closing and the end of a CI job, needs only the database and the engine, and exits
+when no injections remain. On SIGTERM, it reverts them all first.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ MAX_IDLE_S = 10.0  # the watchdog exits after this time without live injections
 START_TIMEOUT_S = 30.0  # Python can take 10s to start on a heavily loaded host
 START_POLL_S = 0.02
 CHECK_INTERVAL_S = 5.0  # interval for checking a reverted fault whose call may still take effect
+STOP_TIMEOUT_S = 60.0  # for the reverts after SIGTERM; systemd waits 90s before it sends SIGKILL
 GIVE_UP_S = 1800.0  # give up if the engine is still unreachable this long after the last expiry
 _log = logging.getLogger("chaos-console.watchdog")
 
@@ -67,6 +68,7 @@ class WatchdogState:
     # One task per injection ID, so that a hung host delays neither other reverts nor the lease renewal.
     tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     revert_count: int = 0
+    stop_deadline: float | None = None  # monotonic time; set once it has been asked to stop
 
     def __post_init__(self) -> None:
         self.journal = Journal(self.db, self.lab.id)
@@ -98,12 +100,12 @@ class WatchdogState:
             self.live = [i for i in map(self.journal.get_latest, self.live) if i.state.live]
 
     def list_overdue(self) -> list[Injection]:
-        """Return the live injections that are overdue or whose console has died."""
+        """Return the live injections that are overdue or whose console has died. Once stopping, that is all of them."""
         overdue = []
         for injection in self.live:
             if injection.state.stuck:
                 continue
-            if _is_overdue(injection) or not self._is_owner_alive(injection):
+            if self.stop_deadline is not None or _is_overdue(injection) or not self._is_owner_alive(injection):
                 overdue.append(injection)
         return overdue
 
@@ -152,7 +154,11 @@ def _is_overdue(injection: Injection) -> bool:
 
 
 async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = None, idle_s: float = MAX_IDLE_S) -> int:
-    """Run until there have been no live injections for `idle_s`, and return the number of reverts."""
+    """Run until there have been no live injections for `idle_s`, and return the number of reverts.
+
+    Args:
+        stop: Once it is set, every injection is reverted, and the watchdog exits without waiting for new ones.
+    """
     state = WatchdogState(lab, db)
     async with asyncio.TaskGroup() as group:
         await _watch_journal(state, group, stop or asyncio.Event(), idle_s)
@@ -163,18 +169,22 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
 
 async def _watch_journal(state: WatchdogState, group: asyncio.TaskGroup, stop: asyncio.Event, idle_s: float) -> None:
     quiet_since = time.monotonic()
-    while not stop.is_set() and await state.renew_lease():
+    while await state.renew_lease():
+        if stop.is_set() and state.stop_deadline is None:
+            state.stop_deadline = time.monotonic() + STOP_TIMEOUT_S
         # Drop finished tasks before reading the journal, so that their results are in it.
         state.tasks = {key: task for key, task in state.tasks.items() if not task.done()}
         await state.read_live()
         reasons = await state.find_early_ends()
-        reasons |= {i.id: _explain_revert(i) for i in state.list_due()}
+        reasons |= {i.id: _explain_revert(i, is_stopping=stop.is_set()) for i in state.list_due()}
         for injection in state.live:
             if injection.id in reasons and injection.id not in state.tasks:
                 state.tasks[injection.id] = group.create_task(_revert_due(state, injection, reasons[injection.id]))
 
         # Decide whether to exit. Stuck injections need manual intervention, so they do not keep the watchdog running.
         unreverted = [i for i in state.live if not i.state.stuck]
+        if state.stop_deadline is not None and (not unreverted or time.monotonic() > state.stop_deadline):
+            break
         if unreverted:
             quiet_since = time.monotonic()
         if unreverted and all(
@@ -189,10 +199,12 @@ async def _watch_journal(state: WatchdogState, group: asyncio.TaskGroup, stop: a
 
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(POLL_S):
-                await stop.wait()
+                await (asyncio.sleep(POLL_S) if stop.is_set() else stop.wait())
 
 
-def _explain_revert(injection: Injection) -> str:
+def _explain_revert(injection: Injection, *, is_stopping: bool) -> str:
+    if is_stopping:
+        return "the watchdog was asked to stop"
     reason = describe_expiry(injection) if is_expired(injection) else "its console exited"
     return f"{reason}, so the watchdog reverts it"
 

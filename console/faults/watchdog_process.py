@@ -20,6 +20,11 @@ from console.util.own_process import build_own_command, build_own_environment
 
 LOG_NAME = "watchdog.log"
 MODULE = "console.faults.watchdog"
+# When a job ends, GitHub Actions, Jenkins and Azure Pipelines kill every process that was started with one of these.
+JOB_VARIABLES = (
+    *("RUNNER_TRACKING_ID", "VSTS_PROCESS_LOOKUP_ID", "BUILD_ID"),
+    *("JENKINS_NODE_COOKIE", "JENKINS_SERVER_COOKIE", "HUDSON_COOKIE", "HUDSON_SERVER_COOKIE"),
+)
 WatchdogMain = Callable[[list[str]], None]
 
 
@@ -51,7 +56,7 @@ _standby: list[ForkedWatchdog] = []
 def spawn_watchdog(database: Path, address: str, project: str, lab: str) -> WatchdogProcess:
     """Start a watchdog for this lab, using the standby process if there is one. Raises OSError.
 
-    The process runs in its own session without a terminal, so that it outlives the caller.
+    The process runs in its own session without a terminal, and outside any CI job, so that it outlives the caller.
     """
     arguments = ["--database", str(database), "--docker-host", address, "--project", project, "--lab", lab]
     with open(open_log(database), "ab") as log:
@@ -68,7 +73,7 @@ def spawn_watchdog(database: Path, address: str, project: str, lab: str) -> Watc
             stderr=log,
             start_new_session=True,
             cwd="/",
-            env=build_own_environment(),
+            env={name: value for name, value in build_own_environment().items() if name not in JOB_VARIABLES},
         )
 
 
@@ -78,9 +83,9 @@ def keep_watchdog_ready(main: WatchdogMain) -> Iterator[None]:
 
     Injection waits for the watchdog to start, and a fork starts faster because its modules are already imported.
     Forking is unsafe on macOS and in a process with threads, so `spawn_watchdog` starts a new interpreter in those
-    cases.
+    cases. It also does in a CI job, because a fork keeps the initial environment of its parent.
     """
-    if sys.platform == "linux" and threading.active_count() == 1:
+    if sys.platform == "linux" and threading.active_count() == 1 and os.environ.keys().isdisjoint(JOB_VARIABLES):
         _standby.append(ForkedWatchdog(main))
     try:
         yield

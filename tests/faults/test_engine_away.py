@@ -14,6 +14,7 @@ import pytest
 
 from console.faults.watchdog import run_watchdog
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.storage.leases import CONSOLE_LEASE, acquire_lease
 
 from .engine_outage import ActorBehindRelay
 from .engine_proxy import EngineProxy
@@ -89,6 +90,19 @@ async def test_watchdog_retries_until_engine_returns(lab_env: LabEnv, relayed: A
     await lab_env.wait_until(is_reverted, "the watchdog's success", seconds=60)
     await asyncio.wait_for(watchdog, timeout=30)
     assert await lab_env.snapshot_service("tikv1") == before
+
+
+@pytest.mark.thorough
+async def test_watchdog_reverts_before_it_stops(lab_env: LabEnv, relayed: ActorBehindRelay) -> None:
+    before = await lab_env.snapshot_service("tikv1")
+    injection = await relayed.injector.inject_or_fail("pause", "tikv1")
+    await acquire_lease(relayed.db, relayed.lab.id, CONSOLE_LEASE, injection.owner, seconds=600)
+    stop = asyncio.Event()
+    stop.set()
+
+    assert await run_watchdog(relayed.lab, relayed.db, stop=stop, idle_s=600) == 1
+    assert await lab_env.snapshot_service("tikv1") == before
+    assert map_states(relayed.injector.database)[injection.id] == "reverted"
 
 
 @pytest.mark.thorough

@@ -70,7 +70,7 @@ async def hand_over():
     await db.close()
 
 with watchdog_process.keep_watchdog_ready(watchdog.main):
-    print(watchdog_process._standby[0].pid, flush=True)
+    print(*(each.pid for each in watchdog_process._standby), flush=True)
     if "hand over" in sys.argv:
         asyncio.run(hand_over())
     if "die" in sys.argv:
@@ -109,6 +109,17 @@ class TestForkedWatchdog:
         process.terminate()
         wait_until_ended(pid)
         assert (tmp_path / "watchdog.log").read_text() == ""
+
+    @pytest.mark.parametrize("variable", ["RUNNER_TRACKING_ID", "JENKINS_NODE_COOKIE"])
+    def test_ci_runner_does_not_count_the_watchdog_as_part_of_its_job(self, tmp_path: Path, variable: str) -> None:
+        command = [sys.executable, "-c", FORKING_COMMAND, str(tmp_path / "console.db"), "hand over"]
+        subprocess.run(command, stdout=subprocess.DEVNULL, env={**os.environ, variable: "job-7"}, check=True)
+        process = psutil.Process(find_watchdog(tmp_path / "console.db"))
+        initial_environment = process.environ()
+        process.terminate()
+        wait_until_ended(process.pid)
+        assert "PATH" in initial_environment
+        assert variable not in initial_environment
 
     @pytest.mark.parametrize("steps", [(), ("die",)], ids=["command exits", "command is killed"])
     def test_watchdog_without_a_lab_ends(self, tmp_path: Path, steps: tuple[str, ...]) -> None:
