@@ -170,6 +170,23 @@ def test_store_that_only_the_console_cannot_reach() -> None:
     assert build_quorums(cluster, Placement()).find_losses(["tikv1"])
 
 
+@pytest.mark.parametrize("since", [0.0, FAULT_AT_S], ids=["from the start", "later"])
+def test_refused_port_is_not_a_dead_store_while_pd_gets_heartbeats(since: float) -> None:
+    def is_firewalled(obs: Observation) -> bool:
+        return obs.src in STORES and obs.t >= since
+
+    observations = [
+        replace(each, data=REFUSAL) if is_firewalled(each) else each
+        for each in drop_platform(simulate())
+        if not is_firewalled(each) or each.kind == "status"
+    ]
+    states = [each for each in replay(observations) if each.t > (since + 13 if since else 1)]
+    assert_nothing_is_down(states)
+    assert {health.why for health in list_failing(states[-1])} == {
+        "probes from this host are refused, but PD still gets its heartbeats"
+    }
+
+
 def test_last_known_state_predates_the_cut() -> None:
     last_known = LastKnownState()
     views = [last_known.attach_to(build_view(each)) for each in replay(cut_until_end(*STORES, *MEMBERS))]

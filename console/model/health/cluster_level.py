@@ -113,7 +113,7 @@ def explain_unknown_state(cluster: Cluster) -> UnknownReason:
     if _is_reconnecting(cluster):
         return UnknownReason("reconnecting to the cluster", "reconnecting")
     if _is_majority_only_unheard(cluster):
-        return UnknownReason("probes to most stores time out, but PD still gets their heartbeats", "probes time out")
+        return UnknownReason("probes to most stores fail, but PD still gets their heartbeats", "probes fail")
     for source in cluster.sources.values():
         if not source.ok and source.error:
             return UnknownReason(source.error, "sources failing")

@@ -244,10 +244,10 @@ def _evaluate_failed_port(cluster: Cluster, name: str, probe: Probe) -> _Assessm
         why = f"{port}, and its host {cluster.instances[name].host} cannot be observed"
     elif reachability is Reachability.UNDECIDED:
         why = f"{port}, but no other source confirms a failure"
-    elif name in cluster.stores:
-        why = "probes from this host time out, but PD still gets its heartbeats"
     else:
-        why = "probes from this host time out, but PD reports it as running"
+        failure = "time out" if probe.reach.timed_out else "are refused"
+        report = "still gets its heartbeats" if name in cluster.stores else "reports it as running"
+        why = f"probes from this host {failure}, but PD {report}"
     return _Assessment(Condition.UNKNOWN, why, reachability)
 
 

@@ -2,6 +2,7 @@
 
 A failed probe counts against a server only while other servers respond. A timeout also needs a second opinion from the
 platform, PD's heartbeats or the other PD members. If none of them has one, it must last `MIN_DOWN_SILENCE_S`.
+A firewall can refuse connections too, so PD's later reports also outweigh a refusal.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ def evaluate_reachability(cluster: Cluster, name: str, probe: Probe) -> Reachabi
     ended = probe.at if contact.failing_since is None else min(probe.at, contact.failing_since)
     if not probe.reach.timed_out:
         is_unwitnessed = contact.failing_since is not None and contact.failing_since <= began
-        return Reachability.UNDECIDED if is_unwitnessed or probe.at < began else _conclude_failure(cluster, name, probe)
+        return Reachability.UNDECIDED if is_unwitnessed or probe.at < began else _evaluate_refusal(cluster, name, probe)
 
     responded_at = find_last_response(cluster, name)
     is_recent = probe.at - responded_at < MAX_RESPONSE_AGE_S
@@ -56,6 +57,14 @@ def evaluate_reachability(cluster: Cluster, name: str, probe: Probe) -> Reachabi
         return opinion
     if ended - max(began, responded_at) < MIN_DOWN_SILENCE_S:
         return Reachability.UNDECIDED
+    return _conclude_failure(cluster, name, probe)
+
+
+def _evaluate_refusal(cluster: Cluster, name: str, probe: Probe) -> Reachability:
+    """A port that used to respond has most likely closed with its process. Any other may be behind a firewall."""
+    opinion = _consult_pd(cluster, name, probe.down_since or probe.at, probe.at)
+    if opinion is Reachability.SEEN_BY_PD or (opinion is Reachability.UNDECIDED and probe.last_ok is None):
+        return opinion
     return _conclude_failure(cluster, name, probe)
 
 

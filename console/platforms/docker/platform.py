@@ -12,6 +12,7 @@ from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
 from console.faults.process import build_process_kinds
+from console.faults.route_check import check_routes
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.version_check import check_versions
 from console.model.platform import NoClusterError, OpenError, PlatformError
@@ -94,6 +95,7 @@ class DockerPlatform(Platform[DockerLab]):
         with contextlib.suppress(NoClusterError, OpenError, PlatformError, TlsError):  # A cluster is not required.
             lab = await self.find_lab(LabSelector(address, settings=settings))
             try:
+                checks += await check_routes(await lab.list_instances())
                 checks += await check_versions(lab)
             finally:
                 await lab.disconnect()

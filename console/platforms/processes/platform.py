@@ -14,6 +14,7 @@ from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, LabSelector, Platform
 from console.faults.process import SignalPlan, SignalUndo
+from console.faults.route_check import check_routes
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import NAME_PATTERN
 from console.faults.version_check import check_versions
@@ -202,13 +203,15 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     except PlatformError as error:
         return [DoctorCheck("cluster", ok=False, message=str(error))]
     names = ", ".join(_describe_instance(facts) for facts in instances)
-    await lab.wait_for_cluster_id()
+    routes, _ = await asyncio.gather(check_routes(instances), lab.wait_for_cluster_id())
     if not lab.cluster_id:
-        return [DoctorCheck("cluster", ok=False, message=f"the cluster of {names} has no known ID: {lab.id_failure}")]
+        message = f"the cluster of {names} has no known ID: {lab.id_failure}"
+        return [DoctorCheck("cluster", ok=False, message=message), *routes]
     consent = "faults are allowed" if lab.is_allowed else "the console is observe-only"
     return [
         DoctorCheck("cluster", ok=True, message=f"the cluster {lab.cluster_id} has {names}"),
         *(DoctorCheck("cluster", None, note) for note in lab.list_notes()),
+        *routes,
         *await check_versions(lab),
         DoctorCheck("consent", lab.is_allowed or None, consent, f"chaos-console allow {lab.cli_option}"),
     ]

@@ -1,0 +1,46 @@
+"""Checks that this host can connect to the ports that the guard probes, for `doctor`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from urllib.parse import urlsplit
+
+from console.model.component import Role
+from console.observe.instance_facts import InstanceFacts
+
+from .platform import DoctorCheck
+
+CONNECT_TIMEOUT_S = 3.0
+# The guard counts a voter that it cannot probe as lost. Without TiDB's port, only the SQL metrics are missing.
+_REQUIRED_ROLES = (Role.PD, Role.STORE)
+
+
+async def check_routes(instances: Iterable[InstanceFacts]) -> list[DoctorCheck]:
+    """Return a line for each running server whose port is out of reach, or one line if all of them can be reached."""
+    servers = [each for each in instances if each.running and each.role in (*_REQUIRED_ROLES, Role.TIDB)]
+    urls = [(each, url) for each in servers if (url := each.build_url(each.role.health_port))]
+    failures = [check for check in await asyncio.gather(*(_check_route(*pair) for pair in urls)) if check]
+    if failures or not urls:
+        return failures
+    return [DoctorCheck("routes", ok=True, message=f"this host can connect to all {len(urls)} running servers")]
+
+
+async def _check_route(server: InstanceFacts, url: str) -> DoctorCheck | None:
+    address = urlsplit(url)
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            _, writer = await asyncio.open_connection(address.hostname, address.port)
+    except TimeoutError:
+        failure = "times out"
+    except ConnectionRefusedError:
+        failure = "refuses connections"
+    except OSError as error:
+        failure = f"is unreachable ({error.strerror})"
+    else:
+        writer.close()
+        return None
+    is_required = server.role in _REQUIRED_ROLES
+    effect = "the guard counts it as lost" if is_required else "its SQL traffic is not measured"
+    message = f"{server.service} is running, but {address.netloc} {failure}, so {effect}"
+    return DoctorCheck("routes", False if is_required else None, message, "open that port to this host")
