@@ -7,6 +7,7 @@ import copy
 import re
 import shlex
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from pathlib import PurePath
 
 from console.application.command_line import clean_pasted_command, find_shell_mistake
@@ -25,6 +26,10 @@ _REPORT_FLAGS_BY_TOOL = {
 }
 # The last occurrence of an option wins, also over a config file. sysbench stops after 10s by default.
 _UNLIMITED_TIME_BY_TOOL = {"sysbench": "--time=0", "go-tpc": "--time=8760h"}
+# The tool is a child process of these, so it ends with the console. `kubectl exec` or `ssh` would leave it running.
+_LOCAL_WRAPPERS = {"env", "nice", "ionice", "chrt", "taskset", "numactl", "stdbuf", "timeout", "time", "nohup", "exec"}
+_SHELLS = {"sh", "bash", "dash", "zsh"}
+_PROGRAM_NAME = re.compile(r"[A-Za-z./~][^=]*")
 _VARIABLE_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _PLACEHOLDER = re.compile(r"\{(\w+)\}")
 
@@ -74,13 +79,29 @@ class LoadCommand:
         """Return the text without the command's passwords."""
         return self._passwords.redact(text)
 
+    @property
+    def warning(self) -> str:
+        """Say that the tool can outlive the console, if a program such as `kubectl exec` starts it. Otherwise empty."""
+        if not self._tool:
+            return ""
+        words = _flatten(self.words[2:]) if self._program in _SHELLS else self.words
+        wrappers = takewhile(
+            lambda word: PurePath(word).name != self._tool, (word for word in words if " " not in word)
+        )
+        names = (PurePath(word).name for word in wrappers if _PROGRAM_NAME.fullmatch(word))
+        launcher = next((name for name in names if name not in _LOCAL_WRAPPERS), "")
+        if not launcher:
+            return ""
+        launcher = clean_line(self.redact(launcher), MAX_NAME_LENGTH)
+        return f"{self._tool} cannot be stopped through {launcher}, so it keeps running until its own time limit"
+
     def without_time_limit(self) -> LoadCommand:
-        """Return a command that runs until it is stopped. A script is returned unchanged."""
+        """Return a command that runs until it is stopped. A script, or a tool that cannot be stopped, is unchanged."""
         tool = "go-tpc" if self._program == "tiup" and "bench" in self.words else _find_tool(self.words)
         option = _UNLIMITED_TIME_BY_TOOL.get(tool) if "run" in self.words else None
         limits = [word for word in self.words if word.partition("=")[0] == "--time"]
         is_unlimited = limits[-1] == option if limits else tool != "sysbench"
-        if option is None or is_unlimited:
+        if option is None or is_unlimited or self.warning:
             return self
         unlimited = copy.copy(self)
         unlimited.words = [*self.words, option]

@@ -82,6 +82,12 @@ async def check_prerequisites(harness: RunHarness, report: ClusterReport) -> str
 
 
 async def list_warnings(harness: RunHarness) -> list[str]:
+    tool = harness.session.load_tool
+    load_warnings = [tool.command.warning] if tool is not None and tool.command.warning else []
+    return [*load_warnings, *await _list_evictions(harness)]
+
+
+async def _list_evictions(harness: RunHarness) -> list[str]:
     """Describe the stores whose leaders PD is evicting. They look healthy, but serve no requests."""
     lab = harness.actor.lab
     try:
