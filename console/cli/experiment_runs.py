@@ -33,8 +33,9 @@ from .common import CommandError, emit_json, print_table, query_database, run_as
 def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as_json: bool) -> int:
     """Compare two runs, such as before and after an upgrade: versions, outage, recovery and significant changes.
 
-    A RUN includes all its `--repeat` runs; join others with commas. A change counts only with at least three runs per
-    side, and only if it exceeds their noise. The second RUN is judged against the first.
+    A RUN is an ID, which includes all its `--repeat` runs, or a run's saved directory; join others with commas. A
+    change counts only with at least three runs per side, and only if it exceeds their noise. The second RUN is judged
+    against the first.
     """
     try:
         comparison = run_async(query_database(lambda db: Reports(db).compare(first, second, keeps_order=True)))

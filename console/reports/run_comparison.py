@@ -79,8 +79,8 @@ def compare_runs(first: Series, second: Series, names: tuple[str, str] = ("first
         *(_compare_metric(metric, first, second) for metric in list_metrics(first[0])),
         *_compare_criteria(first, second),
         ComparisonRow("began", format_utc(first[0].began_wall), format_utc(second[0].began_wall), is_detail=True),
-        compare_texts("cluster", lambda run: f"{run.mode} {run.project}", is_detail=True),
-        compare_texts("targets allowed", lambda run: str(run.max_targets), is_detail=True),
+        compare_texts("cluster", lambda run: f"{run.mode} {run.project}".strip(), is_detail=True),
+        compare_texts("targets allowed", lambda run: str(run.max_targets) if run.mode else "", is_detail=True),
         # The components that the faults targeted, and those that were affected.
         compare_texts("meant", lambda run: ", ".join(run.facts.get("intended") or ()), is_detail=True),
         compare_texts("deviated", lambda run: ", ".join(run.facts.get("deviated") or ()), is_detail=True),

@@ -38,7 +38,7 @@ def remove_old_records(folder: Path, settings: RecordSettings, needed: Collectio
     A recording that is still being written is locked and is kept. On file systems without locks, nothing is deleted.
 
     Args:
-        needed: Recordings that a ticket, run or report refers to. These are also kept.
+        needed: The file names of the recordings that a ticket, run or report refers to. These are also kept.
     """
     kept_bytes = 0
     # Visit the newest first. The recording that is about to start has rank 1.
@@ -50,7 +50,7 @@ def remove_old_records(folder: Path, settings: RecordSettings, needed: Collectio
         exceeds_age = time.time() - modified_at > settings.days * DAY_S
         exceeds_size = kept_bytes > settings.total_megabytes * 1_000_000
         exceeds_limit = exceeds_count or exceeds_age or exceeds_size
-        is_needed = str(first_part).removesuffix(PACKED_SUFFIX) in needed
+        is_needed = first_part.name.removesuffix(PACKED_SUFFIX) in needed
         if exceeds_limit and not is_needed and not is_in_use(first_part):
             kept_bytes -= size
             for part in parts:

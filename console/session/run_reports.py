@@ -104,7 +104,7 @@ class Reports:
     async def compare(self, first: str, second: str, *, keeps_order: bool = False) -> Comparison:
         """Compare two sets of runs, earlier set first unless `keeps_order` is true. Raises UnavailableError.
 
-        Each set is a comma-separated list of run IDs. A single ID selects its whole `--repeat` series.
+        Each set is a comma-separated list of run IDs or saved runs. A single ID selects its whole `--repeat` series.
         """
         if self._db is None:
             raise UnavailableError("a recording has no reports")
@@ -133,17 +133,29 @@ class Reports:
 
 async def _find_side(db: Database, names: str) -> list[runs.StoredRun]:
     named_runs = await _find_runs(db, names)
-    return await runs.list_series(db, named_runs[0]) if len(named_runs) == 1 else named_runs
+    is_single_id = len(named_runs) == 1 and bool(named_runs[0].mode)  # A saved run has no mode, and no series here.
+    return await runs.list_series(db, named_runs[0]) if is_single_id else named_runs
 
 
 async def _find_runs(db: Database, names: str) -> list[runs.StoredRun]:
     found_runs = {}
     for name in names.split(","):
         run = await runs.find_run(db, name) if name else None
-        if run is None:
-            raise UnavailableError(f"no run {clean_line(name, 80)}")
+        run = run or await asyncio.to_thread(_read_saved_run, name)
         found_runs[run.id] = run
     return list(found_runs.values())
+
+
+def _read_saved_run(name: str) -> runs.StoredRun:
+    from console.boundary.text_file import has_file
+    from console.storage.saved_runs import read_saved_run
+
+    if not name or not has_file(Path(name)):
+        raise UnavailableError(f"no run {clean_line(name, 80)}")
+    try:
+        return read_saved_run(Path(name))
+    except (OSError, ValueError) as error:
+        raise UnavailableError(clean_line(f"failed to read the run in {name}: {error}", 400)) from error
 
 
 def _clean_lines(text: str) -> tuple[str, ...]:

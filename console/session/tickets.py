@@ -15,7 +15,7 @@ from console.observe.record import RecordError, read_record
 from console.storage import Database, StorageError
 from console.storage import tickets as stored
 from console.storage.fault_times import SIMULATED_PLACES
-from console.util.data_folder import claim_path, make_private_folder, refuse_link
+from console.util.data_folder import claim_path, find_moved, make_private_folder, refuse_link
 from console.util.structs import replace
 
 from .resources import SessionResources
@@ -38,7 +38,8 @@ async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
         raise stored.build_no_ticket_error(ticket)
     history = await stored.list_entries(db, stored_ticket.id)
     try:
-        case = PostmortemCase(stored_ticket, history, await asyncio.to_thread(_read_incident, stored_ticket))
+        incident = await asyncio.to_thread(_read_incident, stored_ticket, db.path.parent)
+        case = PostmortemCase(stored_ticket, history, incident)
     except NotRecordedError as error:
         case = PostmortemCase(stored_ticket, history, None, str(error))
     return stored_ticket, build_postmortem(case)
@@ -54,14 +55,14 @@ async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None 
     return await stored.apply_act(db, who, found.id, TicketAct.POSTMORTEM, str(path)), path
 
 
-def _read_incident(ticket: Ticket) -> IncidentReport:
+def _read_incident(ticket: Ticket, home: Path) -> IncidentReport:
     """Rebuild a ticket's incident from its recording. Raises NotRecordedError."""
     from console.reports.incident_report import NotRecordedError, build_incident_report
 
     if not ticket.record:
         raise NotRecordedError("no recording is available")
     try:
-        record = read_record(Path(ticket.record))
+        record = read_record(find_moved(ticket.record, home))
     except (RecordError, OSError) as error:
         raise NotRecordedError(f"failed to read its recording: {error}") from error
     return build_incident_report(record, ticket.began_wall, ticket.over_wall, ticket.component.split(","))

@@ -10,8 +10,9 @@ from console.boundary import caps, text_file
 from console.model.checklist import Checklist
 from console.model.result_summary import build_unmeasured_summary
 from console.model.tasks import Task
-from console.util.data_folder import make_private_folder, refuse_link
+from console.util.data_folder import find_moved, make_private_folder, refuse_link
 from console.util.safe_output import clean_structure
+from console.util.structs import replace
 
 FOLDER = "test-results"
 MAX_LISTED = 100
@@ -38,7 +39,9 @@ def read_checklist(path: Path) -> Checklist:
         return _build_placeholder(path, str(error))
     if checklist.is_running or not 0 <= checklist.began_wall <= MAX_UNIX_TIME:
         return _build_placeholder(path, "it has no verdict or no valid time")
-    return checklist
+    home = path.parent.parent
+    notes = tuple((name, str(find_moved(text, home)) if name == "Report" else text) for name, text in checklist.notes)
+    return replace(checklist, notes=notes)
 
 
 def _build_placeholder(path: Path, reason: str) -> Checklist:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from pathlib import Path
 from sqlite3 import Connection, Row
 from typing import Any, cast
 
@@ -17,11 +18,13 @@ from console.util.secrets import redact_known_secrets, redact_known_secrets_in
 
 from .database import Database
 
+FOLDER = "experiments"  # in the data directory, with one subdirectory per run
+
 
 async def list_needed_records(db: Database) -> frozenset[str]:
-    """Return the paths of the recordings that a ticket or a run refers to. Raises StorageError."""
+    """Return the file names of the recordings that a ticket or a run refers to. Raises StorageError."""
     rows = await db.fetch_rows("SELECT record FROM tickets UNION SELECT record FROM runs_begun")
-    return frozenset(str(row["record"]) for row in rows if row["record"])
+    return frozenset(Path(row["record"]).name for row in rows if row["record"])
 
 
 class StoredRun(Struct, frozen=True):
@@ -102,7 +105,7 @@ async def list_runs(db: Database, since: float = 0.0, until: float = 1e12) -> li
     rows = await db.fetch_rows(
         "SELECT * FROM runs WHERE began_wall >= ? AND began_wall < ? ORDER BY began_wall, id", (since, until)
     )
-    return [_parse_run(r) for r in rows]
+    return [_parse_run(db, r) for r in rows]
 
 
 async def list_newest_runs(db: Database, limit: int) -> list[StoredRun]:
@@ -112,7 +115,7 @@ async def list_newest_runs(db: Database, limit: int) -> list[StoredRun]:
         f"SELECT {columns}, '{{}}' AS journal FROM runs ORDER BY began_wall DESC, id DESC LIMIT ?",  # noqa: S608 - ours
         (limit,),
     )
-    return [_parse_run(r) for r in rows]
+    return [_parse_run(db, r) for r in rows]
 
 
 async def find_run(db: Database, run_id: str) -> StoredRun | None:
@@ -122,7 +125,7 @@ async def find_run(db: Database, run_id: str) -> StoredRun | None:
     )
     exact = [r for r in rows if r["id"] == run_id]
     matching_rows = exact or (rows if len(rows) == 1 else [])
-    return _parse_run(matching_rows[0]) if matching_rows else None
+    return _parse_run(db, matching_rows[0]) if matching_rows else None
 
 
 async def list_series(db: Database, run: StoredRun) -> list[StoredRun]:
@@ -133,7 +136,7 @@ async def list_series(db: Database, run: StoredRun) -> list[StoredRun]:
         " ORDER BY began_wall",
         (first_id, first_id),
     )
-    return [_parse_run(r) for r in rows]
+    return [_parse_run(db, r) for r in rows]
 
 
 async def is_confirmed(db: Database, experiment: str, max_targets: int) -> bool:
@@ -149,9 +152,11 @@ async def is_confirmed(db: Database, experiment: str, max_targets: int) -> bool:
     return resolve_title(experiment) in {resolve_title(row["experiment"]) for row in rows}
 
 
-def _parse_run(row: Row) -> StoredRun:
+def _parse_run(db: Database, row: Row) -> StoredRun:
     values = {k: row[k] for k in row.keys()}  # noqa: SIM118 - a Row iterates over values
     values["experiment"] = resolve_title(values["experiment"])
+    if Path(values["folder"]).parent.name == FOLDER:  # The data directory may have been moved or restored.
+        values["folder"] = str(db.path.parent / FOLDER / Path(values["folder"]).name)
     return StoredRun(**{**values, "journal": json.loads(values["journal"])})
 
 

@@ -91,3 +91,12 @@ def _change_owner(name: str, parent: int, owner: os.stat_result, since: float) -
             os.fchown(entry, owner.st_uid, owner.st_gid)
     finally:
         os.close(entry)
+
+
+def find_moved(stored: str, home: Path) -> Path:
+    """Return where a file in a subdirectory of the data directory is now. Stored paths do not follow a move or restore.
+
+    The stored path is returned if `home` has no such file, either plain or compressed.
+    """
+    moved = home.joinpath(*Path(stored).parts[-2:])
+    return moved if moved.exists() or moved.with_name(f"{moved.name}.gz").exists() else Path(stored)

@@ -7,6 +7,7 @@ A row's `better` says whether the second run is better, and is None if the value
 from __future__ import annotations
 
 import asyncio
+import json
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -124,6 +125,41 @@ async def test_runs_are_listed_newest_first_and_missing_report_is_noted(tmp_path
     assert await reports.read_report("nothing") == ("no run nothing",)
     with pytest.raises(UnavailableError, match="no run nothing"):
         await reports.compare(confirmed.id, "nothing")
+    await db.close()
+
+
+async def test_saved_run_is_compared_without_its_database(tmp_path: Path) -> None:
+    db, confirmed, _ = await store_two_runs(tmp_path)
+    elsewhere = replace(await run_experiment(FakeWorld(loss=0.9)), id="r7")
+    artifact = tmp_path / "artifact"
+    artifact.mkdir()
+    with pytest.raises(UnavailableError, match=r"artifact: it has no report\.json"):
+        await Reports(db).compare(str(artifact), confirmed.id)
+    for damaged in ("{", "[]", json.dumps(build_journal(elsewhere) | {"chaos-console": {"outage_s": "long"}})):
+        (artifact / "report.json").write_text(damaged)
+        with pytest.raises(UnavailableError, match="failed to read the run"):
+            await Reports(db).compare(str(artifact), confirmed.id)
+
+    (artifact / "report.json").write_text(json.dumps(build_journal(elsewhere)), encoding="utf-16")
+    for name in (artifact, artifact / "report.json"):
+        text = to_markdown(await Reports(db).compare(str(name), confirmed.id, keeps_order=True))
+        assert f"# r7 (first) and {confirmed.id} (second)" in text
+        assert "| throughput >= 50% | FAIL | PASS |" in text
+        assert "different experiments" not in text
+    await db.close()
+
+
+async def test_report_opens_after_the_data_directory_has_moved(tmp_path: Path) -> None:
+    run = await run_experiment(FakeWorld(loss=0.2))
+    folder = tmp_path / "old" / "experiments" / run.id
+    folder.mkdir(parents=True, mode=0o700)
+    (folder / "report.md").write_text("# A report")
+    db = await Database.open(tmp_path / "old" / "console.db")
+    await runs.add_run(db, run, str(folder), build_journal(run))
+    await db.close()
+
+    db = await Database.open((tmp_path / "old").rename(tmp_path / "new") / "console.db")
+    assert await Reports(db).read_report(run.id) == ("# A report",)
     await db.close()
 
 

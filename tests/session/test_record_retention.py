@@ -64,7 +64,7 @@ def test_open_or_referenced_recording_is_kept(tmp_path: Path) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
     set_age(recording.path, 60 * DAY_S)
     write_records(tmp_path, days_old={"20260101": 60, "20260102": 60})
-    referenced = {str(tmp_path / "20260101.jsonl")}
+    referenced = {"20260101.jsonl"}
 
     remove_old_records(tmp_path, RecordSettings(), referenced)
     assert list_records(tmp_path) == ["20260101", recording.path.stem]
@@ -92,7 +92,7 @@ async def test_ticket_pins_its_recording(tmp_path: Path) -> None:
             record="/records/a.jsonl",
         )
         await record_incident(db, "somebody", snapshot)
-        assert await list_needed_records(db) == {"/records/a.jsonl"}
+        assert await list_needed_records(db) == {"a.jsonl"}
     finally:
         await db.close()
 
@@ -129,7 +129,7 @@ def test_finished_recordings_are_compressed_and_open_by_old_name(tmp_path: Path)
     assert not list(tmp_path.glob(".*"))
 
     # A reference to the uncompressed name still protects the recording.
-    remove_old_records(tmp_path, RecordSettings(keep=1), {str(ended)})
+    remove_old_records(tmp_path, RecordSettings(keep=1), {ended.name})
     assert [p.name for p in record.list_records(tmp_path)] == ["a.jsonl.gz"]
 
 

@@ -266,7 +266,7 @@ async def run_experiment(
     """
     began = time.time()
     run_id = run_id or create_run_id(began)
-    folder = harness.home / "experiments" / run_id
+    folder = harness.home / runs.FOLDER / run_id
     application = harness.session.application.settings
     if application is not None and experiment.breaks:
         criteria = add_application_criteria(experiment.criteria, application.within, verifies=bool(application.verify))
