@@ -29,11 +29,4 @@ def describe_symptoms(fault: Fault, cluster: Cluster, targets: Sequence[str]) ->
     if fault.kind not in _OUTAGE_FAULTS or not roles or Role.STORE in roles:
         return fault.signature
     server_symptom, _, _ = fault.signature.partition("; ")
-    symptoms = [server_symptom]
-    if cluster.leader in targets:
-        symptoms.append("transactions are blocked while PD has no leader")
-    elif Role.PD in roles:
-        symptoms.append("transactions continue if PD keeps its leader and quorum")
-    if Role.TIDB in roles:
-        symptoms.append("its SQL connections fail or hang")
-    return "; ".join(symptoms)
+    return f"{server_symptom}; PD has no leader until an election" if cluster.leader in targets else server_symptom

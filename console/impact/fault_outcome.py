@@ -27,6 +27,7 @@ class FaultOutcome(Struct, frozen=True):
     diagnosis_note: str = ""  # `undiagnosed` or `misdiagnosed`, if the diagnosis does not name the detected fault
     client_effect: str = ""  # `clients` without the subject
     side_effects: tuple[str, ...] = ()
+    is_ongoing: bool = False
 
     @property
     def detection(self) -> str:
@@ -54,6 +55,7 @@ def build_outcome(record: FaultRecord) -> FaultOutcome:
         began_before_session=record.before,
         diagnosis_note=_describe_diagnosis(record),
         side_effects=tuple(dict.fromkeys(map(name_side_effect, record.side_effects))),
+        is_ongoing=record.running,
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
@@ -13,7 +13,7 @@ from console.impact.lag import (
 )
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
 from console.model.client_impact import ClientImpact
-from console.model.cluster import Cluster, EngineEvent
+from console.model.cluster import Cluster, EngineEvent, is_instance_source
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
 from console.model.error_text import describe_failure
@@ -36,6 +36,7 @@ MAX_LINE_LENGTH = 1000  # long enough for a revert result that ends with a comma
 _TONE_BY_OUTCOME = {Outcome.COMPLETE: "good", Outcome.PARTIAL: "warn", Outcome.FAILED: "bad"}
 MAX_REPEATED_PANICS = 5  # skip a panic line that matches one of this many recent ones
 MAX_RECORDS = 100  # only the latest records are shown
+MAX_REPEAT_GAP_S = 120.0  # between two failures of a source that share a line
 SOURCE_TOLERANCE_S = 5.0  # polled sources fail and recover slightly out of step with their fault
 PD_SOURCE = "pd"
 _REPEATED_ACTIONS = ("start", "connect", "disconnect")  # the engine may report one event several times
@@ -75,6 +76,7 @@ class Timeline:
         self._is_presented = False
         self._leader: str | None = None
         self._sources: dict[str, bool] = {}  # whether each source was available at its last report
+        self._failure_counts = Counter[str]()  # by source
         self._pd_members: frozenset[str] = frozenset()  # the member names, and `PD_SOURCE`
         self._last_actions: dict[str, str] = {}  # last engine action, by component
         self._last_engine_event: EngineEvent | None = None
@@ -277,12 +279,26 @@ class Timeline:
             if source.ok == before:
                 continue
             self._sources[source.name] = source.ok
+            host = source.name.partition("@")[2]
+            subject = f"host {host}" if host and is_instance_source(source.name) else f"source {source.name}"
             if not source.ok:
-                text = f"source {source.name} unavailable: {describe_failure(source.error)}"
+                count = self._collapse_failures(source.name, t)
+                repeats = f" ({count} times)" if count > 1 else ""
+                text = f"{subject} unavailable{repeats}: {describe_failure(source.error)}"
                 self._log_event(TimelineEvent(t, "console", text, "warn", source_name=source.name))
             elif before is not None:
-                text = f"source {source.name} restored"
-                self._log_event(TimelineEvent(t, "console", text, "good", source_name=source.name))
+                self._log_event(TimelineEvent(t, "console", f"{subject} restored", "good", source_name=source.name))
+
+    def _collapse_failures(self, name: str, t: float) -> int:
+        """Remove the lines of a source's previous failure if it was recent. Return the number of failures in a row."""
+        previous = [event for event in self._log if event.source_name == name][-2:]
+        if previous and t - previous[-1].t <= MAX_REPEAT_GAP_S:
+            for event in previous:
+                self._log.remove(event)
+        else:
+            self._failure_counts[name] = 0
+        self._failure_counts[name] += 1
+        return self._failure_counts[name]
 
     def take(self, event: SessionEvent) -> None:
         """Log a session event, if it belongs on the timeline."""

@@ -234,6 +234,9 @@ def _parse_injection_options(
         if not equals:
             name = "duration"
             value = option
+        if option.startswith("--"):
+            confirmation = "press o" if option == "--exceed-limit" else "confirm"
+            return Problem(f"{option} is a shell option; omit it, and {confirmation} in the preview")
         if option in valid_targets:
             return Problem(suggest_target_list(fault, [target, option]))
         if hint := suggest_parameter(fault, option):

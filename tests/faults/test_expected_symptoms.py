@@ -12,10 +12,10 @@ from console.model.fault_catalogue import FAULTS
 @pytest.mark.parametrize(
     ("target", "ending"),
     [
-        pytest.param("tikv0", "PD reports it after 10-20s", id="store"),
-        pytest.param("pd0", "refused; transactions are blocked while PD has no leader", id="PD leader"),
-        pytest.param("pd1", "refused; transactions continue if PD keeps its leader and quorum", id="PD follower"),
-        pytest.param("tidb0", "refused; its SQL connections fail or hang", id="TiDB"),
+        pytest.param("tikv0", "after 10-20s by default", id="store"),
+        pytest.param("pd0", "refused; PD has no leader until an election", id="PD leader"),
+        pytest.param("pd1", "connections refused", id="PD follower"),
+        pytest.param("tidb0", "connections refused", id="TiDB"),
     ],
 )
 def test_symptoms_of_a_kill_depend_on_the_role(target: str, ending: str) -> None:

@@ -506,6 +506,18 @@ def test_timeline_describes_source_failure(failure: str, expected: str) -> None:
     assert timeline.events[-1].text == f"source pd unavailable: {expected}"
 
 
+def test_timeline_collapses_a_flapping_source() -> None:
+    timeline = Timeline()
+    for t, is_ok in ((1, False), (2, True), (9, False), (10, True), (20, False), (21, True), (500, False)):
+        cluster = Cluster(sources={"host": SourceHealth("platform@10.0.0.3", ok=is_ok, error="timeout")})
+        timeline.observe(Observation(t, CONSOLE, "source/platform@10.0.0.3", {}), cluster, ClientImpact)
+    assert [event.text for event in timeline.events] == [
+        "host 10.0.0.3 unavailable (3 times): timeout",
+        "host 10.0.0.3 restored",
+        "host 10.0.0.3 unavailable: timeout",
+    ]
+
+
 def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
     """The second observation adds no event to the cluster state, whose latest event is still the one from 1s."""
     timeline = Timeline()

@@ -42,6 +42,7 @@ def test_roles_are_targets() -> None:
         ("inject kil tikv1", "did you mean kill?"),
         ("inject kill tikv7", "unknown target tikv7"),
         ("inject eviction pd0", "cannot target pd0; valid targets: store"),
+        ("inject kill tikv1 --exceed-limit", "omit it, and press o in the preview"),
         ("inject kill tikv1 soon", "must be a duration in seconds or NAME=VALUE"),
         ("inject kill tikv1 duration=soon", "duration: "),
         ("inject kill tikv1 grace=5s", "no parameter grace"),

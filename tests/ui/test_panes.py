@@ -32,7 +32,7 @@ from console.ui.panes.diagnosis import build_other_incidents
 from console.ui.panes.server_usage import draw_usage
 from console.ui.panes.shown_diagnosis import find_contradiction, find_deciding_test, find_shown_run
 from console.ui.panes.strip import filter_events
-from console.ui.panes.timer import compare_with_pd, format_detection_time, list_timings
+from console.ui.panes.timer import compare_with_pd, describe_detection, format_detection_time, list_timings
 from console.ui.panes.topology_table import draw_share_bar
 from console.ui.status_labels import LoadState, find_load_state
 from console.ui.styled_text import get_plain_text
@@ -193,6 +193,12 @@ def test_detection_timer_stops_at_detection() -> None:
     record = fakes.build_detected().latest_record
     assert format_detection_time(replace(record, lanes=()), FAULT_AT + 7.9) == "7"  # undetected: whole seconds so far
     assert format_detection_time(record, NOW) == format_detection_time(record, NOW + 1000) == "0.3"
+
+
+def test_timer_of_a_failure_that_was_not_injected_shows_measured_times() -> None:
+    record = replace(fakes.build_diagnosed().latest_record, injections=(), diagnosed=FAULT_AT + 2.5)
+    assert describe_detection(record, FAULT_AT + 30)[:2] == ("2.5", "to diagnose")
+    assert describe_detection(replace(record, diagnosed=None), FAULT_AT + 30)[:2] == ("30", "observed")
 
 
 def test_timings_are_relative_to_injection() -> None:

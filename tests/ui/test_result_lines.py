@@ -112,7 +112,10 @@ def join_lines(lines):
 def test_hang_is_drawn_at_full_throughput():
     chart = replace(FAILED_ROW.chart, rates=tuple((t, 1, 30) for t in range(1, 70)), periods=())
     assert "░" not in join_lines(draw_throughput(chart, 76, 10))
-    assert "░ hung >31s ░" in join_lines(draw_throughput(add_hang(chart, Period(10, 41), is_lower_bound=True), 76, 10))
+    text = join_lines(draw_throughput(add_hang(chart, Period(10, 41), is_lower_bound=True), 76, 10))
+    assert "hung >31s" in text
+    assert "━━━" in text.splitlines()[-1]
+    assert "░" not in text, "only lost work is shaded"
 
 
 def test_passed_checks_appear_only_in_the_details():

@@ -39,7 +39,7 @@ NETWORK_FAULTS = (
         kind=FaultType.ISOLATE_PEERS,
         family="network",
         title="Isolate from peers",
-        signature="it still passes health checks; its leaders step down after the election timeout, and clients stall",
+        signature="it still passes health checks; its leaders step down after the election timeout",
         help="Drops the target's Raft traffic; PD and clients can still reach it.",
         targets=STORE_OR_PD,
         params=(
@@ -70,7 +70,7 @@ NETWORK_FAULTS = (
         kind=FaultType.ONE_WAY,
         family="network",
         title="One-way partition",
-        signature="both sides report each other as unreachable; its leaders step down, and clients stall",
+        signature="both sides report each other as unreachable; its leaders step down",
         help="Drops peer traffic in one direction.",
         targets=STORE_OR_PD,
         params=(Param("direction", default=0, low=0, high=1, unit="", help="0 drop inbound, 1 drop outbound"),),

@@ -15,10 +15,7 @@ PROCESS_FAULTS = (
         kind=FaultType.KILL,
         family="process",
         title="Kill",
-        signature=(
-            "exit code 137, connections refused; requests to its leaders stall until the election, 10-20s by "
-            "default; PD reports it after 10-20s"
-        ),
+        signature="exit code 137, connections refused; its leaders move, and PD reports it, after 10-20s by default",
         help="Kills the process with SIGKILL; revert restarts it.",
         targets=ANY_SERVER,
         ends_process=True,
@@ -49,7 +46,7 @@ PROCESS_FAULTS = (
         kind=FaultType.PAUSE,
         family="process",
         title="Pause",
-        signature="connections are accepted but get no response; on a store, throughput drops to zero within 1s",
+        signature="connections are accepted but get no response; its leaders move after the election timeout",
         help="Pauses the process, leaving its sockets open; revert resumes it.",
         targets=ANY_SERVER,
         status=FROZEN,

@@ -263,7 +263,10 @@ def name_injection(injection: Injection) -> Line:
 
 
 def _describe_absence(view: View) -> str:
-    return NO_OWN_FAULTS if view.foreign_faults_doubt else "No active faults"
+    if view.foreign_faults_doubt:
+        return NO_OWN_FAULTS
+    has_failure = any(record.running and not record.injections for record in view.fault_records)
+    return "No injected faults" if has_failure else "No active faults"
 
 
 def _build_foreign_lines(fault: ForeignFault, view: View, columns: int) -> list[Line]:
@@ -303,7 +306,7 @@ def _is_listed_as_active(record: FaultRecord) -> bool:
 
 def _build_outcome_lines(outcome: FaultOutcome, title_width: int, columns: int) -> list[Line]:
     """Format a fault outcome on one line, abbreviated if needed. If it still does not fit, wrap it below the title."""
-    mark = ("· ", "dim") if outcome.is_injected else ("▲ ", "warn")
+    mark = ("▲ ", "warn") if outcome.is_ongoing and not outcome.is_injected else ("· ", "dim")
     words = f"{outcome.detection} · {outcome.clients}"
     width = max(title_width, count_cells(outcome.title))
     for text in (words, _shorten(words)):

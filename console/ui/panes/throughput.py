@@ -228,7 +228,8 @@ class Throughput(Pane):
         return line(("store p99 ", "dim"), format_milliseconds(steady_ms))
 
     def _list_probe_metrics(self, read_round: ReadRound) -> list[Line]:
-        availability = f"{read_round.serving_percent:.0f}% of {pluralize(read_round.regions, 'region')} available"
+        sample = pluralize(read_round.regions, "sampled region")
+        availability = f"{read_round.serving_percent:.0f}% of {sample} available"
         parts = [line((availability, "bad" if read_round.is_stall else "strong")), line((PROBES_LABEL, "dim"))]
         if read_round.slowest_ms is not None and not read_round.is_stall:
             steady_ms = self._smooth(("read",), read_round.slowest_ms, read_round.t, LATENCY_NOISE)

@@ -107,8 +107,13 @@ def format_detection_time(record: FaultRecord, now: float) -> str:
 
 
 def describe_detection(record: FaultRecord, now: float) -> Figure:
-    caption = "to detect" if record.injection else NOT_INJECTED
-    return Figure(format_detection_time(record, now), caption, "dim" if record.detected is None else "strong")
+    """Return the time to detect. If the true start is unknown, return a duration that the console did measure."""
+    if record.injection and not record.before:
+        return Figure(format_detection_time(record, now), "to detect", "dim" if record.detected is None else "strong")
+    if record.diagnosed is not None and not record.before:
+        return Figure(f"{max(0.0, record.diagnosed - record.began):.1f}", "to diagnose", "strong")
+    observed_s = (now if record.ended is None else record.ended) - max(0.0, record.began)
+    return Figure(f"{max(0.0, observed_s):.0f}", "observed", "dim")
 
 
 def describe_client_impact(record: FaultRecord) -> Figure:

@@ -309,7 +309,7 @@ def _draw_shaded_curve(
             can_shade_floor = row[column] == FLOOR_CELL and (is_only_row or not values[column])
             if row[column] == BLANK_CELL or can_shade_floor:
                 row[column] = AREA_STYLES[period.type].fill
-            elif not period.has_hung:  # A request can hang at full throughput, so its shade continues below.
+            else:
                 break
     return plot
 

@@ -54,8 +54,15 @@ def map_drops(periods: Iterable[ImpactPeriod], axis: TimeAxis) -> dict[int, Impa
 
 
 def draw_band(axis_row: Sequence[Span], periods: Sequence[ImpactPeriod], axis: TimeAxis) -> list[Span]:
-    """Return the cells of the time axis with a band for errors, blocked transactions and high latency."""
+    """Return the cells of the time axis with a band for errors, blocked transactions and high latency.
+
+    A hung request has a band too, because it need not lower the throughput.
+    """
     row = list(axis_row)
+    for period in periods:
+        if period.has_hung:
+            for column in find_columns(period, axis):
+                row[column] = BAND_STYLES[ImpactType.HIGH_LATENCY].fill
     banded = []
     for impact_type in BAND_STYLES:
         banded += [period for period in periods if period.type is impact_type]
