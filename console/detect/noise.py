@@ -11,7 +11,13 @@ from console.model.cluster import Cluster, Probe
 from console.model.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.model.health.cluster_level import is_cluster_unreachable, is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
-from console.model.health.reachability import MAX_RESPONSE_TRAVEL_S, MIN_DOWN_SILENCE_S, find_last_response
+from console.model.health.reachability import (
+    MAX_RESPONSE_TRAVEL_S,
+    MIN_DOWN_SILENCE_S,
+    Reachability,
+    evaluate_reachability,
+    find_last_response,
+)
 from console.model.incident import Finding
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom, Trait
@@ -124,7 +130,7 @@ class Noise:
             yield NoiseReason.NO_CONTACT
         if signal in _TIMED_SIGNALS and is_console_delayed(cluster):
             yield NoiseReason.CONSOLE_DELAYED
-        if signal is Signal.TIMEOUT and self._is_silence_common:
+        if signal is Signal.TIMEOUT and self._is_silence_common and not self._has_stayed_silent(name):
             yield NoiseReason.ALL_SILENT
         if signal is Signal.TIMEOUT and self._may_be_lost_on_link(name):
             yield NoiseReason.BAD_LINK
@@ -142,6 +148,13 @@ class Noise:
             yield NoiseReason.SQL_LOAD
         if self._is_busy and self._is_distorted_by_host(signal, name):
             yield NoiseReason.BUSY_HOST
+
+    def _has_stayed_silent(self, name: str) -> bool:
+        """Return whether a server has stayed silent while others responded, as in the loss of a second zone."""
+        probe = self._cluster.get_port_probe(name)
+        has_lasted = probe.down_since is not None and probe.at - probe.down_since >= MIN_DOWN_SILENCE_S
+        failures = (Reachability.DOWN, Reachability.UNOBSERVABLE)
+        return has_lasted and evaluate_reachability(self._cluster, name, probe) in failures
 
     def _is_delayed_by_sql(self, signal: Signal, name: str) -> bool:
         """A busy server responds late without any network or disk fault. TCP statistics still reveal the former."""

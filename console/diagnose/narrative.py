@@ -6,7 +6,7 @@ the diagnosis names both, along with a test that decides between them.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
@@ -21,6 +21,7 @@ from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
 from console.util.formatting import format_duration, join_words
+from console.util.structs import replace
 
 from .ambiguity import find_ambiguity, is_plausible
 from .commands import fill_commands, find_component
@@ -113,7 +114,10 @@ def diagnose(
     # A fault on an unknown component is shown as unknown, and the best hypothesis becomes one of the alternatives.
     shown_fault = FaultType.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
     shown_alternatives = hypotheses if shown_fault == FaultType.UNKNOWN else lower_ranked
-    signature = load_signatures()[shown_fault].adapt_to(clues, cluster.traits)
+    signature = _choose_signature(shown_fault, clues, affected_names, cluster)
+    if best.locations:
+        action = f"Bring back {best.locations[-1]} first. It failed last, so it has the least to catch up."
+        signature = replace(signature, action=action.replace("{", "{{").replace("}", "}}"))
 
     placeholders = _build_placeholders(affected_names, incident, cluster, known_start)
     is_violation = shown_fault == FaultType.INCONSISTENCY  # client performance is irrelevant to it
@@ -126,7 +130,9 @@ def diagnose(
         headline=_write_headline(signature, shown_fault, best.confidence, incident, placeholders),
         title=_write_headline(signature, shown_fault, best.confidence, incident, title_placeholders),
         cause=_name_cause(signature, best.confidence),
-        domain_servers=_describe_domain(affected_names, incident, cluster),
+        domain_servers=" ".join(
+            _drop_empty(_list_locations(best), _describe_domain(affected_names, incident, cluster))
+        ),
         reasons=list(_describe_reasons(best, quoted_names, incident, cluster.traits.noun, signature)),
         clients=[] if is_violation else _describe_clients(incident, impact, cluster.t),
         election=explain_outage(shown_fault, affected_names, incident, cluster, impact),
@@ -166,6 +172,27 @@ def diagnose(
         domain=domain,
         sections=sentences.build_sections(),
     )
+
+
+def _choose_signature(fault: str, clues: Container[str], names: list[str], cluster: Cluster) -> Signature:
+    """If the platform has lost the host too, a partition looks like a power loss, so its processes are unknown."""
+    signature = load_signatures()[fault].adapt_to(clues, cluster.traits)
+    states = {cluster.instances[name].state if name in cluster.instances else "" for name in names}
+    if fault != FaultType.PARTITION or states != {"unobservable"}:
+        return signature
+    return replace(
+        signature,
+        noun="a host that is down or cut off",
+        during="{c} {has} been down or cut off for {age}.",
+        after="{c} {was} down or cut off for {lasted}.",
+        action="Check the power and network of {c}. Its host does not respond either, so its processes are unknown.",
+        commands=(),
+        risks=(),
+    )
+
+
+def _list_locations(hypothesis: Hypothesis) -> str:
+    return f"The cluster lost {', then '.join(hypothesis.locations)}." if hypothesis.locations else ""
 
 
 def _drop_empty(*texts: str | None) -> tuple[str, ...]:

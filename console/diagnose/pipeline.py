@@ -11,8 +11,9 @@ from console.impact.attribution import FaultSpan, is_settled, summarize_faults
 from console.impact.measurement import ImpactLog, affects_clients, is_workload_replaced
 from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
-from console.model.component import Role
+from console.model.component import ROLE_BY_FAMILY, Role
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
+from console.model.health.cluster_level import find_lost_majority
 from console.model.health.membership import list_components
 from console.model.impact_periods import ImpactType
 from console.model.impact_summary import ImpactSummary
@@ -21,6 +22,7 @@ from console.model.observation import Observation
 from console.model.vocabulary import FaultType, Trait
 
 from .narrative import diagnose
+from .quorum_loss import lead_with_quorum_loss
 from .rules import SURE_CONFIDENCE, rank_hypotheses
 from .sql.diagnosis import apply_explanation, choose_explanation
 
@@ -186,6 +188,7 @@ class DiagnosisPipeline:
             is_open_and_due = incident.ended is None and is_full_pass
             if previous is None or previous.incident is not incident or is_open_and_due:
                 hypotheses = self._rank_hypotheses(incident, previous)
+                hypotheses = lead_with_quorum_loss(hypotheses, incident, self.detection.incidents, self.cluster)
             elif incident.ended is not None and impact != previous.impact:
                 hypotheses = previous.diagnosis.fault_hypotheses  # only the client impact needs rewording
             else:
@@ -220,7 +223,14 @@ class DiagnosisPipeline:
         The cluster's later state may reflect unrelated faults. An inferred diagnosis is therefore kept if its cause has
         ended and there is no new evidence. It is also kept if it had high confidence, and the new ranking names another
         cause or no longer has high confidence. Once another fault overlaps it, only a better diagnosis replaces it.
+        A quorum loss remains the diagnosis after quorum is back.
         """
+        if previous_result is not None and any(each.locations for each in previous_result.diagnosis.hypotheses):
+            roles = (Role.STORE, ROLE_BY_FAMILY.get(previous_result.diagnosis.component, Role.STORE))
+            is_current = incident.cause_ended is None and find_lost_majority(self.cluster) in roles
+            if not is_current or self._has_later_overlap(incident):
+                return previous_result.diagnosis.hypotheses
+            previous_result = None
         if previous_result is None or incident.facts or previous_result.incident.components != incident.components:
             return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
 

@@ -17,7 +17,13 @@ from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import Verdict
 from console.model.diagnosis import SEVERITIES, Diagnosis
 from console.model.fault_catalogue import FAULTS
-from console.model.health.cluster_level import Level, explain_unknown_state, find_lost_majority, has_lost_sql
+from console.model.health.cluster_level import (
+    Level,
+    explain_unknown_state,
+    find_lost_majority,
+    has_lost_pd_quorum,
+    has_lost_sql,
+)
 from console.model.health.component_health import evaluate_components, is_unable_to_lead
 from console.model.health.component_status import (
     DEAD,
@@ -109,6 +115,7 @@ class ClusterStatus(Struct, frozen=True):
     state: State
     lost: frozenset[str]  # servers that are not participating in their Raft groups
     is_unknown: bool  # the cluster is unobservable, so causes and unhealthy components are empty
+    pd_leader: str | None = None  # None if the last known one is lost, or PD has no quorum
     transaction_state: State | None = None  # set while TSO is stalled, which does not affect RawKV clients
 
     def raise_severity(self, severity: str) -> str:
@@ -148,6 +155,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
         if is_confirmed_lost or is_unable_to_lead(view.cluster, name):
             lost_components.add(name)
 
+    has_pd_leader = view.cluster.leader not in lost_components and not has_lost_pd_quorum(view.cluster)
     status = ClusterStatus(
         causes=causes,
         unhealthy_components=unhealthy_components,
@@ -155,6 +163,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
         state=state,
         lost=frozenset(lost_components),
         is_unknown=is_unknown,
+        pd_leader=view.cluster.leader if has_pd_leader else None,
         transaction_state=transaction_state,
     )
     _LastStatus.built = (view, status)

@@ -72,6 +72,7 @@ class Hypothesis(Struct, frozen=True):
     supporting: tuple[str, ...] = ()
     against: tuple[str, ...] = ()
     test: str = ""  # an observation that would distinguish it from the competing hypothesis
+    locations: tuple[str, ...] = ()  # for a quorum loss after several failures, what failed, oldest first
 
     def to_data(self) -> dict[str, object]:
         return {

@@ -230,7 +230,7 @@ def test_member_health_is_unknown_without_pd_api_response() -> None:
 def test_failed_probes_alone_do_not_mean_quorum_loss(probe, beat_at, sick_until, level) -> None:
     """At t=10, the only store has failed its probes since t=5. A heartbeat from t=-4 is overdue.
 
-    A later heartbeat, or a console that is still lagging, casts doubt on timeouts. A port that has closed is conclusive.
+    A later heartbeat, or a console that is still lagging, casts doubt on timeouts. A closed port is conclusive.
     """
     cluster = replace(
         build_store_cluster(replace(probe, down_since=5.0)),

@@ -146,6 +146,10 @@ def find_lost_majority(cluster: Cluster, ignored: Set[str] = frozenset()) -> Rol
     return None
 
 
+def has_lost_pd_quorum(cluster: Cluster) -> bool:
+    return find_lost_majority(cluster, ignored=cluster.stores.keys()) is Role.PD
+
+
 def _is_every_store_gone(cluster: Cluster, names: Sequence[str]) -> bool:
     """Return whether PD reports every store as Down or Offline, and none responds to probes."""
     if not names or cluster.contact.is_lost or not has_no_store_up(cluster):

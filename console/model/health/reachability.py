@@ -73,7 +73,9 @@ def _conclude_failure(cluster: Cluster, name: str, probe: Probe) -> Reachability
     instance = cluster.instances.get(name)
     if instance is None or instance.state != "unobservable":
         return Reachability.DOWN
-    if name in cluster.members and _is_pd_leaderless(cluster):
+    neighbors = (each.service for each in cluster.instances.values() if each.host == instance.host)
+    has_pd_member = not cluster.members.keys().isdisjoint(neighbors)
+    if has_pd_member and _is_pd_leaderless(cluster):  # The other PD members have lost that host too.
         return Reachability.DOWN
     opinion = _consult_pd(cluster, name, probe.down_since or probe.at, probe.at)
     return Reachability.DOWN if opinion is Reachability.DOWN else Reachability.UNOBSERVABLE

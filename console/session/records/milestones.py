@@ -126,7 +126,10 @@ def is_named(diagnosis: Diagnosis, kind: str) -> bool:
     """Return whether a diagnosis names the injected fault, or any cause if the fault type is not known."""
     if kind in ("", HIDDEN_NAME):
         return diagnosis.fault != FaultType.UNKNOWN
-    return is_correct_diagnosis(diagnosis.fault, kind)
+    # A quorum loss after several failures is followed by the cause of the last one.
+    is_last_failure = bool(diagnosis.hypotheses) and bool(diagnosis.hypotheses[0].locations)
+    faults = (diagnosis.fault, diagnosis.hypotheses[1].fault) if is_last_failure else (diagnosis.fault,)
+    return any(is_correct_diagnosis(fault, kind) for fault in faults)
 
 
 def add_diagnosis_time(

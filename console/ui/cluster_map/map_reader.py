@@ -89,7 +89,7 @@ class MapReader:
         """Return the map content with at most `max_nodes` nodes."""
         cluster = self._cluster
         members = evaluate_components(cluster, Role.PD)
-        pd_warning = "(no leader) " if cluster.leader in self._status.lost else ""
+        pd_warning = "(no leader) " if cluster.leader != self._status.pd_leader else ""
         leaderless_count = None
         if self._regions is not None:
             leaderless_count = sum(health.leader is None for health in self._regions)
@@ -115,7 +115,7 @@ class MapReader:
 
     def _build_label(self, name: str, health: ComponentHealth | None) -> Label:
         component_status = self._status.unhealthy_components.get(name)
-        is_leader = name == self._cluster.leader and name not in self._status.lost
+        is_leader = name == self._status.pd_leader
         is_health_unknown = health is not None and health.condition is Condition.UNKNOWN
         if component_status is not None:
             glyph = choose_status_glyph(component_status)

@@ -90,7 +90,7 @@ class RegionTable(ViewListing):
         parts = []
         if has_list and region_list.at is not None:
             age_s = self.view.now - region_list.at
-            has_lost_pd_leader = cluster.leader in build_cluster_status(self.view).lost
+            has_lost_pd_leader = cluster.leader != build_cluster_status(self.view).pd_leader
             if region_list.error or has_lost_pd_leader or age_s > STALE_LIST_S:
                 parts.append(line((f"as of {format_age(age_s)} ago", "warn")))
 

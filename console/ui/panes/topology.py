@@ -211,7 +211,7 @@ class Topology(TopologyTable):
             total = pluralize(self.view.cluster.region_list.total, "region")
             verb = "has" if content.leaderless == 1 else "have"
             text = f" {content.leaderless} of {total} {verb} no leader"
-            if self.view.cluster.leader in build_cluster_status(self.view).lost:  # PD cannot report new leaders.
+            if self.view.cluster.leader != build_cluster_status(self.view).pd_leader:  # PD cannot report new leaders.
                 text = f" leader unknown for {content.leaderless} of {total}"
             parts.append(line(LOST_LEADER_CELL, (text, "bad")))
         elif not build_cluster_status(self.view).is_unknown:

@@ -325,7 +325,8 @@ class TopologyTable(Pane):
     def _build_role(self, member: Member) -> Span:
         """Return the PD member's role, or a dash if it has never responded and no leader is known."""
         if member.name == self.view.cluster.leader:
-            return ("leader", "accent")
+            is_current = member.name == build_cluster_status(self.view).pd_leader
+            return ("leader", "accent") if is_current else ("former", "dim")
         probes = self.view.cluster.get_probes(member.name).values()
         has_responded = any(probe.reach.answered or probe.last_ok is not None for probe in probes)
         return ("follower" if has_responded or self.view.cluster.leader else "—", "dim")
@@ -484,7 +485,8 @@ class TopologyTable(Pane):
         total = len(cluster.stores)
         unhealthy = sum(cluster.regions.counts.get(problem.check, 0) for problem in _REGION_PROBLEMS)
         stores = (f"{up_count}/{total} stores up", "ok" if up_count == total else "bad")
-        leader = (f"PD leader {cluster.leader}", "t") if cluster.leader else ("no PD leader", "bad")
+        pd_leader = build_cluster_status(view).pd_leader
+        leader = (f"PD leader {pd_leader}", "t") if pd_leader else ("no PD leader", "bad")
         regions = (f"{format_count(unhealthy)} regions unhealthy", "warn") if unhealthy else ("regions ok", "t")
         return [self.build_staleness(), line(stores), line(leader), line(regions)]
 

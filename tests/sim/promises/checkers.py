@@ -15,6 +15,8 @@ from .verdicts import describe_contradiction, measure_disruption
 
 NOTICE_S = 5.0  # A running console knows about a failure after this time.
 SLOWDOWN_NOTICE_S = 3.0  # A slow second ends, and the client reports it, within this time.
+NAMING_S = 25.0  # A timeout needs a second opinion, and PD takes 20s to form one.
+COMPLETE_FAILURES = ("crash", "freeze", "cut", "kill", "pause", "partition")
 REVERT_S = 15.0  # from a fault's expiry until it is gone
 LINK_RECOVERY_S = 45.0  # A revert that a bad link has delayed is repeated within this time.
 LISTING_S = 10.0  # A dashboard shows another user's fault after this time.
@@ -159,6 +161,18 @@ def _is_real(statement: Statement, history: History) -> bool:
     return set(statement.servers) <= {cause.server for cause in causes if cause.effect in effects}
 
 
+def check_failures_are_named(history: History, _setup: Setup) -> Iterator[str]:
+    """Every server that has failed is named in an open incident, however many have."""
+    failures = [cause for cause in history.causes if cause.kind in COMPLETE_FAILURES]
+    for frame in history.frames:
+        if frame.is_blind or any(link.user == frame.user for link in history.bad_links):
+            continue
+        for cause in failures:
+            is_due = frame.opened < cause.began and cause.began + NAMING_S < frame.at < cause.ended
+            if is_due and cause.server not in frame.named:
+                yield f"{frame.user} was not told of {cause} at {frame.at:.1f}s"
+
+
 def check_healthy_cluster(history: History, _setup: Setup) -> Iterator[str]:
     """A healthy cluster opens no incident."""
     for statement in history.statements:
@@ -212,6 +226,7 @@ CHECKERS: tuple[Callable[[History, Setup], Iterator[str]], ...] = (
     check_expiry,
     check_listings,
     check_causes,
+    check_failures_are_named,
     check_healthy_cluster,
     check_verdicts,
     check_outage_floor,

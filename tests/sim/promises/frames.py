@@ -1,4 +1,4 @@
-"""Reads what the header, the chart, the timer and the diagnoses of a dashboard say about client impact."""
+"""Reads what the header, the chart, the timer and the diagnoses of a dashboard say about failures and client impact."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ def read_frame(user: str, opened: float, now: float, view: View) -> Frame:
         ],
         stalled_s_by_view={} if status.is_unknown else stalled_s_by_view,
         severities=tuple(cause.diagnosis.severity for cause in status.causes),
+        named=frozenset(name for cause in status.causes for name in cause.incident.components),
         is_header_critical=status.state.impact >= Impact.STALLED,
         is_green=view.level is Level.GREEN,
         is_blind=status.is_unknown,

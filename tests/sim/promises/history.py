@@ -124,6 +124,7 @@ class Frame:
     periods: list[ShownPeriod] = field(default_factory=list)
     stalled_s_by_view: dict[str, float | None] = field(default_factory=dict)  # None if it shows no ongoing stall
     severities: tuple[str, ...] = ()  # of the open incidents
+    named: frozenset[str] = frozenset()  # the servers in the open incidents
     is_header_critical: bool = False
     is_green: bool = True
     is_blind: bool = False  # It said that the state is unknown.

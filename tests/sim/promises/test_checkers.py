@@ -58,6 +58,10 @@ def diagnose(fault: str, server: str) -> History:
     return History([crash(90)], statements=[Statement("bob", 91, fault, (server,), is_confident=True, at=92)])
 
 
+def name_failed(server: str) -> History:
+    return History([crash(90)], frames=[Frame("bob", 50, 120, named=frozenset([server]))])
+
+
 def pass_test(waited_s: float, lost_write_reads: tuple[float, ...] = ()) -> History:
     not_run = {"name": "zone-kill", "result": "FAIL", "explanation": "", "servers": ["tikv1"]}
     passed = {"name": "zone-kill-other", "result": "PASS", "explanation": "", "servers": ["tikv0"]}
@@ -110,6 +114,7 @@ INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=
         ("causes", *(replace(diagnose("endpoint-down", "proxy"), proxy_refusals=[at]) for at in (90, 60))),
         ("verdicts", pass_test(10), pass_test(50)),
         ("verdicts", pass_test(10), pass_test(10, lost_write_reads=(150,))),
+        ("failures_are_named", name_failed("tikv0"), name_failed("pd0")),
         ("outage_floor", show_outage(ONGOING, at=120), show_outage(at=120)),
         ("outage_floor", show_outage(at=108), show_outage(ONGOING, at=120, severities=("warning",))),
         ("impact_figures", show_outage(STALL, ERRORS), show_outage(STALL._replace(began=103), ERRORS)),

@@ -1,0 +1,54 @@
+"""Diagnoses a quorum loss that took several failures. `rules.py` covers the servers that failed together."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from console.model.cluster import Cluster
+from console.model.component import natural_sort_key
+from console.model.diagnosis import Hypothesis
+from console.model.health.cluster_level import find_lost_majority
+from console.model.health.component_health import Condition, evaluate_components
+from console.model.incident import Incident
+from console.model.vocabulary import FaultType
+from console.util.formatting import join_words
+
+from .rules import MAX_HYPOTHESES
+from .severity import MIN_CERTAIN_CONFIDENCE
+from .signatures import load_signatures
+
+
+def lead_with_quorum_loss(
+    hypotheses: tuple[Hypothesis, ...], incident: Incident, incidents: Iterable[Incident], cluster: Cluster
+) -> tuple[Hypothesis, ...]:
+    """Put a quorum loss first if this incident is the last of the failures that have caused it.
+
+    The earlier incidents keep their own diagnoses.
+    """
+    role = find_lost_majority(cluster) if incident.is_confirmed and incident.cause_ended is None else None
+    if role is None or hypotheses[0].fault == FaultType.QUORUM_LOSS:
+        return hypotheses
+    voters = evaluate_components(cluster, role)
+    lost = {health.name for health in voters if health.condition is Condition.LOST}
+    failures = [each for each in incidents if each.cause_ended is None and not lost.isdisjoint(each.components)]
+    failures.sort(key=lambda each: each.began)
+    if len(failures) < 2 or failures[-1].id != incident.id:
+        return hypotheses
+
+    best = hypotheses[0]
+    quorum_loss = Hypothesis(
+        FaultType.QUORUM_LOSS,
+        role.traits.family,
+        max(best.confidence, MIN_CERTAIN_CONFIDENCE),  # It is observed, even if its cause is uncertain.
+        supporting=(f"{len(lost)} of {len(voters)} are down", *best.supporting),
+        test=load_signatures()[FaultType.QUORUM_LOSS].confirm,
+        locations=tuple(dict.fromkeys(map(_name_location, failures))),
+    )
+    individual = hypotheses[1:] if len(incident.components) > 1 else hypotheses[:1]
+    return (quorum_loss, *individual)[:MAX_HYPOTHESES]
+
+
+def _name_location(incident: Incident) -> str:
+    if incident.domain is not None:
+        return incident.domain.title
+    return join_words(sorted(incident.components, key=natural_sort_key))
