@@ -140,8 +140,8 @@ async def _find_side(db: Database, names: str) -> list[runs.StoredRun]:
 async def _find_runs(db: Database, names: str) -> list[runs.StoredRun]:
     found_runs = {}
     for name in names.split(","):
-        run = await runs.find_run(db, name) if name else None
-        run = run or await asyncio.to_thread(_read_saved_run, name)
+        stored_run = await runs.find_run(db, name) if name else None
+        run = stored_run or await asyncio.to_thread(_read_saved_run, name)
         found_runs[run.id] = run
     return list(found_runs.values())
 
