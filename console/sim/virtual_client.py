@@ -7,6 +7,7 @@ the simulation.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
+from functools import cache, partial
 from typing import Any, TypedDict, cast
 
 from aiohttp import web
@@ -92,9 +93,9 @@ class _PendingRequest:
 
     def _run_step(self) -> None:
         try:
-            wait = cast(TimelineWait, self._work.send(None))
+            wait: TimelineWait = self._work.send(None)
         except StopIteration as end:
-            self._finish(cast(Outcome, end.value))
+            self._finish(end.value)
         else:
             self._next_step = self._world.kernel.call_later(wait.seconds, self._run_step)
 
@@ -137,11 +138,12 @@ class VirtualClient:
         self.published = published
         self.clock = WorldClock(world)
         self._rng = world.kernel.chance(name)
-        self._member_ports: dict[str, PdPort] = {}
-        self._status_ports: dict[str, StatusPort] = {}
+        self._get_port_state = world.kernel.cache_between_changes(self._find_port_state)
+        self._get_member_port = cache(partial(PdPort, world, self.clock))
+        self._get_status_port = cache(partial(StatusPort, world, self.clock))
 
     def request_member(self, member: PdMember, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
-        port = self._member_ports.setdefault(member.name, PdPort(self.world, self.clock, member))
+        port = self._get_member_port(member)
 
         async def answer() -> WireResponse:
             return await port.answer_request(request, _FAKE_REQUEST)
@@ -167,7 +169,7 @@ class VirtualClient:
 
     def request_store(self, node: StoreNode, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a store's status port."""
-        port = self._status_ports.setdefault(node.name, StatusPort(self.world, self.clock, node))
+        port = self._get_status_port(node)
 
         async def answer() -> WireResponse:
             return port.answer_request(request)
@@ -183,7 +185,7 @@ class VirtualClient:
 
     def send_raw(self, node: StoreNode, request: RawRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a RawKV request to a store. The outcome has status 200 on success, or 503 on a region error."""
-        port = self._status_ports.setdefault(node.name, StatusPort(self.world, self.clock, node))
+        port = self._get_status_port(node)
         # From now on, all CPU delays of this store come from the client's stream instead of the shared `wire` stream.
         port.chance = self._rng
 
@@ -237,7 +239,7 @@ class VirtualClient:
         pending: _PendingRequest,
     ) -> Outcome:
         """Simulate the connect, request and response, checking the port state at each step."""
-        await self.clock.sleep(self._draw_round_trip() / 2)
+        await TimelineWait(self._draw_round_trip() / 2)
         state = self._get_port_state(container, port)
         if state is PortState.REFUSED:
             return {"error": "ConnectError", "msg": "Connection refused"}
@@ -250,7 +252,7 @@ class VirtualClient:
         if not await self._wait_until_open(container, port):
             return _build_hang_up()
         path = self.world.fabric.find_path(None, container, port)
-        await self.clock.sleep(self._draw_round_trip() / 2 + draw_wire_delay(path, self._rng) + draw_cpu_delay())
+        await TimelineWait(self._draw_round_trip() / 2 + draw_wire_delay(path, self._rng) + draw_cpu_delay())
         response = await answer()
         if not await self._wait_until_open(container, port):
             return _build_hang_up()
@@ -264,18 +266,18 @@ class VirtualClient:
         while (state := self._get_port_state(container, port)) is not PortState.OPEN:
             if state in (PortState.REFUSED, PortState.RESET):
                 return False
-            await self.clock.sleep(RECHECK_PERIOD_S)
+            await TimelineWait(RECHECK_PERIOD_S)
         return True
 
-    def _get_port_state(self, container: SimContainer, port: int) -> PortState:
+    def _find_port_state(self, container: SimContainer, port: int) -> PortState:
         return find_port_state(self.world, container, port, self.published)[0]
 
     def _draw_round_trip(self) -> float:
-        waited_s = sum(self._draw_host_wait() for _ in range(WAKEUPS_PER_HALF_TRIP))
+        kernel = self.world.kernel
+        waited_s = 0.0
+        for _ in range(WAKEUPS_PER_HALF_TRIP):
+            waited_s += kernel.strain.draw_wait(kernel.now)
         return self._draw_idle_host_round_trip() + waited_s
-
-    def _draw_host_wait(self) -> float:
-        return self.world.kernel.strain.draw_wait(self.world.now)
 
     def _draw_idle_host_round_trip(self) -> float:
         if self.world.spec.noise <= 0:

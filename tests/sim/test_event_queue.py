@@ -12,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.sim.physics.kernel.event_queue import Meter, SimOperation, SimTimeline
+from console.sim.physics.kernel.kernel import ClusterSpec, SimKernel
 
 
 @given(st.lists(st.floats(0, 100), max_size=40))
@@ -89,3 +90,23 @@ def test_meter_integrates_rate_over_time(periods: list[tuple[float, float]]) -> 
         assert meter.get_value(now) >= last
         last = meter.get_value(now)
     assert abs(last - expected) <= 1e-6 * max(1.0, expected)
+
+
+def test_a_cached_result_lasts_until_the_next_change():
+    kernel = SimKernel(ClusterSpec())
+    state = {"a": 1}
+    calls = []
+    read = kernel.cache_between_changes(lambda key: calls.append(key) or state[key])
+    assert (read("a"), read("a"), calls) == (1, 1, ["a"])
+
+    def refresh():
+        assert read("a") == 3
+        state["a"] = 4
+
+    kernel.refreshers.append(refresh)
+    with kernel.change():
+        with kernel.change():
+            state["a"] = 2
+        assert read("a") == 2
+        state["a"] = 3
+    assert read("a") == 4

@@ -59,6 +59,7 @@ class WorldLab(Lab):
         self.own_platform = _WorldPlatform(map(_choose_kind, load_platform().kinds.values()))
         self.reverts: dict[str, Callable[[], None]] = {}  # Revert functions of simulated faults, by injection ID.
         self._ids = world.kernel.chance("injections")
+        self._read_facts = world.kernel.cache_between_changes(lambda _fields: read_container_facts(world))
 
     def advance_world(self) -> World:
         """Advance the world to the current session time and return it."""
@@ -76,7 +77,12 @@ class WorldLab(Lab):
         return super().create_id() if self.is_stored else f"{self._ids.getrandbits(32):08x}"
 
     async def list_instances(self) -> list[InstanceFacts]:
-        return sorted(read_container_facts(self.advance_world()), key=lambda c: natural_sort_key(c.service))
+        # These fields can be edited without a kernel change, so they are part of the cache key.
+        containers = self.advance_world().engine.containers.values()
+        fields = tuple(
+            (c.status, c.restart_count, c.limits.restart_policy, c.command, *c.labels.items()) for c in containers
+        )
+        return sorted(self._read_facts(fields), key=lambda c: natural_sort_key(c.service))
 
     async def read_log_tail(self, instance: str, lines: int) -> str:
         return "\n".join(line.text for line in list(self.world.engine.containers[instance].log)[-lines:])

@@ -102,7 +102,7 @@ class EngineView:
         self._rng = world.kernel.chance("observer")
         self._thinner = LogThinner()
         self._facts: list[InstanceFacts] = []
-        self._facts_version = -1  # the kernel version at which `_facts` was read
+        self._read_facts = world.kernel.cache_between_changes(lambda: read_container_facts(world))
         self._container_pace = Pace(lambda: len(self._facts))  # only stretches the stats period in a large cluster
         self._probe_pace = probe_pace
 
@@ -157,16 +157,9 @@ class EngineView:
         self._emit_containers()
         self.world.kernel.call_later(self._probe_pace.get_period(Poll.INSTANCES), self._list_repeatedly)
 
-    def _read_facts(self) -> list[InstanceFacts]:
-        """Return the inspected state of the project's containers, cached until the world changes."""
-        version = self.world.kernel.version
-        if self._facts_version != version:
-            self._facts = read_container_facts(self.world)
-            self._facts_version = version
-        return self._facts
-
     def _emit_containers(self) -> None:
-        rows = [build_row(facts) for facts in self._read_facts()]
+        self._facts = self._read_facts()
+        rows = [build_row(facts) for facts in self._facts]
         if not self._is_session:
             rows = [_reduce_as_recorder(row) for row in rows]
         self._call_after_stall(0.0, lambda: self._emit(DOCKER, "containers", rows))

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from itertools import count
-from typing import Any, NamedTuple
+from typing import Any
+
+from msgspec import Struct
 
 from console.observe.pace import Pace
 from console.sim.physics.world import World
@@ -12,7 +15,7 @@ from console.sim.physics.world import World
 MIN_PAUSE_S = 0.01  # minimum pause between a response and the next poll
 
 
-class _ScheduledAction(NamedTuple):
+class _ScheduledAction(Struct, frozen=True):
     began: float  # when the previous run started
     get_period_s: Callable[[], float]
     run: Callable[[], None]
@@ -53,8 +56,8 @@ class RepeatedActions:
 
     def _plan_action(self, action_id: int) -> None:
         scheduled = self._scheduled_actions[action_id]
-        delay_s = max(MIN_PAUSE_S, scheduled.began + scheduled.get_period_s() - self._world.now)
-        self._world.kernel.call_later(delay_s, lambda: self._run_action(action_id))
+        delay_s = max(MIN_PAUSE_S, scheduled.began + scheduled.get_period_s() - self._world.kernel.now)
+        self._world.kernel.call_later(delay_s, partial(self._run_action, action_id))
 
     def _run_action(self, action_id: int) -> None:
         """Run the action, unless it was rescheduled and has already run."""

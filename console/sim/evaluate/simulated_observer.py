@@ -103,6 +103,7 @@ class SimObserver:
         self.began = world.now
         self._on_observation = on_observation
         self._last_data: dict[tuple[str, str], Any] = {}
+        self._last_responses: dict[tuple[str, str], tuple[tuple[int, bytes], dict[str, Any]]] = {}
         self._client = VirtualClient(world)
         self._direct_client = VirtualClient(world, published=False)
         self._pd_leader: str | None = None
@@ -119,7 +120,7 @@ class SimObserver:
     @property
     def t(self) -> float:
         """Seconds since the observer was created."""
-        return self.world.now - self.began
+        return self.world.kernel.now - self.began
 
     def emit(self, src: str, kind: str, data: Any) -> None:
         """Emit an observation in the observer's style, delayed until the end of any observer stall."""
@@ -134,14 +135,14 @@ class SimObserver:
         if kind == "members":
             self._track_pd_leader(data)
 
-        def deliver() -> None:
-            self._on_observation(Observation(round(self.t, 3), src, kind, data))
-
         stall_s = self.stalls.get_time_left(self.t)
         if stall_s > 0:  # a stalled observer receives the backlog when it resumes
-            self._call_later(stall_s, deliver)
+            self._call_later(stall_s, partial(self._deliver, src, kind, data))
         else:
-            deliver()
+            self._deliver(src, kind, data)
+
+    def _deliver(self, src: str, kind: str, data: Any) -> None:
+        self._on_observation(Observation(round(self.t, 3), src, kind, data))
 
     def _track_pd_leader(self, members_response: Any) -> None:
         """Remember the last reported PD leader, because some requests are sent only to the leader."""
@@ -226,7 +227,7 @@ class SimObserver:
             has_reached_leader = poll_round.leader_only and index == 0 and outcome.get("status") == 200
             if has_reached_leader:
                 self._emit_election_settings(member, outcome["rtt_ms"])
-            self.emit(member.name, request.kind, _reduce_response(request, outcome))
+            self.emit(member.name, request.kind, self._reduce_response(member, request, outcome))
 
             if index + 1 < len(poll_round.requests):
                 self._continue_round(poll_round, index + 1, began)
@@ -237,6 +238,17 @@ class SimObserver:
         deadline_s = self._pace.deadlines.compute(member.name, request.work_s)
         on_end = partial(self._delay_by_stall, deadline_s, handle_outcome)
         client.request_member(member, request.wire_request, deadline_s, on_end)
+
+    def _reduce_response(self, member: PdMember, request: _PdRequest, outcome: Outcome) -> dict[str, Any]:
+        """Convert a response to observation data. Most responses repeat the previous one, and are not parsed again."""
+        if "error" in outcome or request.real_poll is None:
+            return _discard_body(outcome)
+        response = outcome["status"], outcome["body"]
+        last_response, data = self._last_responses.get((member.name, request.kind), (None, {}))
+        if response != last_response:
+            data = pd.reduce_response(request.real_poll, decode_answer("", *response))
+            self._last_responses[member.name, request.kind] = response, data
+        return {**data, "rtt_ms": outcome["rtt_ms"]}
 
     def _schedule_next_round(self, poll_round: _PollRound, began: float) -> None:
         self._repeated_actions.schedule_next(began, poll_round.get_period_s, partial(self._start_round, poll_round))
@@ -354,13 +366,6 @@ def _reduce_store_row(row: Mapping[str, Any]) -> dict[str, Any]:
     reduced = {field: row[field] for field in _STORE_FIELDS}
     reduced["slow_score"] = None
     return reduced
-
-
-def _reduce_response(request: _PdRequest, outcome: Outcome) -> dict[str, Any]:
-    if "error" in outcome or request.real_poll is None:
-        return _discard_body(outcome)
-    answer = pd.reduce_response(request.real_poll, decode_answer("", outcome["status"], outcome["body"]))
-    return {**answer, "rtt_ms": outcome["rtt_ms"]}
 
 
 def _discard_body(outcome: Outcome) -> dict[str, Any]:

@@ -86,10 +86,10 @@ class World(Machine):
 
     def advance(self, end_time: float) -> None:
         """Run the simulation until `end_time`, in seconds since the start. A time in the past has no effect."""
-        self.kernel.timeline.advance(end_time)
+        self.kernel.advance(end_time)
 
     def get_next_time(self) -> float | None:
-        return self.kernel.timeline.get_next_time()
+        return self.kernel.get_next_time()
 
     def update_counters(self) -> None:
         """Bring the workload counters up to date before reading them.

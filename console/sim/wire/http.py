@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
 from email.utils import formatdate
+from functools import lru_cache
 from typing import Any
 from urllib.parse import parse_qs
 
@@ -15,6 +15,17 @@ from msgspec import Struct, field
 
 def _escape_label(value: str) -> str:
     return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+
+
+@lru_cache(maxsize=4096)
+def _format_series(name: str, *labels: tuple[str, str]) -> str:
+    inner = ",".join(f'{key}="{_escape_label(value)}"' for key, value in labels)
+    return f"{name}{{{inner}}}" if inner else name
+
+
+@lru_cache(maxsize=256)
+def _format_buckets(name: str, bounds: tuple[float, ...], *labels: tuple[str, str]) -> tuple[str, ...]:
+    return tuple(_format_series(f"{name}_bucket", *labels, ("le", f"{bound:g}")) for bound in bounds)
 
 
 def _format_value(value: float) -> str:
@@ -39,8 +50,7 @@ class MetricsPage:
         self._lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
 
     def add_sample(self, name: str, value: float, labels: Mapping[str, str] | None = None) -> None:
-        inner = ",".join(f'{k}="{_escape_label(v)}"' for k, v in (labels or {}).items())
-        self._lines.append(f"{name}{{{inner}}} {_format_value(value)}" if inner else f"{name} {_format_value(value)}")
+        self._lines.append(f"{_format_series(name, *(labels or {}).items())} {_format_value(value)}")
 
     def add_family(self, name: str, kind: str, help_text: str, rows: Iterable[tuple[Mapping[str, str], float]]) -> None:
         """Add a metric family with its series. A family without series is omitted."""
@@ -68,8 +78,8 @@ class MetricsPage:
         sum_: float,
     ) -> None:
         """Add a histogram's series. Call `begin_family` first. `counts` must be cumulative."""
-        for bound, count in zip(bounds, counts, strict=True):
-            self.add_sample(f"{name}_bucket", int(count), {**labels, "le": f"{bound:g}"})
+        buckets = _format_buckets(name, tuple(bounds), *labels.items())
+        self._lines += [f"{bucket} {int(count)}" for bucket, count in zip(buckets, counts, strict=True)]
         self.add_sample(f"{name}_bucket", int(total), {**labels, "le": "+Inf"})
         self.add_sample(f"{name}_sum", sum_, labels)
         self.add_sample(f"{name}_count", int(total), labels)
@@ -153,12 +163,12 @@ def normalize_number(value: float) -> float | int:
 
 def build_pretty_response(value: Any, status: int = 200) -> WireResponse:
     """Build an indented JSON response with a trailing newline, which PD uses for most endpoints."""
-    return WireResponse(status, msgspec.json.format(json.dumps(value, ensure_ascii=False).encode()) + b"\n")
+    return WireResponse(status, msgspec.json.format(msgspec.json.encode(value)) + b"\n")
 
 
 def build_compact_response(value: Any) -> WireResponse:
     """Build a compact JSON response with an octet-stream content type, which PD uses for regions."""
-    return WireResponse(200, json.dumps(value, separators=(",", ":")).encode(), BYTES_TYPE)
+    return WireResponse(200, msgspec.json.encode(value), BYTES_TYPE)
 
 
 def answer_text(status: int, text: str) -> WireResponse:

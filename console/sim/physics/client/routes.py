@@ -120,7 +120,7 @@ class Routes:
                 lost_region.ready_at = self._estimate_ready_time(region, lost_region)
                 if len(self.links) > MAX_EXACT_STORES:
                     lost_region.ready_at = float(math.ceil(lost_region.ready_at))
-                self.kernel.timeline.call_at(lost_region.ready_at, lambda: self._restore_region(region))
+                self.kernel.call_at(lost_region.ready_at, lambda: self._restore_region(region))
             if self.kernel.now >= lost_region.ready_at:
                 del self.lost_regions[region.id]
         self._assign_region(region, 0 if region.id in self.lost_regions else region.leader)

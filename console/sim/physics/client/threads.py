@@ -107,7 +107,7 @@ class LoadThreads:
         due_at = self.kernel.now + (before + 0.01) / rate
         if self.share:
             due_at = max(due_at, self.began + (thread.done + before) / self.share)
-        thread.timer = self.kernel.timeline.call_at(due_at, lambda: self._block_thread(thread))
+        thread.timer = self.kernel.call_at(due_at, lambda: self._block_thread(thread))
 
     def _block_thread(self, thread: LoadThread) -> None:
         self._catch_up()

@@ -140,7 +140,7 @@ class LoadProcess:
         delay_s = chance.uniform(0.0, 0.003)
         if self.kernel.spec.noise > 0 and chance.random() < LATE_INTERVAL_SHARE:
             delay_s += chance.uniform(*LATE_INTERVAL_S)
-        self.kernel.timeline.call_at(
+        self.kernel.call_at(
             self._began + self._ticks * PRINT_INTERVAL_S + delay_s, lambda: self._run_interval(generation)
         )
 

@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator
 from itertools import count
 from typing import Any, TypeVar, cast
 
+from msgspec import Struct
+
 T = TypeVar("T")
 
 
@@ -67,14 +69,11 @@ class Meters:
 Action = Callable[[], None]
 
 
-class SimTimer:
+class SimTimer(Struct, eq=False):
     """A handle for a scheduled event, which can be canceled."""
 
-    __slots__ = ("action", "when")
-
-    def __init__(self, due_time: float, action: Action) -> None:
-        self.when = due_time
-        self.action: Action | None = action
+    when: float
+    action: Action | None
 
     def cancel(self) -> None:
         """Cancel the event. Has no effect if it has already run or been canceled."""
@@ -96,7 +95,7 @@ class SimTimeline:
 
     def call_at(self, due_time: float, action: Action) -> SimTimer:
         """Run `action` at `due_time`, or now if `due_time` has passed."""
-        timer = SimTimer(max(due_time, self.now), action)
+        timer = SimTimer(due_time if due_time > self.now else self.now, action)
         heapq.heappush(self._heap, (timer.when, next(self._order), timer))
         return timer
 
@@ -111,21 +110,19 @@ class SimTimeline:
 
     def advance(self, end_time: float) -> None:
         """Run all events up to and including `end_time`. Time never moves backward."""
-        while (due_at := self.get_next_time()) is not None and due_at <= end_time:
-            timer = heapq.heappop(self._heap)[2]
-            action = timer.action
-            timer.action = None
-            self.now = due_at
-            if action is not None:
+        while self._heap and self._heap[0][0] <= end_time:
+            due_at, _, timer = heapq.heappop(self._heap)
+            if (action := timer.action) is not None:
+                timer.action = None
+                self.now = due_at
                 action()
         self.now = max(self.now, end_time)
 
 
-class TimelineWait:
+class TimelineWait(Struct):
     """An awaitable that suspends a coroutine of the model for `seconds` of simulated time."""
 
-    def __init__(self, seconds: float) -> None:
-        self.seconds = seconds
+    seconds: float
 
     def __await__(self) -> Generator[TimelineWait, None, None]:
         yield self

@@ -6,16 +6,19 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from enum import StrEnum
+from functools import lru_cache
 from string import ascii_lowercase
-from typing import Literal
+from typing import Any, Literal, TypeVar, TypeVarTuple
 
 from msgspec import Struct
 
 from console.model.election_settings import PdSettings, RaftSettings
 
-from .event_queue import Action, SimTimeline, SimTimer
+from .event_queue import Action, SimTimeline
 from .noise import CpuShortage, RandomStreams
 
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 MIB = 1 << 20
 REGIONS_A_STORE = 4
 MAX_HOSTS_PER_ZONE = 3
@@ -104,7 +107,7 @@ class ClusterSpec(Struct, frozen=True):
         return {"zone": f"zone-{ascii_lowercase[number % self.zones]}"} if self.zones else {}
 
 
-class SimKernel:
+class SimKernel(SimTimeline):
     """The clock, random streams and change notifications shared by all parts of a world.
 
     Any state change that other parts depend on must happen inside `with kernel.change():`. Counters are first brought
@@ -112,24 +115,34 @@ class SimKernel:
     """
 
     def __init__(self, spec: ClusterSpec) -> None:
+        super().__init__()
         self.spec = spec
         self.raft_settings = spec.raft  # shared by all stores; a demo may change them
-        self.timeline = SimTimeline()
         self.chance = RandomStreams(spec.seed)
         self.strain = CpuShortage(self.chance("strain"), spec.strain)
         self.version = 0  # incremented on every change, to invalidate cached values
         self.counter_updaters: list[Action] = []
         self.refreshers: list[Action] = []
         self._depth = 0
+        self._is_settled = True  # false during a change and its refreshers
+        self._caches: list[dict[Any, Any]] = []
 
-    @property
-    def now(self) -> float:
-        """Seconds since the simulation started."""
-        return self.timeline.now
+    def cache_between_changes(self, compute: Callable[[*Ts], T]) -> Callable[[*Ts], T]:
+        """Return a function that reuses the results of `compute` until the next change.
 
-    def call_later(self, delay: float, action: Action) -> SimTimer:
-        """Run `action` in `delay` seconds."""
-        return self.timeline.call_later(delay, action)
+        `compute` must not depend on the time or draw random numbers. Nothing is cached while a change is in progress.
+        """
+        results: dict[tuple[*Ts], T] = {}
+        self._caches.append(results)
+
+        def get_result(*arguments: *Ts) -> T:
+            if not self._is_settled:
+                return compute(*arguments)
+            if (result := results.get(arguments)) is None:
+                result = results[arguments] = compute(*arguments)
+            return result
+
+        return get_result
 
     def get_wall_time(self, at: float | None = None) -> float:
         """Convert a simulation time to Unix time. Defaults to the current time."""
@@ -145,6 +158,9 @@ class SimKernel:
         if self._depth == 0:
             self.update_counters()
         self._depth += 1
+        was_settled, self._is_settled = self._is_settled, False
+        for results in self._caches:
+            results.clear()
         try:
             yield
         finally:
@@ -153,6 +169,7 @@ class SimKernel:
             if self._depth == 0:
                 for refresh in self.refreshers:
                     refresh()
+            self._is_settled = was_settled
 
     def update_counters(self) -> None:
         """Bring all counters up to date at their current rates."""
@@ -179,6 +196,7 @@ def format_rfc3339(wall: float) -> str:
     return format_rfc3339_ns(round(wall * 1e6) * 1000)
 
 
+@lru_cache(maxsize=1024)  # Start times and heartbeats appear in many responses.
 def format_rfc3339_ns(wall_ns: int) -> str:
     """Format Unix nanoseconds as RFC 3339 in UTC, without trailing zeros."""
     seconds, rest = divmod(wall_ns, 1_000_000_000)

@@ -71,6 +71,9 @@ def estimate_retransmits(path: NetworkPath) -> tuple[float, float]:
 
 def draw_wire_delay(path: NetworkPath, rng: Random) -> float:
     """Sample the delay in seconds that traffic shaping adds to one round trip."""
+    if path is _FREE_PATH:
+        rng.random()  # Draw the jitter anyway, so that later draws do not depend on the path.
+        return 0.0
     retransmit_share, retransmit_delay_s = estimate_retransmits(path)
     loss_delay_s = 0.0
     if retransmit_share and rng.random() < retransmit_share:
@@ -109,7 +112,7 @@ class _PathDirection:
 
 
 class Fabric:
-    """The network between all containers. Paths and name lookups are cached until the world changes."""
+    """The network between all containers. Paths, names and connection states are cached until the world changes."""
 
     def __init__(self, engine: SimEngine) -> None:
         self.engine = engine
@@ -117,6 +120,8 @@ class Fabric:
         self._names: dict[str, SimContainer | None] = {}
         self._version = -1
         self._dns_lost_at: dict[str, float] = {}
+        self.check_connection = engine.kernel.cache_between_changes(self._check_connection)
+        self.check_from_host = engine.kernel.cache_between_changes(self._check_from_host)
 
     def refresh(self) -> None:
         """Record when each container's DNS queries became blocked. The kernel calls this after every change."""
@@ -225,7 +230,7 @@ class Fabric:
 
     # -- connections -------------------------------------------------------------------------------------------------
 
-    def check_connection(self, client: SimContainer, server: SimContainer, port: int) -> ConnectionState:
+    def _check_connection(self, client: SimContainer, server: SimContainer, port: int) -> ConnectionState:
         """Return the state of the client's existing connection to the server, or of a new one if it must reconnect."""
         if not server.alive:
             return ConnectionState.GONE
@@ -270,7 +275,7 @@ class Fabric:
 
     # -- the view from the host --------------------------------------------------------------------------------------
 
-    def check_from_host(self, server: SimContainer, port: int) -> ConnectionState:
+    def _check_from_host(self, server: SimContainer, port: int) -> ConnectionState:
         """Return the state of a new connection from the host to the container's own address."""
         if not server.alive:
             return ConnectionState.GONE

@@ -43,9 +43,11 @@ class SqlConnection:
 
     async def exchange_packets(self) -> None:
         """Wait until the client and the server can reach each other. Raises SqlError if the connection is lost."""
-        await self.wait_until(
-            lambda: self.server.check_port(SQL_PORT) is ConnectionState.OK and not self._is_proxy_frozen()
-        )
+        if not (self.is_open and self._is_reachable()):
+            await self.wait_until(self._is_reachable)
+
+    def _is_reachable(self) -> bool:
+        return self.server.check_port(SQL_PORT) is ConnectionState.OK and not self._is_proxy_frozen()
 
     async def wait_until(
         self, is_ready: Callable[[], bool], timeout_s: float = math.inf, error: ErrorCode = ErrorCode.CONNECTION_LOST

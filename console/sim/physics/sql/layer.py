@@ -92,7 +92,7 @@ class SqlLayer:
         try:
             handler, match = find_handler(text)
             statement = Statement(session, match, values)
-            if statement.table_name:
+            if table_name := statement.table_name:
                 await session.wait_for_quota()
             rows = await handler(statement)
             await TimelineWait(session.latency_s)
@@ -107,6 +107,6 @@ class SqlLayer:
                 counters.set_statements += 1
             else:
                 counters.seconds += self._kernel.now - began
-        if statement.table_name:
-            counters.summary[text, statement.table_name] += 1
+        if table_name:
+            counters.summary[text, table_name] += 1
         return rows or []

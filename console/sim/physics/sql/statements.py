@@ -6,7 +6,9 @@ import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import Any
+
+from msgspec import Struct
 
 from .errors import ErrorCode, SqlError
 from .server import SQL_STATUS_PORT
@@ -17,7 +19,7 @@ Rows = list[tuple[Any, ...]]
 _TABLE = r"(?P<table>[\w`.]+)"
 
 
-class Statement(NamedTuple):
+class Statement(Struct, frozen=True):
     """A recognized statement, with the values of its placeholders."""
 
     session: TidbSession
@@ -26,11 +28,16 @@ class Statement(NamedTuple):
 
     @property
     def table_name(self) -> str:
-        return (self.match.groupdict().get("table") or "").replace("`", "")
+        return _read_table_name(self.match)
 
     @property
     def table(self) -> Table:
         return self.session.shared.catalog.find_table(self.table_name)
+
+
+@lru_cache(maxsize=256)
+def _read_table_name(match: re.Match[str]) -> str:
+    return (match.groupdict().get("table") or "").replace("`", "")
 
 
 Handler = Callable[[Statement], Awaitable[Rows | None]]

@@ -29,13 +29,19 @@ def _calculate_shares(bounds: tuple[float, ...], median: float, sigma: float) ->
 class DurationHistogram:
     """A Prometheus histogram that is filled with log-normal batches. Values in seconds."""
 
-    __slots__ = ("bounds", "counts", "sum", "total")
+    __slots__ = ("_counts", "_pending", "_shape", "bounds", "sum", "total")
 
     def __init__(self, bounds: tuple[float, ...]) -> None:
         self.bounds = bounds
-        self.counts = [0.0] * len(bounds)  # cumulative
-        self.total = 0.0
-        self.sum = 0.0
+        self._shape = (0.0, 1.0)  # the median and sigma of the latest samples
+        self._pending = 0.0  # the number of latest samples that are not in `_counts` yet
+        self.clear()
+
+    @property
+    def counts(self) -> list[float]:
+        """The cumulative bucket counts."""
+        self._fill_buckets()
+        return self._counts
 
     def add(self, n: float, median: float, sigma: float = 0.6) -> None:
         """Add `n` log-normally distributed samples."""
@@ -43,12 +49,21 @@ class DurationHistogram:
             return
         self.total += n
         self.sum += n * median * math.exp(sigma * sigma / 2)
-        for i, share in enumerate(_calculate_shares(self.bounds, median, sigma)):
-            self.counts[i] += n * share
+        if (median, sigma) != self._shape:
+            self._fill_buckets()
+            self._shape = median, sigma
+        self._pending += n
+
+    def _fill_buckets(self) -> None:
+        if self._pending:
+            for i, share in enumerate(_calculate_shares(self.bounds, *self._shape)):
+                self._counts[i] += self._pending * share
+            self._pending = 0.0
 
     def clear(self) -> None:
         """Reset the histogram, as on a process restart."""
-        self.counts = [0.0] * len(self.bounds)
+        self._counts = [0.0] * len(self.bounds)
+        self._pending = 0.0
         self.total = self.sum = 0.0
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Mapping
+from operator import attrgetter
 
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import Fabric, get_mean_wire_delay
@@ -19,6 +21,7 @@ FIRST_SPLIT_ID = 5_000_000  # above all initial region and peer IDs
 TRANSFER_S = (0.02, 0.15)
 # In tests/records/, pending peers clear after 0.5-1.0s (kill, pause) or 7.6-13.6s (partition).
 CATCH_UP_DURATION_S = (0.5, 8.0)
+_get_start = attrgetter("start")
 
 
 class Raft:
@@ -32,12 +35,14 @@ class Raft:
         self.fabric = fabric
         self.stores = stores
         self.regions: dict[int, Region] = {}
+        self._sorted_regions: list[Region] = []  # by start key
         self.leaders: Counter[int] = Counter()  # store ID -> actual leader count, which PD may not know yet
         self.unhealthy: set[int] = set()
         self.on_leader: list[Callable[[Region, int], None]] = []
         self.on_report: list[Callable[[Region], None]] = []
         self._links: dict[tuple[int, int], bool] = {}  # `is_linked` results, cached until the world changes
         self._links_version = -1
+        self.get_wire_delay = kernel.cache_between_changes(self._calculate_wire_delay)
         self._was_undisturbed = False
         self._last_id = FIRST_SPLIT_ID
 
@@ -45,9 +50,11 @@ class Raft:
 
     def find_region(self, key: bytes) -> Region:
         """Return the region that contains the key. Such a region must exist."""
-        for region in self.regions.values():
-            if region.holds(key):
-                return region
+        if len(self._sorted_regions) != len(self.regions):  # Regions split, but never merge.
+            self._sorted_regions = sorted(self.regions.values(), key=_get_start)
+        index = bisect_right(self._sorted_regions, key, key=_get_start)
+        if index and self._sorted_regions[index - 1].holds(key):
+            return self._sorted_regions[index - 1]
         raise LookupError(f"no region contains the key {key!r}")
 
     def is_up(self, store: int) -> bool:
@@ -91,7 +98,7 @@ class Raft:
         """Return whether a peer can receive and persist the leader's log entries."""
         return self.is_linked(leader, peer) and not self.stores[peer].disk.hung
 
-    def get_wire_delay(self, a: int, b: int) -> float:
+    def _calculate_wire_delay(self, a: int, b: int) -> float:
         """Return the seconds that traffic shaping adds to a round trip between two stores."""
         return get_mean_wire_delay(
             self.fabric.find_path(self.stores[a].container, self.stores[b].container, STORE_PORT)

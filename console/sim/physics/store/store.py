@@ -211,7 +211,7 @@ class StoreNode:
     def _schedule_heartbeat(self, generation: int, delay_s: float) -> None:
         due_at = self.kernel.now + delay_s
         self._heartbeat_due_at = due_at
-        self.kernel.timeline.call_at(due_at, lambda: self._send_heartbeat(generation, due_at, is_retry=False))
+        self.kernel.call_at(due_at, lambda: self._send_heartbeat(generation, due_at, is_retry=False))
 
     def _send_heartbeat(self, generation: int, due_at: float, *, is_retry: bool) -> None:
         """Try to deliver the heartbeat that was due at `due_at`, and schedule a retry or the next heartbeat."""

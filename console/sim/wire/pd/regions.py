@@ -78,7 +78,7 @@ def build_region(world: World, region: Region) -> dict[str, Any]:
 def measure_flow(world: World, region: Region) -> tuple[float, float]:
     """Return the region's current (reads, writes) per second."""
     load = world.workload
-    if region.id in world.routes.lost_regions:
+    if region.id in world.routes.lost_regions or not (load.foreign_ops or any(load.served_ops.values())):
         return 0.0, 0.0
     own_ops = max(0.0, sum(load.served_ops.values()) - load.foreign_ops)
     ops = own_ops * region.weight + load.foreign_loads.calculate_region_ops(region.id, load.foreign_ops)

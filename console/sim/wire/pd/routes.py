@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from random import Random
 
 from console.sim.physics.pd.member import PdMember
@@ -109,17 +110,19 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
 _COMPILED_ROUTES = tuple((method, re.compile(path), route) for method, path, route in _ROUTE_TABLE)
 
 
+@lru_cache(maxsize=256)
+def _match_routes(path: str) -> tuple[tuple[str, re.Match[str], PdRoute], ...]:
+    matches = ((method, pattern.fullmatch(path), route) for method, pattern, route in _COMPILED_ROUTES)
+    return tuple((method, match, route) for method, match, route in matches if match)
+
+
 def answer_as_leader(world: World, member: PdMember, request: WireRequest, path: str, chance: Random) -> WireResponse:
     """Handle a request as the leader. `path` is relative to `/pd/api/v1`."""
-    path_exists = False
-    for method, pattern, route in _COMPILED_ROUTES:
-        match = pattern.fullmatch(path)
-        if match is None:
-            continue
-        path_exists = True
+    routes = _match_routes(path)
+    for method, match, route in routes:
         if method == ("GET" if request.method == "HEAD" else request.method):
             try:
                 return route(PdCall(world, member, request, match.groups(), chance))
             except admin.PdRefusalError as refusal:
                 return refusal.response
-    return answer_text(405, "Method Not Allowed") if path_exists else answer_not_found()
+    return answer_text(405, "Method Not Allowed") if routes else answer_not_found()
