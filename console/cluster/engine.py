@@ -87,7 +87,9 @@ def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
             continue
         service = read_service_name(row)
         listed_names.add(service)
-        instances[service] = _update_instance(instances.get(service), row, service, obs.t)
+        instance = _update_instance(instances.get(service), row, service, obs.t)
+        if instance != instances.get(service):  # Detectors and health checks skip an instance that is the same object.
+            instances[service] = instance
     for service, instance in instances.items():
         if service not in listed_names and instance.state != "removed" and not is_load_run(instance.id):
             instances[service] = replace(instance, state="removed", since=obs.t)

@@ -31,8 +31,8 @@ def find_request_start(t: float, response: HttpResponse) -> float:
 
 def add_probe_response(cluster: Cluster, obs: Observation, endpoint: str, response: HttpResponse) -> Cluster:
     """Record a probe response. Responses from unknown components are ignored, which bounds the number of probes."""
-    known_components = (cluster.stores, cluster.members, cluster.instances, cluster.sql_servers)
-    if not any(obs.src in components for components in known_components):
+    known_components = (cluster.stores, cluster.members, cluster.sql_servers)
+    if obs.src not in cluster.instances and not any(obs.src in components for components in known_components):
         return cluster
     probes = cluster.get_probes(obs.src)
     probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, response)

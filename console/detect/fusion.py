@@ -32,6 +32,7 @@ from .ledger import FindingKey
 from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength
 
 REVIEW_S = 90.0  # longer than any rule's lookback
+MERGE_AFTER_S = 2 * REVIEW_S  # older episodes of the same finding are merged
 MAX_PAUSE_S = 0.25  # reassignment interval when there are no new findings
 EPISODES_PER_S = 2000  # rate limit on reassignment, for large failures in large clusters
 MAX_RIVALS = 8  # an episode is compared with this many recent causes on other components
@@ -53,8 +54,10 @@ class Fusion:
         self._causes: list[Cause] = []  # causes that can still change
         self._recent: list[Episode] = []  # episodes that can still move to another cause
         self._active: dict[FindingKey, Episode] = {}  # the open episode of each active finding
+        self._settled: set[Cause] = set()  # causes whose incident cannot change before the next reassignment
         self._last_incident_number = 0
         self._assigned_at = -math.inf
+        self._assigned_inputs: object = None  # the roots and recent episodes before the last reassignment
         self._has_pending_changes = False
 
     @property
@@ -82,11 +85,17 @@ class Fusion:
         if not self._is_assignment_due(t):
             return False
 
+        has_changed = False
+        inputs = [cause.root for cause in self._causes], tuple(self._recent)
+        is_outdated = self._has_pending_changes or inputs != self._assigned_inputs
+        if is_outdated or self._can_time_change_assignment(t):
+            self._settled.clear()
+            self._assigned_inputs = inputs
+            old_causes = self._causes
+            self._assign_episodes(t)
+            has_changed = self._transfer_identities(old_causes, t)
         self._assigned_at = t
         self._has_pending_changes = False
-        old_causes = self._causes
-        self._assign_episodes(t)
-        has_changed = self._transfer_identities(old_causes, t)
         has_changed |= self._update_causes(t, role)
         self._retire_old(t)
         return has_changed
@@ -101,6 +110,17 @@ class Fusion:
         if min_pause_s > MAX_PAUSE_S:
             return pause_s >= min_pause_s
         return self._has_pending_changes or pause_s >= MAX_PAUSE_S
+
+    def _can_time_change_assignment(self, t: float) -> bool:
+        """Return whether the time since the last assignment can change it, even if no finding has changed.
+
+        An ongoing episode can become too long for an aftermath or long enough for a root, and old ones get merged.
+        """
+        since = self._assigned_at
+        if any(each.end > since and (each.is_aftermath or each.is_remainder) for each in self._recent):
+            return True
+        ends = (episode.end for cause in self._causes for episode in cause.episodes)
+        return any(since - MERGE_AFTER_S <= end < t - MERGE_AFTER_S for end in ends)
 
     def _record_finding(self, finding: Finding, role: RoleOf) -> None:
         """Start an episode for a new finding, or update the open episode of a known one."""
@@ -129,7 +149,7 @@ class Fusion:
         by_component: dict[str | None, list[Cause]] = defaultdict(list)
         for cause in self._causes:
             old_episodes = [episode for episode in cause.episodes if episode not in recent]
-            cause.rebuild(old_episodes, merged_until=t - 2 * REVIEW_S)
+            cause.rebuild(old_episodes, merged_until=t - MERGE_AFTER_S)
             for component in cause.components:
                 by_component[component].append(cause)
 
@@ -178,6 +198,8 @@ class Fusion:
         has_changed = False
         next_onsets = self._find_next_onsets()
         for cause in self._causes:
+            if cause in self._settled:
+                continue
             identity = cause.identity
             assert identity is not None
             next_onset = next_onsets[cause]
@@ -191,13 +213,16 @@ class Fusion:
             if identity.recovered_at is None or cause.find_end() > identity.recovered_at:
                 recovered_at = min(cause.find_recovery(t) or math.inf, next_onset)
                 identity.recovered_at = None if recovered_at == math.inf else recovered_at
-            if cause.is_reported and not identity.restarted_before and cause.root.finding.fault in ORDERLY_ENDS:
+            may_be_rolling = cause.is_reported and cause.root.finding.fault in ORDERLY_ENDS
+            if may_be_rolling and not identity.restarted_before:
                 identity.restarted_before = self._find_restarts_before(identity.id, cause, role)
 
             incident = cause.build_incident(identity, t)
             if incident != self._incidents.get(identity.id):
                 self._incidents[identity.id] = incident
                 has_changed = True
+            if identity.recovered_at is not None and not may_be_rolling and all(e.end < t for e in cause.episodes):
+                self._settled.add(cause)
         return has_changed
 
     def _find_next_onsets(self) -> dict[Cause, float]:

@@ -18,6 +18,7 @@ from .symptoms import (
     MOMENT_S,
     ORDERLY_ENDS,
     SHARED_OR_WEAKER,
+    SYMPTOMS,
     EvidenceStrength,
     Kind,
     Signal,
@@ -31,6 +32,7 @@ MAX_MILD_DELAY_MS = 500.0
 MAX_DELAYS_PER_STATEMENT = 100  # its own requests, and those of the statements that it queues behind
 DOMAIN_SPREAD_S = 5.0  # maximum onset difference between servers in one zone or host
 MAX_CRASH_LOOP_GAP_S = 60.0  # maximum time from a start to the next exit in a crash loop
+MAX_GAP_S = max(MAX_CRASH_LOOP_GAP_S, LOOP_GAP_S, *(row.timing.late_s for row in SYMPTOMS.values()))  # of any rule
 # Gaps allowed while a cause continues. Clients log errors in bursts, and some requests survive packet loss.
 _PAUSE_S_BY_SIGNALS = {(Signal.CLIENT, Signal.CLIENT): SHORT_S, (Signal.TIMEOUT, Signal.TIMEOUT): MOMENT_S}
 
@@ -271,6 +273,8 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], Relation | None], ...] = (
 
 def evaluate_episode(episode: Episode, cause: Cause, t: float) -> Relation:
     """Apply the fusion rules in order, and return how an episode relates to a cause at time `t`."""
+    if episode.finding.onset > cause.evidence_end + MAX_GAP_S:  # a shortcut for most pairs; no rule would join them
+        return Relation.NO_MATCH
     for rule in FUSION_RULES:
         match = rule(episode, cause, t)
         if match is not None:

@@ -66,6 +66,7 @@ class Ledger:
         self.sql_baseline: SqlRates | None = None
         self.sql_recent: SqlRates | None = None
         self._t = 0.0
+        self._active_symptoms: set[Symptom] = set()  # includes those that ended during this tick
         self._noun = "container"
         self._departed_components: frozenset[str] = frozenset()
         self._updated_at: dict[FindingKey, float] = {}
@@ -75,6 +76,7 @@ class Ledger:
     def begin_tick(self, cluster: Cluster) -> None:
         """Update the time and the noise assessment before the detectors run."""
         self._t = cluster.t
+        self._active_symptoms = {symptom for _, symptom, _ in self.active}
         self.noise = Noise(cluster, self.active.values(), self.noise)
         self._noun = cluster.traits.noun
         if self.active and cluster.sql.samples:
@@ -163,6 +165,7 @@ class Ledger:
 
         finding = replace(finding, value=value, baseline=baseline, other=detail, fault=fault)
         self.active[key] = self._record_change(finding)
+        self._active_symptoms.add(symptom)
         self._updated_at[key] = self._t
         if not is_fact and value is not None and value > (baseline or 0.0):
             self._peak_values[key] = max(value, self._peak_values.get(key, value))
@@ -197,7 +200,7 @@ class Ledger:
 
     def clear(self, symptom: Symptom, component: str | None, t: float, signal: Signal | None = None) -> None:
         """End a finding at `t`, which may be in the past or `WITHDRAWN`. It need not be active."""
-        if not self.active:  # fast path for a healthy cluster
+        if symptom not in self._active_symptoms:  # fast path for most calls
             return
         finding = self.find(symptom, component, signal)
         if finding is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from enum import Enum, Flag, IntEnum, auto
-from functools import partial
+from functools import cached_property, partial
 
 from msgspec import Struct
 
@@ -67,7 +67,7 @@ class Signal(Enum):
     PERFORMANCE = auto()  # client throughput and latency
     READS = auto()  # read probe results
 
-    @property
+    @cached_property
     def source(self) -> DetectionSource:
         """The source that provides this signal."""
         return _SOURCE_BY_SIGNAL.get(self, DetectionSource.PROBE)

@@ -121,12 +121,14 @@ class Incident(Struct, frozen=True):
 
         Findings are ignored if they began after their cause had ended, or if they remain from a previous incident.
         """
-        first: dict[str, float] = {}
+        first: dict[DetectionSource, float] = {}
         for f in self.findings:
-            seen_times = [t for t in (f.seen, f.again) if t is not None and since <= t <= until]
-            if seen_times and not (f.is_aftermath or f.is_left_over):
-                first[f.source.value] = min(first.get(f.source.value, math.inf), *seen_times)
-        return first
+            if f.is_aftermath or f.is_left_over:
+                continue
+            for t in (f.seen, f.again):
+                if t is not None and since <= t <= until and t < first.get(f.source, math.inf):
+                    first[f.source] = t
+        return {source.value: t for source, t in first.items()}
 
     def find_pd_notice(self, since: float = -math.inf, until: float = math.inf) -> float | None:
         """Return when PD first reported a problem, or None if it has not."""

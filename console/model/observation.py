@@ -6,6 +6,7 @@ See docs/reference/recording-format.md.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cached_property
 from typing import Any
 
 from msgspec import Struct
@@ -122,7 +123,7 @@ class Reach(LabeledEnum):
     UNREACHABLE = "unreachable"  # SYN lost, or no route
     ERROR = "error"  # an HTTP error, so the process is alive
 
-    @property
+    @cached_property
     def answered(self) -> bool:
         """Whether a live process sent the response."""
         return self in (Reach.OK, Reach.ERROR)
@@ -169,7 +170,7 @@ class HttpResponse(Struct, frozen=True):
     @staticmethod
     def parse(data: Any) -> HttpResponse:
         """Parse recorded data. Invalid data yields `Reach.UNKNOWN`, so it is never mistaken for a healthy response."""
-        if not isinstance(data, Mapping):
+        if not isinstance(data, (dict, Mapping)):
             return HttpResponse(Reach.UNKNOWN, detail="invalid response")
         rtt_ms = read_finite(data.get("rtt_ms"))
         path_ms = read_finite(data.get("path_ms"))

@@ -58,7 +58,7 @@ class Symptom(StrEnum):
         return member
 
     def has(self, trait: Trait) -> bool:
-        return trait in self.traits
+        return trait._value_ & self.traits._value_ == trait._value_  # `in` is several times slower
 
     # Platform
     CRASHED = "crashed", Trait.DOWNTIME | Trait.PROCESS_END  # the process logged a fatal error

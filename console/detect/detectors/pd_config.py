@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from console.boundary.shapes import read_mapping
 from console.detect.ledger import Detector, Ledger
 from console.model.cluster import Cluster
 from console.model.health.health_problems import may_be_held
@@ -175,5 +176,4 @@ class SlowHoldDetector(Detector):
 
 
 def _read_part(config: Mapping[str, Any], name: str) -> Mapping[str, Any]:
-    part = config.get(name)
-    return part if isinstance(part, Mapping) else {}
+    return read_mapping(config.get(name))
