@@ -56,9 +56,8 @@ def rank_incident(
     """
     incident = diagnosed_incident.incident
     diagnosis = diagnosed_incident.diagnosis
-    has_client_impact = any(
-        finding.active and finding.symptom.has(Trait.CLIENT_IMPACT) for finding in incident.findings
-    )
+    active_symptoms = [finding.symptom for finding in incident.findings if finding.cleared is None]
+    has_client_impact = any(symptom.has(Trait.CLIENT_IMPACT) for symptom in active_symptoms)
     return (
         incident.ended is None,
         incident.is_confirmed,
@@ -110,6 +109,8 @@ class DiagnosisPipeline:
         self._measured_at = 0.0
         self._evaluated_at = -1.0
         self._all_evaluated_at = -1.0  # when unchanged open incidents were last rediagnosed
+        self._spans: list[FaultSpan] = []
+        self._span_inputs: object = None
         self._known_starts: dict[str, float] = {}
         self._last_samples: tuple[object, ...] = ()  # identifies the client samples of the last evaluation
 
@@ -129,9 +130,9 @@ class DiagnosisPipeline:
 
     def feed(self, obs: Observation) -> bool:
         """Process one observation; return whether an incident or its diagnosis changed."""
-        before = self.cluster
+        before = self.detection.cluster
         has_changed = self.detection.feed(obs)
-        if is_workload_replaced(before, self.cluster):
+        if is_workload_replaced(before, self.detection.cluster):
             self.impact_log.update(before, self.detection.incidents)
         return self._evaluate_incidents(has_changed)
 
@@ -147,9 +148,10 @@ class DiagnosisPipeline:
 
     def _evaluate_incidents(self, changed: bool) -> bool:
         """Update the diagnoses if an incident changed or an update is due. Return whether anything changed."""
-        now = self.cluster.t
+        cluster = self.detection.cluster
+        now = cluster.t
         # Reevaluate on each new interval or read round, so that open incidents match the header.
-        samples = (self.cluster.workload.last_summary, *self.cluster.reads.rounds[-1:])
+        samples = (cluster.workload.last_summary, *cluster.reads.rounds[-1:])
         is_due = now - self._evaluated_at >= EVALUATION_PERIOD_S or samples != self._last_samples
         needs_refresh = is_due and bool(self._open_count or self._unsettled)
         if not changed and not needs_refresh:
@@ -207,7 +209,10 @@ class DiagnosisPipeline:
         now = self.cluster.t
         impact = self.measure_impact()
         pd_members = set(list_components(self.cluster, Role.PD))
-        spans = [_build_span(incident, pd_members) for incident in self.detection.incidents]
+        if (self.detection.incidents, pd_members) != self._span_inputs:
+            self._span_inputs = self.detection.incidents, pd_members
+            self._spans = [_build_span(incident, pd_members) for incident in self.detection.incidents]
+        spans = self._spans
         summaries = dict[str, ImpactSummary]()
         for span in spans:
             previous = self._diagnosed_incidents.get(span.key)

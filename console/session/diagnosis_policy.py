@@ -95,7 +95,8 @@ class DiagnosisPolicy:
             return []  # they stay new until the model has finished
         self._seen_ids |= {each.incident.id for each in new}
         if candidates:
-            worst = max(reversed(candidates), key=rank_incident)  # The newest incident wins a tie.
+            open_candidates = [each for each in candidates if each.incident.ended is None]  # These always rank higher.
+            worst = max(reversed(open_candidates or candidates), key=rank_incident)  # The newest incident wins a tie.
             self._answer_automatically(worst, is_new=worst in new)
         return new
 

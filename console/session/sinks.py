@@ -129,11 +129,15 @@ class IncidentChanges:
 
     def __init__(self) -> None:
         self._last_states: dict[str, tuple[int, bool, bool]] = {}  # by ID: (source count, ended, confirmed)
+        self._last_incidents: dict[str, Incident] = {}  # by ID
 
     def find_changes(self, t: float, incidents: Iterable[Incident]) -> list[IncidentChanged]:
         """Return at most one change per incident."""
         changes = []
         for incident in incidents:
+            if self._last_incidents.get(incident.id) is incident:
+                continue
+            self._last_incidents[incident.id] = incident
             state = (len(incident.find_detection_times()), incident.ended is not None, incident.is_confirmed)
             before = self._last_states.get(incident.id)
             self._last_states[incident.id] = state

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from console.boundary.shapes import read_mapping
@@ -104,7 +105,7 @@ class Timeline:
         events = [event for event in self._log if not self._is_explained(event)]
         for rendered in self._lines_by_record.values():
             events += rendered.lines
-        return tuple(sorted(events, key=lambda event: event.t)[-MAX_EVENTS:])
+        return tuple(sorted(events, key=attrgetter("t"))[-MAX_EVENTS:])
 
     def _render_records(self) -> dict[str, _RenderedRecord]:
         """Return the lines of the latest records by key, reusing those of records that have not changed."""

@@ -58,6 +58,8 @@ def _is_caused_by(diagnosed: DiagnosedIncident, injection: Injection, fault: Inj
     end = fault.find_end(injection)
     if fault.is_momentary:
         end += ONSET_TOLERANCE_S
+    if incident.began > end and _can_be_effect(injection.called, incident):  # the common case of a later fault
+        return False
     components = list_affected_components(injection)
     # Another server's incident can include symptoms on the target, because they may be effects of its cause.
     if components and incident.components and components.isdisjoint(incident.components):

@@ -10,8 +10,9 @@ A record passes through these stages:
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from console.diagnose.pipeline import DiagnosedIncident
@@ -28,6 +29,7 @@ from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
 from console.session.diagnosis_policy import SETTLE_S
+from console.tikv.names import find_role
 from console.util.structs import replace
 
 from .attribution import MAX_RESPONSE_DELAY_S, is_response, is_side_effect, list_components, list_own_incidents
@@ -60,6 +62,7 @@ class FaultTracker:
         self._impact_log = impact_log
         self._times: dict[str, InjectionTimes] = {}  # by injection
         self._inputs: _UpdateInputs | None = None  # of the last update
+        self._built: dict[str, tuple[object, FaultRecord]] = {}  # the last `build_injected_record` call, by key
 
     @property
     def latest_injected(self) -> FaultRecord | None:
@@ -139,8 +142,9 @@ class FaultTracker:
             [fault for fault in faults if fault.first.id not in closed],
             [each for each in diagnosed if each.incident.id not in closed_incidents],
             previous,
-            cluster,
+            partial(self._build_record, cluster),
         )
+        self._built = {key: call for key, call in self._built.items() if key not in closed}
         records = list(closed.values())
         if attributed_records:
             all_records = [*records, *attributed_records]
@@ -152,6 +156,14 @@ class FaultTracker:
                 with_impact = add_impact(record, before, summaries[record.key], cluster, impact)
                 records.append(_complete_record(with_impact, before, run, cluster))
         return tuple(sorted(records, key=lambda record: record.began))
+
+    def _build_record(self, cluster: Cluster, fault: InjectedFault, own: list[DiagnosedIncident]) -> FaultRecord:
+        """Build an injected fault's record, or reuse the last one if its inputs are the same."""
+        inputs = fault, own, [find_role(cluster, injection.component) for injection in fault.injections]
+        call = self._built.get(fault.first.id)
+        if call is None or call[0] != inputs:
+            call = self._built[fault.first.id] = inputs, build_injected_record(fault, own, cluster)
+        return call[1]
 
     def _list_faults(self, injections: Sequence[Injection]) -> Iterator[InjectedFault]:
         """Yield the requests that have at least one started injection, oldest first."""
@@ -255,7 +267,7 @@ def _attribute_incidents(
     faults: Sequence[InjectedFault],
     diagnosed: Sequence[DiagnosedIncident],
     previous: Mapping[str, FaultRecord],
-    cluster: Cluster,
+    build_record: Callable[[InjectedFault, list[DiagnosedIncident]], FaultRecord],
 ) -> list[FaultRecord]:
     """Return a record for each fault, in order, followed by one for each confirmed incident that belongs to none."""
     attributions = [_Attribution(fault, list_own_incidents(fault, faults, diagnosed)) for fault in faults]
@@ -266,7 +278,7 @@ def _attribute_incidents(
         attributed_ids.update(each.incident.id for each in own)
         reassigned_ids = _list_reassigned(fault, later=attributions[index + 1 :])
         incidents = _keep_shown_incidents(own, previous.get(fault.first.id), diagnosed, reassigned_ids)
-        record = build_injected_record(fault, incidents, cluster)
+        record = build_record(fault, incidents)
         open_ids = {each.incident.id for each in incidents if each.incident.ended is None}
         drafts.append(_Draft(replace(record, running=record.is_active or bool(open_ids - reassigned_ids)), attribution))
 
