@@ -8,7 +8,7 @@ from typing import Any
 
 def read_mapping(value: Any) -> Mapping[str, Any]:
     """Return the value if it is a mapping, or an empty mapping otherwise."""
-    return value if isinstance(value, Mapping) else {}
+    return value if isinstance(value, (dict, Mapping)) else {}  # dict is much faster to check
 
 
 def read_list(value: Any) -> Sequence[Any]:

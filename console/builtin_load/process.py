@@ -66,6 +66,7 @@ class BuiltinLoadProcess:
         self._keys = KeySpace(config, lab, db, client, sql_profile)
         self._traffic = Traffic(self._keys.client, config, lambda: read_loop_time() * config.speed)
         self._files = LoadFiles(Path(config.database).parent, config.lab)
+        self._shares_ticks = not lab.is_embedded  # No other console can open an embedded lab.
         self._process = identify_this_process()
         self._state = BuiltinLoadState(config.run, LoadPhase.STARTING, config.workload, config.rate, config.through_sql)
         self._fault = ""  # the ID of the active injection
@@ -203,7 +204,7 @@ class BuiltinLoadProcess:
 
     def _report(self, phase: LoadPhase, tick: LoadTick | None = None) -> None:
         self._state = replace(self._state, phase=phase, tick=tick, number=self._state.number + 1)
-        if not self._config.is_second:
+        if not self._config.is_second and (tick is None or self._shares_ticks):
             self._write_heartbeat()
         self._emit(self._state)
 

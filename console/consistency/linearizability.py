@@ -43,8 +43,8 @@ def check_register(operations: list[Operation], budget: StepBudget) -> Violation
     writers: dict[Any, Operation] = {}
     readers: dict[Any, list[Operation]] = {}
     is_unique = True
-    for operation in operations:
-        observed, written = find_effect(operation)
+    effects = [(operation, find_effect(operation)) for operation in operations]
+    for operation, (observed, written) in effects:
         if written is not NO_VALUE:
             if written is None or written in writers:  # None repeats the initial value
                 is_unique = False
@@ -52,8 +52,7 @@ def check_register(operations: list[Operation], budget: StepBudget) -> Violation
         elif observed is not NO_VALUE and operation.outcome is not OperationOutcome.UNKNOWN:
             readers.setdefault(observed, []).append(operation)
 
-    for operation in operations:
-        observed = find_effect(operation).observed
+    for operation, (observed, _) in effects:
         needs_writer = observed is not NO_VALUE and observed is not None
         if needs_writer and observed not in writers and operation.outcome is not OperationOutcome.UNKNOWN:
             return _blame_missing_write(operation, operations)

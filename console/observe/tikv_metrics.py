@@ -162,8 +162,16 @@ def _find_lines(text: str) -> Iterator[str]:
     sorted by name, so each search starts where the previous one ended.
     """
     text = f"\n{text}\n"  # every line is now enclosed in newlines
+    # Cut out the largest metric, so that the searches for missing ones do not scan it.
+    requests = ""
+    if (start := text.find(f"\n{_REQUEST_METRIC}")) >= 0:
+        end = text.find("\n", text.rfind(f"\n{_REQUEST_METRIC}") + 1)
+        requests, text = text[start + 1 : end + 1], text[:start] + text[end:]
     previous_end = 0
     for metric in _METRICS:
+        if metric == _REQUEST_METRIC:
+            yield from _drop_zeros(requests)
+            continue
         prefix = f"\n{metric}"
         start = text.find(prefix, previous_end)
         if start < 0:
@@ -172,13 +180,9 @@ def _find_lines(text: str) -> Iterator[str]:
             continue
 
         # `start` and `end` are the offsets of the newlines that enclose the metric's lines.
-        if metric == _REQUEST_METRIC:  # it has thousands of lines, so search for the last one from the end
-            end = text.find("\n", text.rfind(prefix) + 1)
-            yield from _drop_zeros(text, start + 1, end + 1)
-        else:
-            end = _find_block_end(text, prefix, start)
-            for line in text[start + 1 : end].split("\n"):
-                yield line.rstrip("\r")
+        end = _find_block_end(text, prefix, start)
+        for line in text[start + 1 : end].split("\n"):
+            yield line.rstrip("\r")
         previous_end = end
 
 
@@ -190,18 +194,19 @@ def _find_block_end(text: str, prefix: str, start: int) -> int:
     return end
 
 
-def _drop_zeros(text: str, start: int, end: int) -> Iterator[str]:
-    """Yield the nonzero lines of a histogram in `text[start:end]`.
+def _drop_zeros(text: str) -> Iterator[str]:
+    """Yield the nonzero lines of a histogram.
 
     Its first lines are yielded even if they are zero, because they define the buckets, one per line.
     """
+    start = 0
     for _ in range(MAX_BUCKETS):
-        line_end = text.find("\n", start, end)
+        line_end = text.find("\n", start)
         if line_end < 0:
             return
         yield text[start:line_end]
         start = line_end + 1
-    for value in _NONZERO_VALUE.finditer(text, start, end):
+    for value in _NONZERO_VALUE.finditer(text, start):
         line_start = text.rfind("\n", 0, value.start()) + 1
         yield text[line_start : value.end()]
 

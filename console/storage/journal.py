@@ -9,6 +9,7 @@ import json
 import logging
 import time
 from collections.abc import Callable
+from functools import lru_cache
 from sqlite3 import Connection, Row
 from typing import Any, TypedDict, TypeVar, Unpack
 
@@ -65,6 +66,9 @@ async def acknowledge_damages(db: Database, actor: str, reason: str) -> list[Dam
     return damages
 
 
+_ENDED_STATES = frozenset(state.value for state in InjectionState if not state.live)
+
+
 class ConcurrentUpdateError(StorageError):
     """Another process changed the injection concurrently."""
 
@@ -98,6 +102,7 @@ class Journal:
         self._db = db
         self.lab = lab
         self._unwritten: dict[str, Injection] = {}  # revert results that could not be written to disk
+        self._parse_ended = lru_cache(maxsize=128)(_parse_injection)
 
     @property
     def untrusted(self) -> str:
@@ -257,8 +262,13 @@ class Journal:
         return injections[0] if injections else None
 
     async def _read_injections(self, sql: str, *values: Any) -> list[Injection]:
-        injections = [_parse_injection(row) for row in await self._db.fetch_rows(sql, values)]
+        injections = [self._parse_row(row) for row in await self._db.fetch_rows(sql, values)]
         return [self.get_latest(injection) for injection in injections]
+
+    def _parse_row(self, row: Row) -> Injection:
+        """Parse a row. Ended injections are polled again and again, so their unchanged rows are parsed only once."""
+        is_live = row["state"] not in _ENDED_STATES
+        return _parse_injection(row) if is_live else self._parse_ended(row)
 
     async def was_applied(self, injection_id: str) -> bool:
         """Return whether the platform completed the call that applies an injection. Raises StorageError."""

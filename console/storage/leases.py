@@ -50,9 +50,14 @@ class Holder(Struct, frozen=True):
 def read_boot_id() -> str:
     """Return an ID that changes on every boot."""
     try:
-        return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="utf-8").strip()
+        return _read_linux_boot_id()
     except OSError:
         return _read_macos_boot_id() or "unknown"
+
+
+@cache
+def _read_linux_boot_id() -> str:
+    return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="utf-8").strip()
 
 
 @cache

@@ -1,8 +1,8 @@
 """The heartbeat and fault files through which other processes monitor and control the built-in workload.
 
-The workload writes its heartbeat with every report. It polls the fault file, and confirms an active fault in its
-heartbeat. Any console, command or watchdog that shares the data directory can therefore inject and revert faults
-without sending signals.
+The workload writes its heartbeat with every report that another console could read. It polls the fault file, and
+confirms an active fault in its heartbeat. Any console, command or watchdog that shares the data directory can therefore
+inject and revert faults without sending signals.
 """
 
 from __future__ import annotations

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import Protocol
 
 from console.model.component import Role
@@ -42,6 +43,7 @@ class Reachable(Protocol):
         ...
 
 
+@lru_cache(maxsize=4096)
 def split_address(address: str) -> tuple[str, int | None]:
     """Split `host:port`, a URL, `[ipv6]:port` or a bare host into host and port. A missing port is None."""
     without_scheme = address.split("://", 1)[-1]

@@ -49,7 +49,7 @@ def reduce_region(body: Any) -> dict[str, Any]:
 
 
 def _list_objects(value: Any, limit: int) -> list[Mapping[str, Any]]:
-    return [item for item in read_list(value)[:limit] if isinstance(item, Mapping)]
+    return [item for item in read_list(value)[:limit] if isinstance(item, (dict, Mapping))]
 
 
 def _list_down_peers(region: Mapping[str, Any]) -> list[Mapping[str, Any]]:

@@ -163,7 +163,7 @@ def redact_shapes(text: str) -> str:
         text = _ACCOUNT_PATTERN.sub(_redact_account, text)
     lowercase = text.lower()
     for prefix in _SECRET_PREFIXES:
-        if any(hint in lowercase for hint in prefix.hints):
+        if any(map(lowercase.__contains__, prefix.hints)):
             text = _redact_after_prefix(text, prefix)
     return text
 

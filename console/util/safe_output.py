@@ -40,6 +40,12 @@ def clean_line(text: object, limit: int = 2000) -> str:
     All untrusted text must pass through this function before it is displayed.
     """
     raw_text = str(text)[: limit * 4 + _REDACTION_MARGIN]  # extra input, because cleaning shortens the text
+    clean = _clean_line if len(raw_text) < MAX_CACHED_LENGTH else _clean_line.__wrapped__
+    return clean(raw_text, limit)
+
+
+@lru_cache(maxsize=4096)
+def _clean_line(raw_text: str, limit: int) -> str:
     # Redact multi-word secrets first, because they may contain characters that are about to be stripped.
     printable_text = strip_unprintable(redact_known_secrets(raw_text, words=False))
     clean_text = redact_secrets(printable_text).translate(_SPACES_TO_BLANKS)
@@ -143,14 +149,13 @@ def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
 def _clean_mapping(data: Mapping[Any, Any], depth: int, max_length: int) -> dict[Any, Any]:
     # In a pair such as `{"name": "password", "value": ...}`, the value is checked under the pair's name.
     pair_name = _find_value_name(data) if "value" in data or "Value" in data else ""
-    keys = tuple(data)
-    is_cacheable = (
-        len(keys) <= MAX_CACHED_KEYS and set(map(type, keys)) == {str} and max(map(len, keys)) < MAX_CACHED_LENGTH
-    )
-    clean_keys = _clean_keys if is_cacheable else _clean_keys.__wrapped__
+    try:
+        clean_keys = _clean_short_keys(tuple(data), max_length)
+    except _UncacheableError:
+        clean_keys = tuple(_clean_value(key, "", 0, max_length) for key in data)
 
     cleaned_mapping = {}
-    for clean_key, (key, value) in zip(clean_keys(keys, max_length), data.items(), strict=True):
+    for clean_key, (key, value) in zip(clean_keys, data.items(), strict=True):
         if type(value) in _NUMBER_TYPES and -COUNTERS_END < value < COUNTERS_END:
             cleaned_mapping[clean_key] = value  # fast path: most values are such numbers
         else:
@@ -171,12 +176,18 @@ def _clean_sequence(items: Iterable[Any], name: str, depth: int, max_length: int
 
 
 _VALUE_KEYS = ("value", "Value")
-_NUMBER_TYPES = (int, float)
+_NUMBER_TYPES = (int, float, bool)
 MAX_CACHED_KEYS = 100
 
 
+class _UncacheableError(Exception):
+    """Keeps a call out of `lru_cache`, so that hits need no check."""
+
+
 @lru_cache(maxsize=256)
-def _clean_keys(keys: tuple[Any, ...], max_length: int) -> tuple[Any, ...]:
+def _clean_short_keys(keys: tuple[Any, ...], max_length: int) -> tuple[Any, ...]:
+    if len(keys) > MAX_CACHED_KEYS or not all(type(key) is str and len(key) < MAX_CACHED_LENGTH for key in keys):
+        raise _UncacheableError
     return tuple(_clean_value(key, "", 0, max_length) for key in keys)
 
 
@@ -190,7 +201,8 @@ def _clean_field(text: str, name: str, max_length: int) -> str:
     return redact_secrets(text)
 
 
-register_redaction_cache(_clean_keys.cache_clear)
+register_redaction_cache(_clean_line.cache_clear)
+register_redaction_cache(_clean_short_keys.cache_clear)
 register_redaction_cache(_clean_field.cache_clear)
 
 
