@@ -181,7 +181,11 @@ def _list_holes(impact: ClientImpact, sources: Collection[Source]) -> list[Perio
 
 
 def _list_hangs(samples: Sequence[TrafficSample], since: float) -> list[Period]:
-    return [Period(each.t - each.seconds, each.t) for each in samples if each.hung and each.t > since]
+    return [Period(each.t - each.seconds, each.t) for each in _select_after(samples, since) if each.hung]
+
+
+def _select_after(samples: Sequence[TrafficSample], t: float) -> Sequence[TrafficSample]:
+    return samples[bisect_right(samples, t, key=attrgetter("t")) :]
 
 
 def list_client_samples(impact: ClientImpact, source: Source = Source.CLIENT) -> Sequence[TrafficSample]:
@@ -254,7 +258,7 @@ def _is_tool_blocked(period: ImpactPeriod) -> bool:
 
 def _list_shortfalls(period: ImpactPeriod, samples: Sequence[TrafficSample], required_ops: float) -> list[Period]:
     """Return the intervals of a slowdown that are below `required_ops`, averaging neighbors to filter out noise."""
-    inside = [sample for sample in samples if period.began < sample.t <= period.ended]
+    inside = [sample for sample in _select_after(samples, period.began) if sample.t <= period.ended]
     shortfalls = []
     for sample in inside:
         nearby_ops = statistics.fmean(other.ops for other in inside if abs(other.t - sample.t) <= HOLD_S / 2)
@@ -270,8 +274,8 @@ def _list_errors(periods: Sequence[ImpactPeriod], samples: Sequence[TrafficSampl
         if period.type is ImpactType.FAILING and period.source is not Source.CLIENT:
             errors.append(_Errors(period.span, period.errors, period.error_codes))
         elif period.type is ImpactType.FAILING:
-            for sample in samples:
-                if period.began < sample.t <= period.ended:
+            for sample in _select_after(samples, period.began):
+                if sample.t <= period.ended:
                     total = max(sample.errors, count_errors(sample.error_codes))
                     errors.append(_Errors(Period(sample.t - sample.seconds, sample.t), total, sample.error_codes))
         elif period.tool_failure is not None:

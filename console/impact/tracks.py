@@ -218,6 +218,8 @@ def _update_log(
 def _classify_probes(rounds: Sequence[ReadRound]) -> list[ImpactPeriod]:
     """Return the periods in which reads stalled, transactions were blocked, or reads were not measured."""
     periods = classify_samples(_rate_availability(sources.convert_read_probes(rounds), Source.PROBES), Source.PROBES)
+    if not any(each.is_timestamp_stall for each in rounds):
+        return periods
     for period in classify_samples(_rate_availability(sources.convert_tso_probe(rounds), Source.PROBES), Source.PROBES):
         if period.type is ImpactType.STALLED:
             is_fresh = rounds[-1].t - period.ended <= MAX_MISSING_SAMPLES * rounds[-1].seconds

@@ -37,6 +37,7 @@ from .impact import add_impact, build_spans, reword_diagnoses
 from .injected_fault import InjectedFault, InjectionTimes
 from .milestones import add_diagnosis_time, add_healthy_time, build_injected_record, build_observed_record
 
+MAX_AGE_S = 1.0  # The records are rebuilt after this time even if no input has changed, because they state durations.
 CLOSE_AFTER_S = MAX_RESPONSE_DELAY_S + 30.0  # a record without a change for this long is not rebuilt
 
 
@@ -62,6 +63,7 @@ class FaultTracker:
         self._impact_log = impact_log
         self._times: dict[str, InjectionTimes] = {}  # by injection
         self._inputs: _UpdateInputs | None = None  # of the last update
+        self._updated_at = -math.inf
         self._built: dict[str, tuple[object, FaultRecord]] = {}  # the last `build_injected_record` call, by key
 
     @property
@@ -112,14 +114,15 @@ class FaultTracker:
         cluster: Cluster,
     ) -> None:
         """Rebuild the records that can still change. This is cheap while the inputs are the same."""
-        # The newest sample stands for each series. `int(cluster.t)` makes the inputs differ at least once per second.
-        samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application, int(cluster.t))
+        # The newest sample stands for each series.
+        samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application)
         stall = self._impact_log.latest.find_ongoing(ImpactType.STALLED)  # It also ends when its samples stop.
         diagnosable_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
         inputs = _UpdateInputs(injections, diagnosed, run, (*samples, stall), cluster.region_list, diagnosable_count)
-        if inputs == self._inputs:
+        if inputs == self._inputs and 0 <= cluster.t - self._updated_at < MAX_AGE_S:
             return
         self._inputs = inputs
+        self._updated_at = cluster.t
         records = self._rebuild_records(injections, diagnosed, run, cluster)
         if records != self.records:  # otherwise keep the old tuple, which the timeline compares by identity
             self.records = records
