@@ -145,10 +145,15 @@ async def _wait_for_hosts(session: Session) -> None:
     def list_pending() -> list[str]:
         return [host for host in lab.hosts if host and lab.name_host_source(host) not in session.cluster.sources]
 
-    await session.wait_until(lambda: not list_pending(), HOST_WAIT_S)
+    def is_silent(host: str) -> bool:
+        cluster = session.cluster
+        probes = [cluster.get_port_probe(name) for name, each in cluster.instances.items() if each.host == host]
+        return bool(probes) and all(probe.lost for probe in probes)
+
+    await session.wait_until(lambda: all(map(is_silent, list_pending())), HOST_WAIT_S)
     for host in list_pending():
         health = HealthReporter(lab.name_host_source(host), session.feed, session.clock, HOST_WAIT_S)
-        health.report_failure(f"{lab.describe_host(host)} did not respond within {HOST_WAIT_S:g}s")
+        health.report_failure(f"{lab.describe_host(host)} did not respond within {session.cluster.t:.0f}s")
 
 
 def to_data(view: View) -> dict[str, Any]:

@@ -53,6 +53,7 @@ HEALTH_DEADLINE_S = 5.0  # a member first queries all others, and waits 3s for a
 LONG_LIST_ITEMS = 10_000
 LONG_LIST_FACTOR = 12
 REGIONS_PER_SKIP = 100_000  # PD scans every region under a lock for `/stats/region`
+SLOW_LINK_S = 0.1  # round trip
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer", "offline-peer", "extra-peer")
 Reduce = Callable[[Any], Any]
 
@@ -167,6 +168,8 @@ class PdMemberProbe:
         self._poll_s = poll_s
         self._get_leader = get_leader
         self._refused = False  # whether the published port refused the last connection
+        self._is_starting = True  # until the first round of leader-only polls
+        self._round_trip_s = 0.0  # of the last successful request
         self._skips_left: dict[str, int] = {}  # remaining polls to skip, by kind
         self._health = HealthReporter(name, emit, clock, poll_s)
         self._denied = DeniedPaths(HealthReporter(f"{name} access", emit, clock, poll_s))
@@ -248,14 +251,24 @@ class PdMemberProbe:
         await self._request_all(VIEW_POLLS)
 
     async def _request_leader_only(self) -> None:
-        """Send the leader-only polls. While no leader is known, they go to every member."""
-        for poll in (ELECTION_POLL, *SLOW_POLLS):
+        """Send the leader-only polls. While no leader is known, they go to every member.
+
+        Commands wait for the first round, so on a slow link its requests are concurrent.
+        """
+        polls = (ELECTION_POLL, *SLOW_POLLS)
+        for index, poll in enumerate(polls):
             if self._get_leader() not in (None, self.name):
+                return
+            if self._is_starting and self._round_trip_s >= SLOW_LINK_S and self._get_leader() == self.name:
+                self._is_starting = False
+                await asyncio.gather(*map(self._request, polls[index:-1]))
+                await self._request(polls[-1])  # Its response shows that the round is complete.
                 return
             if self._skips_left.get(poll.kind):
                 self._skips_left[poll.kind] -= 1
             else:
                 await self._request(poll)
+        self._is_starting = False
 
     async def _request_all(self, polls: tuple[PdPoll, ...]) -> bool:
         results = [await self._request(poll) for poll in polls]
@@ -292,6 +305,8 @@ class PdMemberProbe:
             recorded_response = await self._tls.explain(url, recorded_response)
         self._report_failure(poll, response, recorded_response)
         recorded_response["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
+        if response.ok:
+            self._round_trip_s = self._clock.now() - began
         self._back_off(poll, response, recorded_response)
         self._emit_response(poll.kind, recorded_response)
         return "body" in recorded_response and recorded_response.get("status") == 200

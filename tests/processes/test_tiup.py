@@ -7,6 +7,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import getpass
 import os
 import shutil
@@ -21,7 +22,7 @@ import pytest
 import yaml
 
 from console.faults.kind import InjectionSpec
-from console.faults.platform import load_platform
+from console.faults.platform import LabSelector, load_platform
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.health.component_health import evaluate_store
@@ -274,6 +275,41 @@ async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: MockS
         # While one host cannot be observed, faults on the others are refused too.
         assert HOST_ADDRESSES[2] in await refuse(session, "pause", "tikv1")
         subprocess.run(["nft", "delete table ip away"], check=True)
+
+
+@pytest.mark.thorough
+async def test_connecting_does_not_wait_for_a_silent_host(hosts: MockServers, monkeypatch: pytest.MonkeyPatch) -> None:
+    query_units = tiup.TiupLab._query_units
+
+    async def hang_on_last_host(lab: tiup.TiupLab, host: str, deadline_s: float) -> list[units.ShownUnit]:
+        if host == HOST_ADDRESSES[2]:
+            await asyncio.Event().wait()
+        return await query_units(lab, host, deadline_s)
+
+    monkeypatch.setattr(tiup.TiupLab, "_query_units", hang_on_last_host)
+    async with asyncio.timeout(DEADLINE_S):
+        lab = await load_platform("processes").find_lab(LabSelector(address="tiup://lab", settings=Settings()))
+    try:
+        assert lab.cluster_id
+    finally:
+        await lab.disconnect()
+
+
+@pytest.mark.thorough
+async def test_slow_listing_is_reused_except_to_check_a_target(
+    hosts: MockServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tiup, "SLOW_QUERY_S", 0.0)
+    monkeypatch.setattr(tiup, "REUSE_S", DEADLINE_S)
+    lab = await load_platform("processes").find_lab(LabSelector(address="tiup://lab", settings=Settings()))
+    try:
+        await lab.list_reachable()
+        control_unit(hosts, "stop", "tikv1")
+
+        assert all(each.running for each in await lab.list_reachable())
+        assert not all(each.running for each in await lab.list_instances())
+    finally:
+        await lab.disconnect()
 
 
 @pytest.mark.thorough

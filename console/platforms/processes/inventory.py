@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from console.model.component import Role
@@ -112,9 +112,15 @@ class Inventory:
     async def note_units(self, is_running_by_id: Mapping[str, bool]) -> None:
         """Record which units on a host are running, and find a reachable address for each."""
         running = {server_id for server_id, is_running in is_running_by_id.items() if is_running}
-        await asyncio.gather(*map(self._find_status_address, running))
+        await self.find_addresses(running)
+        if is_running_by_id.keys() - running - self._ended_ids:  # It may have been scaled in.
+            self._departures_read_at = min(self._departures_read_at, time.monotonic() - membership.DEPARTURE_PERIOD_S)
         self._ended_ids = (self._ended_ids | is_running_by_id.keys()) - running
         self._unstarted_ids -= running
+
+    async def find_addresses(self, server_ids: Iterable[str]) -> None:
+        """Find a reachable address for each server."""
+        await asyncio.gather(*map(self._find_status_address, server_ids))
 
     async def follow_departures(self, pd: PdClient) -> None:
         """Periodically check whether scaled-in or stopped servers are still members according to PD."""

@@ -187,6 +187,10 @@ class ProcessLab(Lab, ProcessControl):
         except (OSError, ValueError):
             return {}
 
+    async def connect(self) -> None:
+        """Check that the servers can be listed, and read the cluster ID. Raises PlatformError."""
+        await self.list_reachable()
+
     async def rediscover(self) -> list[InstanceFacts]:
         """Return the reachable servers from a fresh search, ignoring cached results. Raises PlatformError."""
         return await self.list_reachable()

@@ -169,7 +169,7 @@ class ProcessPlatform(Platform[ProcessLab]):
     async def find_lab(self, selector: LabSelector) -> ProcessLab:
         lab = await self._choose_lab(selector.address, selector.settings)
         try:
-            await lab.list_reachable()
+            await lab.connect()
         except PlatformError:
             await lab.disconnect()
             raise

@@ -34,6 +34,9 @@ from .users import User, find_account, get_own_user
 POLL_S = 1.0
 ANSWER_DEADLINE_S = 5.0  # for periodic polls, which are retried anyway
 PATIENT_DEADLINE_S = 15.0  # for queries that a command depends on; ssh times out sooner on a dead host
+SLOW_QUERY_S = 0.8  # Only a slow link makes a query take this long. Its result is then reused.
+REUSE_S = 4.0  # for finding the servers, but never for checking a target or verifying a revert
+LATE_HOST_S = 2.0  # how long the first server list waits for the other hosts
 TIMER_MARGIN_S = 10  # lets the console or its watchdog revert and verify before the timer fires
 _RESUME_UNIT = "$systemctl kill -s CONT $unit"
 
@@ -57,6 +60,7 @@ class TiupLab(lab.ProcessLab):
         self._systemctl = "systemctl" if self.needs_root else "systemctl --user"
         self._confirmed_processes: set[tuple[str, str]] = set()  # PD processes whose cluster ID has been verified
         self._clock_leads: dict[str, float] = {}
+        self._query_s = dict.fromkeys(self.hosts, PATIENT_DEADLINE_S)  # the duration of each host's last query
 
     def load_tls(self, settings: Settings) -> TlsAccess:
         """Load the cluster's client certificate. The CA key in the same directory is never read."""
@@ -82,6 +86,33 @@ class TiupLab(lab.ProcessLab):
 
     # -- queries ----------------------------------------------------------------------------------------------------
 
+    async def connect(self) -> None:
+        """Wait for the first host with a running PD member, so that a dead host delays nothing. Raises PlatformError.
+
+        PD is queried during the SSH logins, which take many round trips.
+        """
+        members = [server for server in self.inventory.list_present() if server.role is Role.PD]
+        queries = [asyncio.create_task(self.list_host_units(host, PATIENT_DEADLINE_S)) for host in self.hosts]
+        try:
+            await self.inventory.find_addresses(server.id for server in members)
+            requests = (membership.request_cluster_id(self.pd, self.get_instance(server.id)) for server in members)
+            _, responses = await asyncio.gather(self.inventory.follow_departures(self.pd), asyncio.gather(*requests))
+            response_by_id = dict(zip((server.id for server in members), responses, strict=True))
+            for query in asyncio.as_completed(queries):
+                with contextlib.suppress(PlatformError):
+                    # Another cluster may use the address of a member that is not running.
+                    running_ids = response_by_id.keys() & {unit.facts.id for unit in await query if unit.facts.running}
+                    if running_ids:
+                        self._record_cluster_id([response_by_id[server_id] for server_id in running_ids])
+                    if self.cluster_id or (running_ids and not any(each.cluster_id for each in responses)):
+                        return
+        finally:
+            for query_task in queries:
+                query_task.cancel()  # The logins continue, and later callers share them.
+            await asyncio.gather(*queries, return_exceptions=True)
+        if all(query.exception() is not None for query in queries):
+            queries[0].result()
+
     async def list_instances(self) -> list[InstanceFacts]:
         return await self._list_hosts(needs_all=True)
 
@@ -92,7 +123,8 @@ class TiupLab(lab.ProcessLab):
         await self.inventory.reload_if_changed()
         hosts = self.hosts
         responses = await asyncio.gather(
-            *(self.list_host_units(host, PATIENT_DEADLINE_S) for host in hosts), return_exceptions=True
+            *(self.list_host_units(host, PATIENT_DEADLINE_S, may_reuse=not needs_all) for host in hosts),
+            return_exceptions=True,
         )
         listed_instances: list[InstanceFacts] = []
         failures: dict[str, PlatformError] = {}
@@ -157,8 +189,18 @@ class TiupLab(lab.ProcessLab):
         self.cluster_id = best.cluster_id
         self.id_failure = best.failure
 
-    async def list_host_units(self, host: str, deadline_s: float) -> list[ShownUnit]:
-        """Return all servers that `meta.yaml` lists on a host. Raises PlatformError."""
+    async def list_host_units(self, host: str, deadline_s: float, *, may_reuse: bool = False) -> list[ShownUnit]:
+        """Return all servers that `meta.yaml` lists on a host. Raises PlatformError.
+
+        Args:
+            may_reuse: Accept a recent result if the host is slow to reach.
+        """
+        query_s = self._query_s.get(host, 0.0)
+        keep_s = query_s + REUSE_S if may_reuse and query_s >= SLOW_QUERY_S else -1.0
+        return await self.request_once(f"units on {host}", partial(self._query_units, host, deadline_s), keep_s)
+
+    async def _query_units(self, host: str, deadline_s: float) -> list[ShownUnit]:
+        began = time.monotonic()
         rows = self.inventory.deployment.servers
         unit_by_id = {server_id: row.unit for server_id, row in rows.items() if row.instance.host == host}
         unit_names = " ".join(unit_by_id.values())
@@ -167,6 +209,7 @@ class TiupLab(lab.ProcessLab):
         if len(blocks) != len(unit_by_id) + 1:  # one block for the host, then one for each unit
             raise PlatformError(f"failed to parse the unit status from {host}")
 
+        self._query_s[host] = time.monotonic() - began
         host_properties, *unit_properties = blocks
         with contextlib.suppress(ValueError):
             self._clock_leads[host] = float(host_properties.get("clock", "")) - time.time()
@@ -234,7 +277,10 @@ class TiupLab(lab.ProcessLab):
     async def _run(self, container: str, script: str, grace_s: float = 0.0) -> None:
         shell = self.shells[self.get_instance(container).host]
         deadline_s = 2 * ANSWER_DEADLINE_S + 1.5 * grace_s
-        await shell.run(self._format_unit_script(container, script), as_root=self.needs_root, deadline_s=deadline_s)
+        try:
+            await shell.run(self._format_unit_script(container, script), as_root=self.needs_root, deadline_s=deadline_s)
+        finally:
+            self.forget(f"units on {shell.host}")
 
 
 class _HostWatch:
@@ -245,16 +291,21 @@ class _HostWatch:
         self._sink = sink
         self._publisher = ListPublisher(PLATFORM, sink, ANSWER_DEADLINE_S)
         self._known_instances: dict[str, InstanceFacts] = {}  # the last known state, by ID
-        self._awaited_hosts = set(tiup.hosts)  # nothing is published until every host has responded or failed
+        self._awaited_hosts = set(tiup.hosts)  # nothing is published until these respond, fail or are late
         self._polled_hosts: set[str] = set()
         self._tasks = Tasks()
 
     async def run(self) -> None:
         """Watch the hosts and their servers until canceled."""
+        late_at = self._sink.clock.now() + LATE_HOST_S
         try:
             while True:
                 await self._update_tasks()
                 await self._sink.clock.sleep(POLL_S)
+                if self._known_instances and self._sink.clock.now() >= late_at:
+                    while self._awaited_hosts:
+                        host = min(self._awaited_hosts)
+                        await self._publish(host, self._list_unobservable(host))
                 await self._lab.inventory.reload_if_changed()
                 await self._lab.inventory.follow_departures(self._lab.pd)
         finally:
@@ -286,7 +337,8 @@ class _HostWatch:
 
     async def _poll_host(self, host: str, health: HealthReporter) -> None:
         try:
-            shown_units = await self._lab.list_host_units(host, ANSWER_DEADLINE_S)
+            is_first = host in self._awaited_hosts
+            shown_units = await self._lab.list_host_units(host, ANSWER_DEADLINE_S, may_reuse=is_first)
         except PlatformError:
             await self._publish(host, self._list_unobservable(host))
             raise
