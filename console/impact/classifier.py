@@ -131,7 +131,12 @@ def _find_high_latency(samples: Samples, source: Source, excluded: Sequence[Impa
 def _find_failures(samples: Samples, source: Source) -> list[ImpactPeriod]:
     now = samples[-1].ended
     periods = []
-    for group in _group_samples(samples, _has_excess_errors, MAX_ERROR_GAP_S):
+    # An outage joins the errors of a client that backs off.
+    for series in _group_samples(samples, lambda each: each.is_in_outage or _has_excess_errors(each), MAX_ERROR_GAP_S):
+        failed = [sample for sample in series if _has_excess_errors(sample)]
+        if not failed:
+            continue
+        group = select_overlapping(series, Period(failed[0].began, failed[-1].ended))
         period = _build_period(ImpactType.FAILING, source, group)
         if period.errors >= MIN_UNEXPLAINED_ERRORS or any(each.is_in_fault or each.is_in_outage for each in group):
             periods.append(replace(period, is_ongoing=now - period.ended < MAX_ERROR_GAP_S))

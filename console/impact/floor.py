@@ -108,15 +108,17 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
         ended = interval.t if successes <= MIN_CLIENT_OPS * interval.seconds else outage.ended
         outage = replace(outage, tried_at=interval.t, ended=ended, is_ongoing=True)
         outage = replace(outage, attempts=outage.attempts + attempts, backoff_s=max(outage.backoff_s, silence_s))
-        is_long = interval.t - outage.began >= OUTAGE_S and outage.attempts >= MIN_UNEXPLAINED_ERRORS
-        if is_long and tolerated >= 0 and not outage.is_confirmed:
-            tolerated = _MAX_TOLERATED_SUCCESSES if source is Source.TIDB else 0.0
-            return replace(outage, is_confirmed=True, tolerated_successes=tolerated)
-        return outage
-    if silence_s > max(OUTAGE_S, ERROR_RATE_RATIO * outage.backoff_s):  # too long even for an exponential backoff
+    elif silence_s > max(OUTAGE_S, ERROR_RATE_RATIO * outage.backoff_s):  # too long even for an exponential backoff
         return replace(outage, ended=min(outage.ended, outage.tried_at), is_ongoing=False)
-    has_had_success = interval.count or interval.t - max(outage.ended, outage.tried_at) > 1.5 * interval.seconds
-    return outage if has_had_success else replace(outage, ended=interval.t)
+    elif not interval.count and interval.t - max(outage.ended, outage.tried_at) <= 1.5 * interval.seconds:
+        outage = replace(outage, ended=interval.t)  # Nothing has succeeded since the last attempt.
+
+    is_trying = interval.t - outage.tried_at <= 2 * outage.backoff_s  # The next attempt may not be due yet.
+    is_long = interval.t - outage.began >= OUTAGE_S and outage.attempts >= MIN_UNEXPLAINED_ERRORS
+    if is_trying and is_long and tolerated >= 0 and not outage.is_confirmed:
+        tolerated = _MAX_TOLERATED_SUCCESSES if source is Source.TIDB else 0.0
+        return replace(outage, is_confirmed=True, tolerated_successes=tolerated)
+    return outage
 
 
 def _discount_health_checks(state: OutageState, interval: TrafficSample) -> tuple[OutageState, float]:

@@ -146,3 +146,10 @@ def test_no_history_hides_an_outage(seed: int) -> None:
     history = STEADY + [second for phase in rng.choices(phases, k=3) for second in phase]
     outages = [[waiting(POOL)] * 30, [fail(rng.choice((1, 4, 20)))] * 30, back_off(5, 10, 20)]
     check_outage(history, rng.choice(outages))
+
+
+def test_backoff_neither_delays_an_outage_nor_splits_its_errors() -> None:
+    outage = back_off(1, 2, 4, 8, 8, 8)
+    assert run(STEADY + outage[:11]).cluster.workload.outages.ongoing is not None
+    periods = run(STEADY + outage).measure_impact().periods
+    assert [period.errors for period in periods if period.type is ImpactType.FAILING] == [7 * POOL]

@@ -94,3 +94,23 @@ def test_errors_of_a_long_outage_are_counted_once(records: Path) -> None:
     assert diagnosed.diagnosis.severity == "critical"
     assert [period.type for period in diagnosed.impact.periods] == [ImpactType.STALLED, ImpactType.FAILING]
     assert diagnosed.impact.errors == pytest.approx(2285, rel=0.01)
+
+
+def test_five_kinds_of_outage_match_an_independent_client(records: Path) -> None:
+    """The figures are the client's own: its longest time without a success, and the errors that it got."""
+    expected = [
+        ("sql-errors", 39.6, 32),  # duplicate keys, with an exponential backoff
+        ("lock-wait", 22.0, 0),  # a pool that hangs one connection at a time
+        ("read-only", 24.1, 96),
+        ("failed-logins", 25.9, 100),
+        ("sql-errors", 18.3, 72),  # a revoked privilege
+    ]
+    diagnosed = evaluate_record(read_record(records / "clients" / "five_outages.jsonl.gz")).diagnosed
+
+    for each, (fault, stalled_s, errors) in zip(diagnosed[:5], expected, strict=True):
+        assert (each.diagnosis.fault, each.diagnosis.severity) == (fault, "critical")
+        assert each.impact.stalled_s == pytest.approx(stalled_s, abs=2)
+        assert each.impact.errors == pytest.approx(errors, rel=0.05)
+        assert each.diagnosis.narrative.startswith(f"SQL clients were stalled for {each.impact.stalled_s:.0f}s.")
+    assert diagnosed[0].incident.opened < 58, "the outage begins at 45s"
+    assert "disk-hang" not in [each.diagnosis.fault for each in diagnosed], "PD only rejoins slowly after a quorum loss"

@@ -119,7 +119,9 @@ def apply_explanation(
     evidence = (*explanation.evidence, *ruled_out)
     if incident.cause_ended is not None:
         evidence = (f"At the time: {headline}", *evidence)
-        headline = f"SQL clients were affected for {format_duration(incident.cause_ended - incident.began)}."
+        stalled_s = impact.stalled_s
+        lasted = format_duration(stalled_s or incident.cause_ended - incident.began)
+        headline = f"SQL clients were {'stalled' if stalled_s else 'affected'} for {lasted}."
     clients = _describe_clients(explanation, incident, impact)
 
     hypothesis = Hypothesis(
