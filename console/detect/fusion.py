@@ -204,6 +204,9 @@ class Fusion:
             assert identity is not None
             next_onset = next_onsets[cause]
 
+            # A stall that is split off below may still be this cause's aftermath, so the recovery must wait.
+            is_stalling = any(each.finding.active and each.finding.symptom.has(Trait.STALL) for each in cause.episodes)
+
             # The first split separates the cause from its aftermath. The second handles episodes that began in the
             # aftermath, ending them where the next cause begins.
             self._split_episodes(cause, min(cause.evidence_end, next_onset), t)
@@ -211,7 +214,7 @@ class Fusion:
 
             identity.is_confirmed = identity.is_confirmed or cause.is_confirmed(t)
             if identity.recovered_at is None or cause.find_end() > identity.recovered_at:
-                recovered_at = min(cause.find_recovery(t) or math.inf, next_onset)
+                recovered_at = min((None if is_stalling else cause.find_recovery(t)) or math.inf, next_onset)
                 identity.recovered_at = None if recovered_at == math.inf else recovered_at
             may_be_rolling = cause.is_reported and cause.root.finding.fault in ORDERLY_ENDS
             if may_be_rolling and not identity.restarted_before:
