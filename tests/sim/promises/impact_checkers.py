@@ -130,8 +130,8 @@ def _measure_low_time(history: History, outage: _Outage) -> float:
     """Return the duration of an outage, with the adjacent time in which the app got almost nothing either."""
     abandoned = {each.ended for each in history.app_requests if each.is_abandoned}
     successes = [t for t in _list_successes(history) if t not in abandoned]
-    before = sorted(outage.last_success - t for t in successes if 0 < outage.last_success - t < QUIET_S)
-    after = [t - outage.ended for t in successes if 0 < t - outage.ended < QUIET_S]
+    before = sorted(min(QUIET_S, outage.last_success - t) for t in successes if t < outage.last_success)
+    after = [min(QUIET_S, t - outage.ended) for t in successes if t > outage.ended]
     low_s = [
         max((distance_s for count, distance_s in enumerate(side) if count <= LOW_RATE * distance_s), default=0.0)
         for side in (before, after)
