@@ -17,7 +17,7 @@ from console.impact.thresholds import MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster, Store, format_source
 from console.model.component import Role
 from console.model.health.cluster_level import is_host_busy
-from console.model.health.component_health import MAX_EVENT_DELAY_S, is_waiting_for_scrape
+from console.model.health.component_health import MAX_EVENT_DELAY_S, evaluate_component, is_waiting_for_scrape
 from console.model.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
 from console.model.vocabulary import Symptom, Trait, list_symptoms
@@ -187,6 +187,9 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
     findings = list_findings(incident, name)
     if {each.symptom for each in findings} == {Symptom.PEERS_PENDING}:
         return True  # The lagging replicas may be on another store that is catching up.
+    is_scraped = name in cluster.stores and cluster.stores[name].metrics is not None
+    if is_scraped and {each.symptom for each in findings if each.active} == {Symptom.SLOW_SCORE}:
+        return True  # The score lags, so without slow writes it may come from a disk that has hung and recovered.
     is_first_heartbeat_due = all((each.cleared or cluster.t) < OLD_HEARTBEATS_S / 2 for each in findings)
     if is_first_heartbeat_due and {SYMPTOMS[each.symptom].signal for each in findings} == {Signal.HEARTBEATS}:
         return True  # PD may have failed over just before the session began.
@@ -196,7 +199,8 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
     if not onsets or cluster.sparse or cluster.traits.is_proxied:
         return False
     if Clue.ALIVE_BUT_REFUSED in evidence.clues:  # It may be an exit that the platform has yet to list.
-        return cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
+        may_be_firewalled = evaluate_component(cluster, name, evidence.role).doubt is not None
+        return may_be_firewalled or cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
     return evidence.lacks_direct_result and cluster.get_probe(name, "direct").last_ok is not None
 
 
@@ -338,6 +342,10 @@ def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> No
         evidence.add_clue(Clue.RUNNING, "its process is running")
         if Symptom.REFUSED in clues or Symptom.CLOSED in clues:
             evidence.add_clue(Clue.ALIVE_BUT_REFUSED, "its process is running but unreachable")
+    elif name in cluster.instances and cluster.instances[name].state == "unobservable":
+        probe = cluster.get_port_probe(name)
+        if probe.lost and probe.reach.timed_out:
+            evidence.add_clue(Clue.HOST_SILENT, "its host does not respond either")
 
     if _is_throughput_unchanged(evidence, cluster, began):
         if cluster.workload.by_stores:

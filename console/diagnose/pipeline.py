@@ -23,7 +23,7 @@ from console.model.vocabulary import FaultType, Trait
 
 from .narrative import diagnose
 from .quorum_loss import lead_with_quorum_loss
-from .rules import SURE_CONFIDENCE, rank_hypotheses
+from .rules import MAX_UNVERIFIED_CONFIDENCE, SURE_CONFIDENCE, rank_hypotheses
 from .sql.diagnosis import apply_explanation, choose_explanation
 
 
@@ -248,6 +248,9 @@ class DiagnosisPipeline:
 
         hypotheses = rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
         best = hypotheses[0]
+        was_unverified = before.fault == FaultType.PARTITION and before.confidence <= MAX_UNVERIFIED_CONFIDENCE
+        if was_unverified and incident.cause_ended is not None and best.fault in (before.fault, FaultType.QUORUM_LOSS):
+            return before.hypotheses  # Its recovery does not show that anyone else had lost it.
         has_other_cause = (best.fault, best.component) != (before.fault, before.component)
         is_weaker = has_other_cause or best.confidence < SURE_CONFIDENCE
         if before.confidence >= SURE_CONFIDENCE and is_weaker:

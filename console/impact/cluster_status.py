@@ -176,6 +176,8 @@ def evaluate_shown_regions(view: View) -> list[RegionHealth]:
     lost = status.lost
     if status.state.impact is Impact.STALLED and list(status.unhealthy_components.values()) == [RECOVERING]:
         lost |= set(status.unhealthy_components)  # A restarted store leads nothing until the elections end.
+    if status.pd_leader is None:  # PD cannot report where the leaders of an unreachable store have gone.
+        lost |= {name for name in status.unhealthy_components if view.cluster.get_port_probe(name).lost}
     return evaluate_regions(view.cluster, lost)
 
 

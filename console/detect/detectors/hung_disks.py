@@ -5,6 +5,7 @@ from __future__ import annotations
 from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.symptoms import Signal
 from console.model.cluster import Cluster, Member, Probe, StoreMetrics
+from console.model.health.cluster_level import has_lost_pd_quorum
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
@@ -26,6 +27,7 @@ class HungDiskDetector(Detector):
         self._still_since: dict[str, float] = {}  # by store: time of the last scrape that counted a write
         self._scores: dict[str, float] = {}  # by store: the slow score of the last scrape
         self._lagging_members: dict[str, tuple[int | None, float]] = {}  # by member: (stuck log index, since when)
+        self._lacked_quorum_at = 0.0
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape, and every member."""
@@ -34,6 +36,8 @@ class HungDiskDetector(Detector):
         for name in list(self._still_since):
             if not _is_observed(name, cluster):
                 self._clear_store(name, cluster.t, ledger)
+        if not all(member.has_etcd_leader for member in cluster.members.values()) and has_lost_pd_quorum(cluster):
+            self._lacked_quorum_at = cluster.t
         for member in cluster.members.values():
             self._evaluate_member(member, cluster, ledger)
 
@@ -62,7 +66,9 @@ class HungDiskDetector(Detector):
         probe = cluster.get_probe(name, "etcd")
         newest = max((other_member.applied or 0 for other_member in cluster.members.values()), default=0)
         is_behind = member.applied is not None and member.applied < newest
-        if not is_behind or not member.has_etcd_leader or probe.lost:
+        # After a quorum loss, a member can stay behind for a minute while its connections time out.
+        is_rejoining = member.applied_at < self._lacked_quorum_at
+        if not is_behind or is_rejoining or not member.has_etcd_leader or probe.lost:
             self._lagging_members.pop(name, None)
             ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Signal.MEMBERS)
             return

@@ -29,6 +29,7 @@ class Clue(StrEnum):
     """Evidence other than symptoms: patterns over time, healthy signs, and the component's role."""
 
     RUNNING = "running"
+    HOST_SILENT = "host-silent"
     ALIVE_BUT_REFUSED = "alive-but-refused"
     CAME_BACK = "came-back"  # the port responded again within seconds
     SILENT_END = "silent-end"  # the process exited with no known reason

@@ -61,9 +61,11 @@ def evaluate_reachability(cluster: Cluster, name: str, probe: Probe) -> Reachabi
 
 
 def _evaluate_refusal(cluster: Cluster, name: str, probe: Probe) -> Reachability:
-    """A port that used to respond has most likely closed with its process. Any other may be behind a firewall."""
+    """A port has most likely closed with its process, unless it never responded or the platform lists that process."""
+    is_running = name in cluster.instances and cluster.instances[name].state == "running"
+    may_be_firewalled = is_running or probe.last_ok is None
     opinion = _consult_pd(cluster, name, probe.down_since or probe.at, probe.at)
-    if opinion is Reachability.SEEN_BY_PD or (opinion is Reachability.UNDECIDED and probe.last_ok is None):
+    if opinion is Reachability.SEEN_BY_PD or (opinion is Reachability.UNDECIDED and may_be_firewalled):
         return opinion
     return _conclude_failure(cluster, name, probe)
 
@@ -73,11 +75,12 @@ def _conclude_failure(cluster: Cluster, name: str, probe: Probe) -> Reachability
     instance = cluster.instances.get(name)
     if instance is None or instance.state != "unobservable":
         return Reachability.DOWN
-    neighbors = (each.service for each in cluster.instances.values() if each.host == instance.host)
-    has_pd_member = not cluster.members.keys().isdisjoint(neighbors)
-    if has_pd_member and _is_pd_leaderless(cluster):  # The other PD members have lost that host too.
-        return Reachability.DOWN
-    opinion = _consult_pd(cluster, name, probe.down_since or probe.at, probe.at)
+    silent_since = probe.down_since or probe.at
+    neighbors = {each.service for each in cluster.instances.values() if each.host == instance.host}
+    for member in cluster.members.keys() & neighbors:  # The other PD members may have lost that host too.
+        if _is_pd_leaderless(cluster) or _consult_pd(cluster, member, silent_since, probe.at) is Reachability.DOWN:
+            return Reachability.DOWN
+    opinion = _consult_pd(cluster, name, silent_since, probe.at)
     return Reachability.DOWN if opinion is Reachability.DOWN else Reachability.UNOBSERVABLE
 
 
