@@ -138,12 +138,14 @@ async def _find_side(db: Database, names: str) -> list[runs.StoredRun]:
 
 
 async def _find_runs(db: Database, names: str) -> list[runs.StoredRun]:
-    found_runs = {}
-    for name in names.split(","):
-        stored_run = await runs.find_run(db, name) if name else None
-        run = stored_run or await asyncio.to_thread(_read_saved_run, name)
-        found_runs[run.id] = run
-    return list(found_runs.values())
+    found_runs = [await _find_run(db, name) for name in names.split(",")]
+    return list({run.id: run for run in found_runs}.values())
+
+
+async def _find_run(db: Database, name: str) -> runs.StoredRun:
+    if name and (stored_run := await runs.find_run(db, name)):
+        return stored_run
+    return await asyncio.to_thread(_read_saved_run, name)
 
 
 def _read_saved_run(name: str) -> runs.StoredRun:
