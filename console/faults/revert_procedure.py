@@ -27,6 +27,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.util.structs import replace
 
+from .apply import MAX_PENDING_CALL_S
 from .builtin_load import find_kind
 from .kind import Check, FaultKind, NotConfirmedError, RevertUnderWayError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
@@ -200,6 +201,11 @@ def get_pending_seconds(injection: Injection) -> float:
     return max(0.0, injection.pending_until_boot - read_boot_clock())
 
 
+def _has_grace_period(injection: Injection) -> bool:
+    parameters = injection.undo.get("params")
+    return isinstance(parameters, dict) and bool(parameters.get("grace"))
+
+
 class _ResultRecorder:
     """Writes the start and result of one revert to the journal, and builds the `Revert` for the caller."""
 
@@ -233,10 +239,13 @@ class _ResultRecorder:
         """Write the result to the journal. Raises ConcurrentUpdateError.
 
         While the inject call is pending, the journal gets a substitute for `event` that keeps the injection live:
-        RECOVERED_EARLY after a success, or else REVERT_POSTPONED. The returned outcome is always that of `event`.
+        RECOVERED_EARLY after a success, or else REVERT_POSTPONED. The returned outcome is that of `event`, unless
+        the call may be shutting the server down.
         """
         outcome = _OUTCOME_BY_EVENT.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self._remains)))
+        if event is InjectionEvent.REVERT_POSTPONED:
+            self._extend_pending_call()
         remaining_s = get_pending_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED
         journal_event = event
@@ -249,6 +258,8 @@ class _ResultRecorder:
                 f"; {self.lab.controller} never responded to the inject request, which may still take effect: "
                 f"monitoring for another {remaining_s:.0f}s"
             )
+            if is_complete and _has_grace_period(self.injection):
+                outcome = Outcome.PARTIAL  # A server looks healthy during most of a graceful shutdown.
 
         journal_note = f"{detail}; reason: {self._reason}" if self._reason else detail
         try:
@@ -267,6 +278,13 @@ class _ResultRecorder:
         if not journal_event.after.live:
             await release_markers(self.lab, [self.injection.id])
         return result
+
+    def _extend_pending_call(self) -> None:
+        """Keep an unanswered call pending while the platform is unreachable. TCP may deliver it with the link."""
+        injection = self.injection
+        if injection.pending_until_boot and injection.boot == read_boot_id():
+            until = max(injection.pending_until_boot, read_boot_clock() + MAX_PENDING_CALL_S)
+            self.injection = replace(injection, pending_until_boot=until)
 
     def build_result(self, outcome: Outcome, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
         injection = self.injection

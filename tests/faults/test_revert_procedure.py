@@ -326,6 +326,28 @@ def test_pending_call_keeps_the_injection_live(harness, response, instance, stat
     assert ("monitoring for another 1s" in result.detail) == is_monitored
 
 
+@pytest.mark.parametrize(("grace_s", "outcome"), [(10, Outcome.PARTIAL), (0, Outcome.COMPLETE)])
+def test_pending_graceful_shutdown_is_not_reported_as_reverted(harness, grace_s, outcome) -> None:
+    undo = {**ACTIVE.undo, "params": {"grace": grace_s}}
+    assert harness.revert(pending_until_boot=BOOT_CLOCK_S + 1, undo=undo).outcome is outcome
+    assert harness.stored_state == "WATCHED"
+
+
+@pytest.mark.parametrize(("pending_until_boot", "is_pending"), [(BOOT_CLOCK_S - 1, True), (0.0, False)])
+def test_call_stays_pending_while_the_platform_is_unreachable(
+    harness, pending_until_boot, is_pending
+) -> None:
+    harness.kind.revert = Call(BUSY)
+    stored = []
+
+    async def end(_injection, _event, _note, **changes) -> None:
+        stored.append(changes["pending_until_boot"])
+
+    harness.journal.end = end
+    harness.revert(pending_until_boot=pending_until_boot)
+    assert [each > BOOT_CLOCK_S for each in stored] == [is_pending]
+
+
 @pytest.mark.parametrize("pending_s", [0, 0.5])
 @pytest.mark.parametrize(("poll", "is_inactive"), [([HEALTHY], True), ([HEALTHY, EXITED], False), (REMOVED, True)])
 def test_watched_fault_is_undone_again_only_after_its_deadline(harness, pending_s, poll, is_inactive) -> None:
