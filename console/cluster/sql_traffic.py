@@ -139,6 +139,7 @@ def _add_downtime(history: SqlHistory, down_since: float, now: float) -> SqlHist
     """Extend a failed TiDB server's traffic history until `now`.
 
     The server is assumed to have kept its last measured rate until `down_since`, and to have had no traffic since.
+    Errors are never estimated.
     """
     last = history.spans[-1]
     if now <= last.ended:
@@ -147,7 +148,8 @@ def _add_downtime(history: SqlHistory, down_since: float, now: float) -> SqlHist
         return replace(history, spans=(*history.spans[:-1], replace(last, ended=now)))
     failed_at = max(down_since, last.ended)
     share = (failed_at - last.ended) / (last.ended - last.began) if last.ended > last.began else 0.0
-    estimated = {name: share * count for name, count in last.counts.items()}
+    has_errors = last.counts.get(SqlMetric.ERRORS) or last.counts.get(SqlMetric.FAILED_LOGINS)
+    estimated = {} if has_errors else {name: share * count for name, count in last.counts.items()}
     spans = (SqlSpan(last.ended, failed_at, estimated), SqlSpan(failed_at, now, is_down=True))
     return SqlHistory((*history.spans, *spans), estimated)
 

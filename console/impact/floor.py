@@ -72,7 +72,8 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
     outage = state.current
     if outage is None:
         usual_logins_per_s = state.healthy_failed_logins / max(1.0, state.healthy_s)
-        outage = Outage(began, began, began, _find_min_waiting(state, began), usual_logins_per_s)
+        first_at = _find_first_attempt(state.served, began)
+        outage = Outage(first_at, first_at, began, _find_min_waiting(state, began), usual_logins_per_s)
 
     attempts = interval.errors + failed_logins
     if source is not Source.TIDB:
@@ -128,6 +129,14 @@ def _discount_health_checks(state: OutageState, interval: TrafficSample) -> tupl
         max_per_s = ERROR_RATE_RATIO * (state.healthy_failed_logins + 1) / state.healthy_s
     tolerated = state.tolerated_logins + max_per_s * interval.seconds - interval.sessions.failed_logins
     return replace(state, tolerated_logins=min(max(0.0, tolerated), max_per_s * OUTAGE_S + 1)), max(0.0, -tolerated)
+
+
+def _find_first_attempt(served: Sequence[TrafficSample], t: float) -> float:
+    """Return `t`, unless new errors came with the last successes, and clients may have backed off since then."""
+    if len(served) < MIN_BASELINE_INTERVALS or t - served[-1].t >= OUTAGE_S:
+        return t
+    has_new_errors = served[-1].errors > ERROR_RATE_RATIO * fmean(each.errors for each in served[:-1])
+    return min(t, served[-1].t) if has_new_errors else t
 
 
 def _find_min_waiting(state: OutageState, t: float) -> float:

@@ -153,3 +153,10 @@ def test_backoff_neither_delays_an_outage_nor_splits_its_errors() -> None:
     assert run(STEADY + outage[:11]).cluster.workload.outages.ongoing is not None
     periods = run(STEADY + outage).measure_impact().periods
     assert [period.errors for period in periods if period.type is ImpactType.FAILING] == [7 * POOL]
+
+
+def test_outage_begins_with_errors_that_share_an_interval_with_the_last_successes() -> None:
+    rest = [app(0)] * 5 + back_off(6, 6, 6)
+    mixed = run([*STEADY, app(10) + fail(POOL), *rest]).cluster.workload.outages.ongoing
+    separate = run([*STEADY, fail(POOL), *rest]).cluster.workload.outages.ongoing
+    assert mixed.began == pytest.approx(separate.began, abs=1)
