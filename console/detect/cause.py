@@ -25,7 +25,7 @@ from functools import cached_property
 from console.model.component import Role
 from console.model.domains import Domain, find_failed_domain
 from console.model.incident import Finding, Incident
-from console.model.vocabulary import Symptom
+from console.model.vocabulary import Symptom, Trait
 from console.util.structs import replace
 
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal, SymptomRow
@@ -108,6 +108,12 @@ class Cause:
     def own(self) -> list[Episode]:
         """The episodes that determine the cause's duration. Excludes its effects."""
         return [episode for episode in self.episodes if episode.is_own]
+
+    @property
+    def is_stalling(self) -> bool:
+        """Whether clients are stalled now, even if only in the aftermath."""
+        findings = (episode.finding for episode in self.episodes)
+        return any(each.active and each.is_strong and each.symptom.has(Trait.STALL) for each in findings)
 
     def add_episode(self, episode: Episode) -> None:
         """Add an episode, and update the cause's end time, kinds and components."""

@@ -205,7 +205,7 @@ class Fusion:
             next_onset = next_onsets[cause]
 
             # A stall that is split off below may still be this cause's aftermath, so the recovery must wait.
-            is_stalling = any(each.finding.active and each.finding.symptom.has(Trait.STALL) for each in cause.episodes)
+            is_stalling = cause.is_stalling
 
             # The first split separates the cause from its aftermath. The second handles episodes that began in the
             # aftermath, ending them where the next cause begins.
@@ -213,7 +213,7 @@ class Fusion:
             self._split_episodes(cause, next_onset, t)
 
             identity.is_confirmed = identity.is_confirmed or cause.is_confirmed(t)
-            if identity.recovered_at is None or cause.find_end() > identity.recovered_at:
+            if identity.recovered_at is None or is_stalling or cause.find_end() > identity.recovered_at:
                 recovered_at = min((None if is_stalling else cause.find_recovery(t)) or math.inf, next_onset)
                 identity.recovered_at = None if recovered_at == math.inf else recovered_at
             may_be_rolling = cause.is_reported and cause.root.finding.fault in ORDERLY_ENDS

@@ -38,6 +38,7 @@ _MEASURED_DELAYS = (Symptom.SLOW, Symptom.READS_SLOW, Symptom.DISK_WAITS, Sympto
 _NOISY_SIGNALS = (Signal.WAITS, Signal.SCORES, Signal.LINKS, Signal.HEARTBEATS)  # unreliable on a busy host
 _SILENCE_SYMPTOMS = (Symptom.SILENT, Symptom.UNREACHABLE)
 _OUTAGE_SYMPTOMS = (*_SILENCE_SYMPTOMS, Symptom.REFUSED, Symptom.CLOSED)
+_CONSEQUENCES = (Symptom.UNSERVED, Symptom.LEADERS_LEFT, Symptom.PEERS_PENDING, Symptom.SLOW_SCORE)  # of many causes
 
 
 @dataclass
@@ -187,13 +188,11 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
     findings = list_findings(incident, name)
     if {each.symptom for each in findings} == {Symptom.PEERS_PENDING}:
         return True  # The lagging replicas may be on another store that is catching up.
+    own_findings = [each for each in findings if each.component == name]
     is_scraped = name in cluster.stores and cluster.stores[name].metrics is not None
-    if is_scraped and {each.symptom for each in findings if each.active} == {Symptom.SLOW_SCORE}:
-        return True  # The score lags, so without slow writes it may come from a disk that has hung and recovered.
-    is_first_heartbeat_due = all((each.cleared or cluster.t) < OLD_HEARTBEATS_S / 2 for each in findings)
-    if is_first_heartbeat_due and {SYMPTOMS[each.symptom].signal for each in findings} == {Signal.HEARTBEATS}:
-        return True  # PD may have failed over just before the session began.
-    if _may_be_starting(evidence, findings, cluster):
+    if is_scraped and own_findings and all(each.symptom in _CONSEQUENCES for each in own_findings):
+        return True  # The store's own metrics have yet to show a cause.
+    if _may_follow_pd_failover(own_findings, incident, cluster) or _may_be_starting(evidence, findings, cluster):
         return True
     onsets = [each.onset for each in findings if each.symptom in _OUTAGE_SYMPTOMS and each.active]
     if not onsets or cluster.sparse or cluster.traits.is_proxied:
@@ -202,6 +201,17 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
         may_be_firewalled = evaluate_component(cluster, name, evidence.role).doubt is not None
         return may_be_firewalled or cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
     return evidence.lacks_direct_result and cluster.get_probe(name, "direct").last_ok is not None
+
+
+def _may_follow_pd_failover(findings: list[Finding], incident: Incident, cluster: Cluster) -> bool:
+    """Return whether a store has only been slow to find PD's new leader, which may predate the session."""
+    elections = (each.cleared or cluster.t for each in incident.findings if each.symptom is Symptom.LEADER_LOST)
+    due_at = max(elections, default=0.0) + OLD_HEARTBEATS_S
+    return bool(findings) and all(
+        (each.symptom is Symptom.PD_LOST or SYMPTOMS[each.symptom].signal is Signal.HEARTBEATS)
+        and (each.cleared or cluster.t) < due_at
+        for each in findings
+    )
 
 
 def _lacks_direct_result(evidence: Evidence, cluster: Cluster) -> bool:

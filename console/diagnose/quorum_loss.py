@@ -31,6 +31,7 @@ def lead_with_quorum_loss(
     voters = evaluate_components(cluster, role)
     lost = {health.name for health in voters if health.condition is Condition.LOST}
     failures = [each for each in incidents if each.cause_ended is None and not lost.isdisjoint(each.components)]
+    failures = [each for each in failures if not _has_returned(each, cluster)]
     failures.sort(key=lambda each: each.began)
     if len(failures) < 2 or failures[-1].id != incident.id:
         return hypotheses
@@ -46,6 +47,12 @@ def lead_with_quorum_loss(
     )
     individual = hypotheses[1:] if len(incident.components) > 1 else hypotheses[:1]
     return (quorum_loss, *individual)[:MAX_HYPOTHESES]
+
+
+def _has_returned(incident: Incident, cluster: Cluster) -> bool:
+    """Return whether its servers respond again, which PD reports only with their next heartbeat."""
+    probes = map(cluster.get_port_probe, incident.components)
+    return all(probe.reach.answered and (probe.missed_at or 0.0) > incident.began for probe in probes)
 
 
 def _name_location(incident: Incident) -> str:

@@ -42,6 +42,7 @@ class _Round(Struct, frozen=True):
     client: float  # load from the monitored client
     served: Mapping[str, float]  # load received by each store
     noise: float = 0.0  # the relative error of `client`, which is large if it counts few operations
+    has_stall: bool = False  # The catch-up after a stall distorts `client`.
 
     @property
     def total(self) -> float:
@@ -67,6 +68,9 @@ class _Meter:
         self.evaluated_at = latest.ended
         ratios = self._ratios
         if ledger.noise.is_unusable(self.signal) and not ratios.is_unusual:
+            return
+
+        if latest.has_stall and not ratios.expected:
             return
 
         ratio = self._measure_ratio(latest)
@@ -230,7 +234,8 @@ def _read_request_round(cluster: Cluster, after_time: float) -> _Round | None:
         if server not in cluster.stores:
             client_load += rate
     noise = NOISE_SIGMAS / math.sqrt(max(1.0, client_load * scrapes[busiest].seconds))
-    return _Round(find_middle(scrapes[busiest]), ended_at, client_load, served_ops, noise)
+    has_stall = not all(each.count for each in intervals)
+    return _Round(find_middle(scrapes[busiest]), ended_at, client_load, served_ops, noise, has_stall)
 
 
 def _measure_check_rates(cluster: Cluster, metrics: StoreMetrics) -> dict[str, float]:

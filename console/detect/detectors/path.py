@@ -36,6 +36,8 @@ class _Path:
     is_responding: bool = True
     resent: int = 0
     shortest_ms: float = math.inf
+    answered_at: float = 0.0
+    far_since: float | None = None  # the first of the consecutive samples with a long round trip
     excess_ms: float = 0.0  # by how much the latest response exceeded the usual round-trip time
     resends: deque[float] = field(default_factory=deque)  # time of each retransmission
     long_lengths: list[float] = field(default_factory=list)  # distinct samples since the round-trip time rose
@@ -73,6 +75,7 @@ class PathDetector(Detector):
                 continue
             if len(path.resends) >= MIN_RESENT:
                 self._report_loss(name, is_direct, ledger)
+            path.answered_at = probe.at
             path.shortest_ms = min(path.shortest_ms, probe.path_ms)
             path.excess_ms = (probe.rtt_ms or 0.0) - path.usual_ms
             if is_direct or not self._is_delay_shared(name, probe.path_ms):
@@ -90,10 +93,17 @@ class PathDetector(Detector):
             ledger.report(Symptom.RESENDS, name, resends[0], is_strong=is_direct or own_count >= MIN_REMOTE_RESENT)
 
     def _is_delay_shared(self, name: str, path_ms: float) -> bool:
-        usual_ms = self._paths[name].usual_ms
-        if not PATH_LENGTH.deviates(path_ms, usual_ms):
+        path = self._paths[name]
+        if not PATH_LENGTH.deviates(path_ms, path.usual_ms):
+            path.far_since = None
             return False
-        return median([other.excess_ms for other in self._list_others(name)] or [0.0]) > (path_ms - usual_ms) / 2
+        far_since = path.far_since = path.far_since or path.answered_at
+        others = self._list_others(name)
+        if others and far_since < path.answered_at:  # Only later responses show whether the delay is shared.
+            others = [each for each in others if each.answered_at >= far_since]
+            if not others:
+                return True
+        return median([each.excess_ms for each in others] or [0.0]) > (path_ms - path.usual_ms) / 2
 
     def _list_others(self, name: str) -> list[_Path]:
         """Return the paths to the other servers that respond, or whose timeouts may come from packet loss."""

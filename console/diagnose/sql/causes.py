@@ -34,6 +34,7 @@ from console.model.sql_causes import (
     find_error_group,
 )
 from console.model.sql_evidence import (
+    MAX_EVIDENCE_AGE_S,
     PROXY_ERROR_CODE,
     ConnectResult,
     OpenTransaction,
@@ -184,6 +185,11 @@ def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
         return _explain_hop(facts, Layer.TIDB)
     action = _PROXY_ACTION
     is_rejection = latest.result is not ConnectResult.SILENT
+    missed_times = (facts.cluster.get_port_probe(name).missed_at or 0.0 for name in facts.cluster.sql_servers)
+    has_silent_server = max(missed_times, default=0.0) > max(0.0, latest.t - MAX_EVIDENCE_AGE_S)
+    if has_silent_server and latest.result is not ConnectResult.REFUSED:
+        evidence = ("A TiDB server did not respond either, and the proxy may have chosen that one.",)
+        return SqlExplanation(None, SqlCause.UNKNOWN, headline, _ACTION_BY_LAYER[Layer.TIDB], evidence)
     if not any(each.servers for each in facts.cluster.sql.rounds):
         evidence = ("The console cannot reach TiDB's own SQL ports, so the cause may be in the proxy or in TiDB.",)
         return SqlExplanation(None, SqlCause.ENDPOINT_DOWN, headline, action, evidence, is_rejection=is_rejection)

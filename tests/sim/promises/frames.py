@@ -33,7 +33,14 @@ def read_frame(user: str, opened: float, now: float, view: View) -> Frame:
         opened,
         now,
         periods=[
-            ShownPeriod(each.type.value, zero + each.began, zero + each.ended, each.errors, each.is_ongoing)
+            ShownPeriod(
+                each.type.value,
+                zero + each.began,
+                zero + each.ended,
+                each.errors,
+                each.is_ongoing,
+                each.ended - each.began - each.seconds,
+            )
             for each in view.impact.periods
         ],
         stalled_s_by_view={} if status.is_unknown else stalled_s_by_view,

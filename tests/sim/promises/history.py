@@ -112,6 +112,7 @@ class ShownPeriod(NamedTuple):
     ended: float
     errors: int
     is_ongoing: bool
+    excluded_s: float = 0.0  # the part that its duration leaves out
 
 
 @dataclass

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import groupby, pairwise
 
-from .history import ClientRequest, Frame, History
+from .history import ClientRequest, Frame, History, ShownPeriod
 from .plan import Setup
 
 OUTAGE_S = 10.0
@@ -104,11 +104,12 @@ def check_impact_figures(history: History, _setup: Setup) -> Iterator[str]:
                 continue
             if _has_lost_tidb(history, outage.began, outage.ended):
                 continue
-            periods = [each for each in last.periods if each.began < outage.ended and outage.began < each.ended]
-            stalls = [each for each in periods if each.type == "stalled"]
-            shown_s = sum(each.ended - each.began for each in stalls)
+            stalls = [each for each in last.periods if each.type == "stalled" and _overlaps(each, outage)]
+            shown_s = sum(each.ended - each.began - each.excluded_s for each in stalls)
             shortest_s = outage.ended - outage.began
-            longest_s = _measure_low_time(history, outage)
+            # One stall can cover several outages with a few successes between them.
+            covered = [each for each in _list_outages(history) if any(_overlaps(stall, each) for stall in stalls)]
+            longest_s = sum(_measure_low_time(history, each) for each in covered or [outage])
             if not shortest_s - STALL_TOLERANCE_S <= shown_s <= longest_s + STALL_TOLERANCE_S:
                 yield f"{last.user} was told {shown_s:.1f}s of the {shortest_s:.1f}s stall at {outage.began:.1f}s"
 
@@ -124,6 +125,10 @@ def check_impact_figures(history: History, _setup: Setup) -> Iterator[str]:
             shown = sum(each.errors for each in last.periods if each.type == "failing")
             if abs(shown - len(times)) > max(1, ERROR_TOLERANCE * len(times)):
                 yield f"{last.user} was told of {shown} errors, but there were {len(times)}"
+
+
+def _overlaps(period: ShownPeriod, outage: _Outage) -> bool:
+    return period.began < outage.ended and outage.began < period.ended
 
 
 def _measure_low_time(history: History, outage: _Outage) -> float:
