@@ -334,9 +334,7 @@ def test_pending_graceful_shutdown_is_not_reported_as_reverted(harness, grace_s,
 
 
 @pytest.mark.parametrize(("pending_until_boot", "is_pending"), [(BOOT_CLOCK_S - 1, True), (0.0, False)])
-def test_call_stays_pending_while_the_platform_is_unreachable(
-    harness, pending_until_boot, is_pending
-) -> None:
+def test_call_stays_pending_while_the_platform_is_unreachable(harness, pending_until_boot, is_pending) -> None:
     harness.kind.revert = Call(BUSY)
     stored = []
 
