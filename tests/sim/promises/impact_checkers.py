@@ -37,6 +37,7 @@ class _Outage:
         """Return whether TiDB has seen attempts that are 10s apart, or that have waited for so long."""
         errors = [each for each in self.attempts if each.is_server_error and since < each.ended < now]
         failures = [each.ended for each in errors if not each.is_login or self.has_many_logins(since)]
+        since = max(since, self.last_success)  # A session may have hung while others were still served.
         waiting = [each for each in self.attempts if max(since, each.began) + OUTAGE_S < now < each.ended]
         return (len(failures) >= 3 and max(failures) - min(failures) > OUTAGE_S) or len(waiting) >= MIN_HUNG_SESSIONS
 
