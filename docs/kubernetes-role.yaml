@@ -5,7 +5,7 @@ metadata: {name: chaos-console}
 rules:
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, delete]}
 - {apiGroups: [""], resources: [pods/log], verbs: [get]}
-- {apiGroups: [""], resources: [pods/proxy], verbs: [get, create, delete]}  # monitoring; create and delete are for PD faults
+- {apiGroups: [""], resources: [pods/proxy], verbs: [get, create, delete]}  # monitoring; create also reads and writes fault markers
 # For the built-in workload, read probes and consistency check. With cluster TLS, it replaces pods/proxy:
 # - {apiGroups: [""], resources: [pods/portforward], verbs: [get, create]}
 - {apiGroups: [""], resources: [namespaces], verbs: [get]}  # reads the allow label

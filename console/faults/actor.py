@@ -28,7 +28,7 @@ from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
 from .apply import Applier
-from .foreign_faults import check_lab, claim_targets, is_transient
+from .foreign_faults import check_lab, claim_targets, lacks_marker_api
 from .guard import depends_on_quorum
 from .guard_input_reader import ClusterReader
 from .injection_planner import InjectionPlan, InjectionPlanner
@@ -190,7 +190,8 @@ class Actor(LabControl):
             earlier = await claim_targets(self.lab, self.journal, plan.markers)
             return await self._planner.check_again(plan, earlier, read_cluster)
         except (PlatformError, StorageError) as error:
-            if depends_on_quorum(plan.guard_input) and (isinstance(error, StorageError) or is_transient(error)):
+            may_have_markers = isinstance(error, StorageError) or not lacks_marker_api(error)
+            if depends_on_quorum(plan.guard_input) and may_have_markers:
                 reason = f"failed to mark the fault in PD, so other users' faults could cost quorum: {error}"
                 return TransientRefusal(RefusalCode.CANNOT_CHECK, reason)
             self.lab.report_wait(f"other users cannot see this fault, because it could not be marked in PD: {error}")

@@ -41,7 +41,7 @@ from .platform import get_platform
 CHECK_TIMEOUT_S = 20.0
 MAX_MARKING_S = 60.0  # from planning until the platform call, which includes starting the watchdog
 LOG = logging.getLogger(__name__)
-_TRANSIENT_STATUSES = (None, 429, 500, 502, 503, 504)  # None means no response
+_NO_API_STATUSES = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
 
 
 # -- injecting ------------------------------------------------------------------------------------------------------
@@ -94,7 +94,7 @@ async def read_claims(lab: Lab, journal: Journal, fault: Fault, *, is_read_only:
         markers, _ = await read_markers(lab)
     except PlatformError as error:
         # The revert of a stacked limit would make the other user's limit permanent.
-        if fault.kind in LIMIT_KINDS and is_transient(error):
+        if fault.kind in LIMIT_KINDS and not lacks_marker_api(error):
             raise PlatformError(describe_unchecked(lab.project, error), error.status) from error
         LOG.warning("failed to read fault markers: %s", error)
         return []
@@ -102,9 +102,9 @@ async def read_claims(lab: Lab, journal: Journal, fault: Fault, *, is_read_only:
     return [claim for claim in claims if is_read_only or not await has_timer_ended(lab, claim)]
 
 
-def is_transient(error: PlatformError) -> bool:
-    """Return whether PD failed to serve a marker request, as opposed to refusing etcd's API to everyone."""
-    return error.status in _TRANSIENT_STATUSES
+def lacks_marker_api(error: PlatformError) -> bool:
+    """Return whether PD serves etcd's API to nobody. After any other failure, other users may have markers."""
+    return error.status in _NO_API_STATUSES
 
 
 def describe_conflict(lab: Lab, claims: Iterable[Marker], resources: frozenset[str]) -> str:
@@ -228,8 +228,7 @@ async def _read_for_check(lab: Lab, check: LabCheck) -> list[Marker]:
         markers, unread_count = await read_markers(lab)
     except PlatformError as error:
         # If PD works but does not serve etcd's API, nobody can write markers, and that must not fail every revert.
-        is_denied = error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
-        lacks_api = not is_denied and not is_transient(error) and (await lab.pd.request_any("GET", "/members")).ok
+        lacks_api = lacks_marker_api(error) and (await lab.pd.request_any("GET", "/members")).ok
         messages = check.notes if lacks_api else check.errors
         messages.append(describe_unchecked(lab.project, f"cannot read fault markers from {error}"))
         return []

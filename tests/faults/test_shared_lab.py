@@ -18,6 +18,7 @@ from console.faults.markers import read_markers, write_marker
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.fault_catalogue import FAULTS
+from console.model.observation import PROXY_FORBIDS, PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
@@ -224,8 +225,27 @@ async def test_race_for_two_voters_has_one_winner(injector: Injector, second: In
     assert [result.code for result in results if isinstance(result, Refusal)] == ["QUORUM"]
 
 
-async def test_voter_is_not_taken_away_without_a_marker(injector: Injector) -> None:
-    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("unavailable", 503)):
+@pytest.mark.parametrize(
+    ("status", "is_error"),
+    [
+        (403, True),
+        (PROXY_FORBIDS, True),
+        (PROXY_UNREACHABLE, True),
+        (400, True),
+        (200, True),
+        (404, False),
+        (501, False),
+    ],
+)
+async def test_only_a_missing_api_is_a_warning(injector: Injector, status: int, is_error: bool) -> None:
+    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("refused", status)):
+        check = await injector.actor.check_lab()
+    assert (bool(check.errors), bool(check.notes)) == (is_error, not is_error)
+
+
+@pytest.mark.parametrize("status", [503, PROXY_FORBIDS])
+async def test_voter_is_not_taken_away_without_a_marker(injector: Injector, status: int) -> None:
+    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("unavailable", status)):
         assert (await inject_guarded(injector, "pause", "tikv1")).code == "CANNOT_CHECK"
     assert not injector.actor.live
 

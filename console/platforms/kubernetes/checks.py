@@ -72,7 +72,7 @@ WITHDRAWAL_PERMISSIONS = _build_chaos_permissions(
 )
 PROXY_PERMISSIONS = (
     Permission("get", "pods/proxy", "cannot query PD or stores"),
-    Permission("create", "pods/proxy", "cannot inject PD config faults"),
+    Permission("create", "pods/proxy", "cannot see other users' faults or mark your own, so `revert` fails"),
     Permission("delete", "pods/proxy", "cannot revert PD config faults"),
 )
 # Older API servers require `get`, and newer ones also require `create`.
