@@ -22,7 +22,7 @@ from console.model.observation import Observation
 from console.model.vocabulary import FaultType, Trait
 
 from .narrative import diagnose
-from .quorum_loss import lead_with_quorum_loss
+from .quorum_loss import has_outlasted_quorum_loss, lead_with_quorum_loss
 from .rules import MAX_UNVERIFIED_CONFIDENCE, SURE_CONFIDENCE, rank_hypotheses
 from .sql.diagnosis import apply_explanation, choose_explanation
 
@@ -228,12 +228,13 @@ class DiagnosisPipeline:
         The cluster's later state may reflect unrelated faults. An inferred diagnosis is therefore kept if its cause has
         ended and there is no new evidence. It is also kept if it had high confidence, and the new ranking names another
         cause or no longer has high confidence. Once another fault overlaps it, only a better diagnosis replaces it.
-        A quorum loss remains the diagnosis after quorum is back.
+        A quorum loss remains the diagnosis after quorum is back, unless this failure has outlasted it.
         """
         if previous_result is not None and any(each.locations for each in previous_result.diagnosis.hypotheses):
             roles = (Role.STORE, ROLE_BY_FAMILY.get(previous_result.diagnosis.component, Role.STORE))
             is_current = incident.cause_ended is None and find_lost_majority(self.cluster) in roles
-            if not is_current or self._has_later_overlap(incident):
+            is_kept = not is_current or self._has_later_overlap(incident)
+            if is_kept and not has_outlasted_quorum_loss(incident, self.detection.incidents, self.cluster):
                 return previous_result.diagnosis.hypotheses
             previous_result = None
         if previous_result is None or incident.facts or previous_result.incident.components != incident.components:

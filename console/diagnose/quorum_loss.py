@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from console.detect.fusion_rules import AFTERMATH_S
+from console.detect.symptoms import MOMENT_S
 from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
 from console.model.diagnosis import Hypothesis
@@ -47,6 +49,15 @@ def lead_with_quorum_loss(
     )
     individual = hypotheses[1:] if len(incident.components) > 1 else hypotheses[:1]
     return (quorum_loss, *individual)[:MAX_HYPOTHESES]
+
+
+def has_outlasted_quorum_loss(incident: Incident, incidents: Iterable[Incident], cluster: Cluster) -> bool:
+    """Return whether the earlier failures are long over, or barely overlapped this one, which continues."""
+    if incident.cause_ended is not None or find_lost_majority(cluster) is not None:
+        return False
+    ends = (each.cause_ended or cluster.t for each in incidents if each.began < incident.began)
+    returned_at = max(ends, default=incident.began)
+    return returned_at - incident.began <= MOMENT_S or cluster.t - returned_at > AFTERMATH_S
 
 
 def _has_returned(incident: Incident, cluster: Cluster) -> bool:

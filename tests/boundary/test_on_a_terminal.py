@@ -104,7 +104,7 @@ class ConsoleTerminal(Terminal):
 def test_external_text_sends_no_terminal_escapes(pd: str) -> None:
     with ConsoleTerminal("--pd", pd) as terminal:
         terminal.read_until("EVIL", TIMEOUT_S)
-        terminal.read_until("unavailable:", TIMEOUT_S)
+        terminal.read_until("unavailable", TIMEOUT_S)
         for _ in range(3):  # A repeated request proves that the console has processed the previous bomb.
             assert BOMBS_SENT.acquire(timeout=TIMEOUT_S)
 

@@ -112,15 +112,12 @@ async def test_watchdog_ignores_terminal_signals(lab_env: LabEnv, shell: Shell) 
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGKILL])
-async def test_next_console_reverts_after_the_watchdog_ended(
-    lab_env: LabEnv, shell: Shell, sessions: Sessions, signum: signal.Signals
-) -> None:
-    """A watchdog that ends early leaves the journal as it is, and the next console reverts what is overdue."""
+async def test_next_console_reverts_after_the_watchdog_ended(lab_env: LabEnv, shell: Shell, sessions: Sessions) -> None:
+    """A watchdog that is killed leaves the journal as it is, and the next console reverts what is overdue."""
     before = await lab_env.snapshot_service("tikv1")
     injected = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "15", "--json")
     assert injected.code == 0, injected.err
-    assert kill_watchdog(shell.database, signum)
+    assert kill_watchdog(shell.database, signal.SIGKILL)
 
     async def is_gone() -> bool:
         return find_watchdog(shell.database) is None

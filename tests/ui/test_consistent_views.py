@@ -292,8 +292,8 @@ async def test_external_incident_is_listed_without_detection_time() -> None:
     (view,) = await replay(dataclasses.replace(record, observations=kept), (record.duration,))
     async with open_app(view=view, size=(160, 48)) as driver:
         assert re.search(
-            r"kill tikv0 detected in 0.\ds · clients stalled \d+s.* "
-            r"▲ pause pd0 not injected here · during another fault",
+            r"kill tikv0 detected in 0.\ds · clients stalled \d+s.*"
+            r"· pause pd0 not injected here · during another fault",
             read_body(driver.read_text("#faults")),
         )
 
