@@ -171,7 +171,7 @@ def _find_quorum_loss(
     for role in VOTING_ROLES:
         failed_count = sum(find_role(cluster, name) is role for name in failed_names)
         count = len(list_components(cluster, role))
-        if failed_count and 2 * failed_count > count:
+        if count > 1 and 2 * failed_count > count:  # A sole server keeps its own diagnosis.
             test = load_signatures()[FaultType.QUORUM_LOSS].confirm
             supporting = (f"{failed_count} of {count} are down", *evidence)
             return Hypothesis(FaultType.QUORUM_LOSS, role.traits.family, confidence, supporting, test=test)

@@ -164,11 +164,15 @@ def _is_real(statement: Statement, history: History) -> bool:
 def check_failures_are_named(history: History, _setup: Setup) -> Iterator[str]:
     """Every server that has failed is named in an open incident, however many have."""
     failures = [cause for cause in history.causes if cause.kind in COMPLETE_FAILURES]
+    blind_at: dict[str, float] = {}  # While no server responds, none can be told from the console's own link.
     for frame in history.frames:
+        if frame.is_blind:
+            blind_at[frame.user] = frame.at
         if frame.is_blind or any(link.user == frame.user for link in history.bad_links):
             continue
         for cause in failures:
-            is_due = frame.opened < cause.began and cause.began + NAMING_S < frame.at < cause.ended
+            visible_at = max(cause.began, blind_at.get(frame.user, 0.0))
+            is_due = frame.opened < cause.began and visible_at + NAMING_S < frame.at < cause.ended
             if is_due and cause.server not in frame.named:
                 yield f"{frame.user} was not told of {cause} at {frame.at:.1f}s"
 
