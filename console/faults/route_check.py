@@ -12,7 +12,7 @@ from console.observe.instance_facts import InstanceFacts
 from .platform import DoctorCheck
 
 CONNECT_TIMEOUT_S = 3.0
-# The guard counts a voter that it cannot probe as lost. Without TiDB's port, only the SQL metrics are missing.
+# Faults on voters are detected through these ports. Without TiDB's port, only the SQL metrics are missing.
 _REQUIRED_ROLES = (Role.PD, Role.STORE)
 
 
@@ -41,6 +41,6 @@ async def _check_route(server: InstanceFacts, url: str) -> DoctorCheck | None:
         writer.close()
         return None
     is_required = server.role in _REQUIRED_ROLES
-    effect = "the guard counts it as lost" if is_required else "its SQL traffic is not measured"
+    effect = "it cannot be probed" if is_required else "its SQL traffic is not measured"
     message = f"{server.service} is running, but {address.netloc} {failure}, so {effect}"
     return DoctorCheck("routes", False if is_required else None, message, "open that port to this host")

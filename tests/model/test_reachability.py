@@ -18,7 +18,7 @@ from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Cluster, Instance, SourceHealth
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
-from console.model.health.component_health import Condition, list_failing
+from console.model.health.component_health import Condition, list_failing, list_unconfirmed
 from console.model.health.quorum import build_quorums
 from console.model.health.reachability import Reachability, evaluate_reachability
 from console.model.observation import DOCKER, Observation
@@ -185,6 +185,18 @@ def test_refused_port_is_not_a_dead_store_while_pd_gets_heartbeats(since: float)
     assert {health.why for health in list_failing(states[-1])} == {
         "probes from this host are refused, but PD still gets its heartbeats"
     }
+
+
+@pytest.mark.parametrize(("act", "is_counted"), [(do_nothing, True), (disconnect_networks, False)])
+def test_store_that_never_responded_is_a_voter_only_while_pd_hears_from_it(act, is_counted: bool) -> None:
+    observations = cut(drop_platform(simulate(act, ("tikv0",))), dict.fromkeys(("tikv0", READER), (0, END_S + 1)))
+    states = [each for each in replay(observations) if each.t > 4]
+
+    def is_safe(cluster: Cluster) -> bool:
+        return not build_quorums(cluster, Placement()).find_losses(["tikv1", *list_unconfirmed(cluster, bool)])
+
+    assert not is_safe(states[0]), "no heartbeat has followed the first timeout yet"
+    assert is_safe(states[-1]) == is_counted
 
 
 def test_last_known_state_predates_the_cut() -> None:

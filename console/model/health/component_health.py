@@ -461,9 +461,16 @@ def list_unconfirmed(cluster: Cluster, is_probed: Callable[[str], bool]) -> list
                 is_silent = not probe.at and is_probed(health.name)
             else:
                 is_silent = find_last_response(cluster, health.name) <= probe.down_since + MAX_RESPONSE_TRAVEL_S
-            if is_silent and not health.failing:
+            awaits_heartbeat = may_be_firewalled(cluster, health) and health.doubt is Reachability.UNDECIDED
+            if (is_silent and not health.failing) or awaits_heartbeat:
                 names.append(health.name)
     return names
+
+
+def may_be_firewalled(cluster: Cluster, health: ComponentHealth) -> bool:
+    """Return whether a store's port has never responded to this host, although PD does not miss the store."""
+    is_undisputed = health.doubt in (Reachability.SEEN_BY_PD, Reachability.UNDECIDED)
+    return is_undisputed and health.role is Role.STORE and cluster.get_port_probe(health.name).last_ok is None
 
 
 def list_unreachable(cluster: Cluster, doubt: Reachability) -> set[str]:

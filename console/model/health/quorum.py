@@ -24,7 +24,7 @@ from console.model.component import VOTING_ROLES, Role, format_names, natural_so
 from console.model.placement import PlacedStore, Placement, RegionPeers, VoterLayout
 from console.util.structs import replace
 
-from .component_health import Condition, evaluate_component
+from .component_health import Condition, evaluate_component, may_be_firewalled
 from .membership import has_votes, is_in_other_cluster, list_components
 from .worst_placement import AllowedPlacements
 
@@ -337,6 +337,8 @@ def _explain_unavailable(cluster: Cluster, name: str, role: Role, *, is_located:
     if name in cluster.unstarted_members:
         return _UNSTARTED
     health = evaluate_component(cluster, name, role)
+    if may_be_firewalled(cluster, health):
+        return ""  # Until PD confirms it, `list_unconfirmed` has it.
     if health.doubt is not None:
         return _UNREACHABLE
     if health.failing:
