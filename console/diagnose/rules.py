@@ -152,6 +152,8 @@ def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) ->
     if all(each.fault in _OUTAGE_FAULTS for each in deciding):
         down_names = [name for name in names if _is_known_down(name, incident, cluster)]
         joint = _find_quorum_loss(down_names, cluster, confidence, evidence)
+    elif len({each.fault for each in deciding}) > 1:  # No single fault explains them all.
+        confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
     if joint is None:
         joint = replace(individual[0], component=",".join(names), confidence=confidence, supporting=evidence)
     return (joint, *individual)[:MAX_HYPOTHESES]

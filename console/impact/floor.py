@@ -165,7 +165,7 @@ def _learn_background(state: OutageState, interval: TrafficSample, health_checks
     standing_sessions = min(state.standing_sessions, interval.sessions.in_flight)
     if interval.count:
         served = (*served, interval)[-MIN_BASELINE_INTERVALS:]
-        if _has_client(served, interval.t):
+        if len(served) > 1 and _has_client(served, interval.t):  # A hang may have begun in the only one.
             standing_sessions = fmean(each.sessions.unfinished for each in served)
     return replace(
         state,

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from console.detect.sql_rules import MIN_HARMFUL_EXTRA, MIN_OUTAGE_SHARE
 from console.impact.sql_text import describe_database_time, describe_lead_statement, find_waits
 from console.model.cluster import Cluster
-from console.model.component import format_names
+from console.model.component import Role, format_names
 from console.model.cpu_saturation import find_saturated_servers
 from console.model.database_time import (
     LARGE_RISE,
@@ -23,6 +23,7 @@ from console.model.database_time import (
     subtract_baseline,
 )
 from console.model.error_codes import OTHER_CODE, describe_code
+from console.model.health.membership import list_components
 from console.model.incident import Incident
 from console.model.sql_causes import (
     LIMIT_ERRORS,
@@ -185,7 +186,8 @@ def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
         return _explain_hop(facts, Layer.TIDB)
     action = _PROXY_ACTION
     is_rejection = latest.result is not ConnectResult.SILENT
-    missed_times = (facts.cluster.get_port_probe(name).missed_at or 0.0 for name in facts.cluster.sql_servers)
+    servers = list_components(facts.cluster, Role.TIDB)
+    missed_times = (facts.cluster.get_port_probe(name).missed_at or 0.0 for name in servers)
     has_silent_server = max(missed_times, default=0.0) > max(0.0, latest.t - MAX_EVIDENCE_AGE_S)
     if has_silent_server and latest.result is not ConnectResult.REFUSED:
         evidence = ("A TiDB server did not respond either, and the proxy may have chosen that one.",)

@@ -146,11 +146,11 @@ def test_same_seed_gives_the_same_history() -> None:
         pytest.param((600127, 600809), id="a stall outlasts its fault"),
         pytest.param((600168, 600615), id="a hung disk has only indirect symptoms"),
         pytest.param((600432, 600826), id="a store looks for the new PD leader"),
-        pytest.param((600473, 600936), id="the proxy chooses a silent TiDB server"),
+        pytest.param((600473, 600936, 701461), id="the proxy chooses a silent TiDB server"),
         pytest.param((600517, 601266), id="the link slows down as servers fail"),
-        pytest.param((600582, 601055), id="servers have just returned"),
+        pytest.param((600582, 601055, 701671), id="servers have just returned"),
         pytest.param((600786, 600878), id="an inject call outlasts its revert"),
-        pytest.param((601141, 601503), id="a stall distorts the counters"),
+        pytest.param((601141, 601503, 701874), id="a stall distorts the counters"),
     ],
 )
 def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:
