@@ -76,6 +76,7 @@ class Undo(SettingsUndo):
     service: str  # the target's name in the console
     role: str
     host: NotRequired[str]
+    is_port_blocked: NotRequired[bool]  # The store's status port did not respond before the fault either.
 
 
 class InstanceUndo(Undo):
@@ -382,7 +383,9 @@ async def check_running(lab: Lab, undo: InstanceUndo) -> list[Check]:
     if not facts.running or facts.paused or facts.state == "restarting":
         return [Check(ok=False, message=f"{facts.service} is {facts.state_text}", final=False)]
     checks = [Check(ok=True, message=f"{facts.service} is running (since {facts.started_at[:19]}Z)")]
-    ok, message = await lab.check_health(facts)
+    ok, message = True, f"{facts.service}: its health port is unreachable from this host, not checked"
+    if not undo.get("is_port_blocked"):
+        ok, message = await lab.check_health(facts)
     checks.append(Check(ok, message, final=ok))
     if undo.get("role") == "store" and ok:
         checks.append(await _check_with_pd(lab, facts))
