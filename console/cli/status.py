@@ -153,7 +153,7 @@ async def _wait_for_hosts(session: Session) -> None:
     await session.wait_until(lambda: all(map(is_silent, list_pending())), HOST_WAIT_S)
     for host in list_pending():
         health = HealthReporter(lab.name_host_source(host), session.feed, session.clock, HOST_WAIT_S)
-        health.report_failure(f"{lab.describe_host(host)} did not respond within {session.cluster.t:.0f}s")
+        health.report_failure(f"{lab.describe_host(host)} did not respond in time")
 
 
 def to_data(view: View) -> dict[str, Any]:

@@ -52,6 +52,13 @@ STEADY_INTERVALS = tuple(build_traffic(t=INCIDENT_START + n, ops=900.0) for n in
 EXAMPLES: dict[Clue, Evidence] = {
     Clue.RUNNING: collect_evidence(cluster=build_running_cluster()),
     Clue.ALIVE_BUT_REFUSED: collect_evidence(build_finding(Symptom.REFUSED), cluster=build_running_cluster()),
+    Clue.HOST_SILENT: collect_evidence(
+        cluster=Cluster(
+            t=NOW,
+            instances={"tikv1": Instance("lab-tikv1-1", "tikv1", Role.STORE, "unobservable")},
+            probes={"tikv1": {"status": Probe(Reach.SILENT, at=NOW, misses=2)}},
+        )
+    ),
     Clue.CAME_BACK: collect_evidence(build_finding(Symptom.REFUSED, cleared=INCIDENT_START + 3)),
     Clue.SILENT_END: collect_evidence(build_finding(Symptom.EXITED, fault=FaultType.KILL, other=EndReason.SILENT)),
     Clue.LONG_SILENCE: collect_evidence(build_finding(Symptom.SILENT)),

@@ -205,6 +205,6 @@ async def test_status_names_an_engine_whose_request_outlasts_the_wait(hosts: Two
     session = await open_session(Options(address=hosts.address, home=hosts.home, read_only=True, record=False))
     try:
         await status._wait_for_hosts(session)  # The session has not started, so no engine reports.
-        assert "the engine on b did not respond within 0.01s" in list_source_errors(session.view().cluster)
+        assert "the engine on b did not respond in time" in list_source_errors(session.view().cluster)
     finally:
         await session.close("test finished")

@@ -223,14 +223,16 @@ def test_member_health_is_unknown_without_pd_api_response() -> None:
         (SILENT_PROBE, -4.0, -1.0, Level.RED),
         (SILENT_PROBE, 9.0, -1.0, Level.BLIND),
         (SILENT_PROBE, -4.0, 12.0, Level.BLIND),
-        (replace(REFUSED_PROBE, last_ok=4.5), 1.0, 12.0, Level.RED),
+        (replace(REFUSED_PROBE, last_ok=4.5), -4.0, 12.0, Level.RED),
+        (replace(REFUSED_PROBE, last_ok=4.5), 1.0, -1.0, Level.BLIND),
     ],
-    ids=["silent without heartbeats", "silent with heartbeats", "silent while overloaded", "refused while overloaded"],
+    ids=["no heartbeats", "heartbeats", "silent while overloaded", "refused while overloaded", "heartbeat not due"],
 )
 def test_failed_probes_alone_do_not_mean_quorum_loss(probe, beat_at, sick_until, level) -> None:
     """At t=10, the only store has failed its probes since t=5. A heartbeat from t=-4 is overdue.
 
-    A later heartbeat, or a console that is still lagging, casts doubt on timeouts. A closed port is conclusive.
+    A later heartbeat, or a console that is still lagging, casts doubt on timeouts. A closed port of a running
+    process is conclusive once its heartbeat is overdue.
     """
     cluster = replace(
         build_store_cluster(replace(probe, down_since=5.0)),

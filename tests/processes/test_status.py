@@ -38,5 +38,5 @@ def test_silent_host_is_reported_by_name(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(status, "HOST_WAIT_S", 0.01)
     output = run_status()
 
-    assert f"{silent_host} did not respond within" in output
+    assert f"{silent_host} did not respond in time" in output
     assert "engine" not in output

@@ -119,9 +119,9 @@ intent ───► applying ───► applied ───► verified
   └──► reverted: nothing was changed            └──► partial, failed: stuck
 ```
 
-- A timed-out engine call can take effect up to {MAX_PENDING_CALL_S:g}s later. Until then, a **watched** fault is\
- checked
-  every {CHECK_INTERVAL_S:g}s and reverted again if necessary.
+- A timed-out engine call can take effect up to {MAX_PENDING_CALL_S:g}s later, or after a cut link returns.
+  Until then, a **watched** fault is checked every {CHECK_INTERVAL_S:g}s and reverted again if necessary.
+  If the call is a graceful shutdown, the revert is PARTIAL.
 - A **stuck** injection blocks new ones until a revert succeeds or its container is removed.
 - Every {END_PERIOD_S:g}s, the console or watchdog cleans up faults that were undone externally (for example, with
   `docker start`).
