@@ -12,7 +12,7 @@ from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import find_lost_majority
 from console.model.health.component_health import Condition, evaluate_components
 from console.model.incident import Incident
-from console.model.vocabulary import FaultType
+from console.model.vocabulary import FaultType, Symptom
 from console.util.formatting import join_words
 
 from .rules import MAX_HYPOTHESES
@@ -30,6 +30,8 @@ def lead_with_quorum_loss(
     role = find_lost_majority(cluster) if incident.is_confirmed and incident.cause_ended is None else None
     if role is None or hypotheses[0].fault == FaultType.QUORUM_LOSS:
         return hypotheses
+    if any(each.active and each.symptom is Symptom.PATCHY for each in incident.findings):
+        return hypotheses  # A server that responds now and then still votes.
     voters = evaluate_components(cluster, role)
     lost = {health.name for health in voters if health.condition is Condition.LOST}
     failures = [each for each in incidents if each.cause_ended is None and not lost.isdisjoint(each.components)]
