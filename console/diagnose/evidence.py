@@ -198,8 +198,8 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
     if not onsets or cluster.sparse or cluster.traits.is_proxied:
         return False
     if Clue.ALIVE_BUT_REFUSED in evidence.clues:  # It may be an exit that the platform has yet to list.
-        may_be_firewalled = evaluate_component(cluster, name, evidence.role).doubt is not None
-        return may_be_firewalled or cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
+        is_in_doubt = evaluate_component(cluster, name, evidence.role).doubt is not None
+        return is_in_doubt or cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
     return evidence.lacks_direct_result and cluster.get_probe(name, "direct").last_ok is not None
 
 
@@ -339,7 +339,7 @@ def _weaken_approximate_cap(evidence: Evidence, incident: Incident) -> None:
 
 
 def _weaken_few_resends(evidence: Evidence, incident: Incident) -> None:
-    """A few retransmissions may come from the console's own link, unless this server alone is slow or times out."""
+    """A few retransmissions may come from the console's link, unless this server alone is slow or times out."""
     strong = {finding.symptom for finding in list_findings(incident, evidence.component) if finding.is_strong}
     if Symptom.RESENDS in evidence.clues and strong.isdisjoint((Symptom.RESENDS, Symptom.SLOW, Symptom.PATCHY)):
         evidence.weak.add(Symptom.RESENDS)

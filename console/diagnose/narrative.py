@@ -131,7 +131,7 @@ def diagnose(
         title=_write_headline(signature, shown_fault, best.confidence, incident, title_placeholders),
         cause=_name_cause(signature, best.confidence),
         domain_servers=" ".join(
-            _drop_empty(_list_locations(best), _describe_domain(affected_names, incident, cluster))
+            _drop_empty(_describe_locations(best), _describe_domain(affected_names, incident, cluster))
         ),
         reasons=list(_describe_reasons(best, quoted_names, incident, cluster.traits.noun, signature)),
         clients=[] if is_violation else _describe_clients(incident, impact, cluster.t),
@@ -191,7 +191,7 @@ def _choose_signature(fault: str, clues: Container[str], names: list[str], clust
     )
 
 
-def _list_locations(hypothesis: Hypothesis) -> str:
+def _describe_locations(hypothesis: Hypothesis) -> str:
     return f"The cluster lost {', then '.join(hypothesis.locations)}." if hypothesis.locations else ""
 
 

@@ -212,7 +212,7 @@ def _explain_components(
 
 
 def _may_be_partition(scored: ScoredSignature, incident: Incident, cluster: Cluster) -> bool:
-    """Return whether the console's own probes have yet to rule out a partition that looks like this fault."""
+    """Return whether the port probes have yet to rule out a partition that looks like this fault."""
     if scored.signature.fault is FaultType.ISOLATE_CLIENTS:  # The console must have reached the server all along.
         return (cluster.get_port_probe(scored.evidence.component).missed_at or 0.0) > incident.began
     return scored.signature.fault is FaultType.PAUSE and scored.evidence.lacks_direct_result

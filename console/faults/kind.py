@@ -383,8 +383,10 @@ async def check_running(lab: Lab, undo: InstanceUndo) -> list[Check]:
     if not facts.running or facts.paused or facts.state == "restarting":
         return [Check(ok=False, message=f"{facts.service} is {facts.state_text}", final=False)]
     checks = [Check(ok=True, message=f"{facts.service} is running (since {facts.started_at[:19]}Z)")]
-    ok, message = True, f"{facts.service}: its health port is unreachable from this host, not checked"
-    if not undo.get("is_port_blocked"):
+    if undo.get("is_port_blocked"):
+        ok = True
+        message = f"{facts.service}: its health port is unreachable from this host, not checked"
+    else:
         ok, message = await lab.check_health(facts)
     checks.append(Check(ok, message, final=ok))
     if undo.get("role") == "store" and ok:

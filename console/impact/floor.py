@@ -42,11 +42,13 @@ def update_outages(load: Workload) -> Workload:
     source = Source(load.counted_by)
     if source is Source.STORES:  # Clients retry the errors of stores.
         return load
-    earlier, state = load.earlier_outages, load.outages
+    earlier = load.earlier_outages
+    state = load.outages
     if load.intervals and load.intervals[-1].t <= state.t:
         state = earlier
     for interval in load.intervals[bisect_right(load.intervals, state.t, key=attrgetter("t")) :]:
-        earlier, state = state, _add_interval(state, interval, source)
+        earlier = state
+        state = _add_interval(earlier, interval, source)
     return replace(load, earlier_outages=earlier, outages=state)
 
 
@@ -95,7 +97,7 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
     if successes <= GAP_SHARE * interval.errors:  # The counters of one page are not read at the same moment.
         successes = 0.0
     tolerated = outage.tolerated_successes - successes
-    if source is Source.TIDB:  # It also counts monitoring queries, including the console's own.
+    if source is Source.TIDB:  # It also counts monitoring queries, including inspection queries.
         tolerated += min(STALL_SHARE * attempts, MIN_CLIENT_OPS * interval.seconds)
     silence_s = interval.t - interval.seconds - outage.tried_at
     # Monitoring queries come in bursts, so an outage can run into debt until it is long enough to be confirmed.

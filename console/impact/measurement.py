@@ -24,7 +24,7 @@ from .tracks import ApplicationTrack, ProbeTrack, TrafficTrack
 
 
 class ImpactLog:
-    """Measures client impact as a session goes on. The cost of an update does not grow with the session or an outage.
+    """Measures client impact during a session. The cost of an update does not grow with the session or an outage.
 
     Update it before the cluster discards samples, which happens after `MAX_INTERVALS` or when the source changes::
 
@@ -174,7 +174,8 @@ class ImpactLog:
 
 def is_workload_replaced(before: Cluster, after: Cluster) -> bool:
     """Return whether the later snapshot has discarded all intervals of the earlier one."""
-    old, new = before.workload.intervals, after.workload.intervals
+    old = before.workload.intervals
+    new = after.workload.intervals
     return bool(old) and (not new or new[0].t > old[-1].t)
 
 

@@ -111,7 +111,8 @@ class TrafficTrack:
 
     def _settle(self, count: int, found: Sequence[ImpactPeriod], rated: Sequence[RatedSample]) -> None:
         """Settle the first `count` recent samples."""
-        settled_facts, self._facts = self._facts[:count], self._facts[count:]
+        settled_facts = self._facts[:count]
+        self._facts = self._facts[count:]
         self._rated = self._rated[count:]
         self._settled_samples = (*self._settled_samples, *(facts.sample for facts in settled_facts))[-MAX_INTERVALS:]
         settled = list(filter(None, [self._settled_rater.rate(facts, *self._events) for facts in settled_facts]))

@@ -166,7 +166,8 @@ def _find_lines(text: str) -> Iterator[str]:
     requests = ""
     if (start := text.find(f"\n{_REQUEST_METRIC}")) >= 0:
         end = text.find("\n", text.rfind(f"\n{_REQUEST_METRIC}") + 1)
-        requests, text = text[start + 1 : end + 1], text[:start] + text[end:]
+        requests = text[start + 1 : end + 1]
+        text = text[:start] + text[end:]
     previous_end = 0
     for metric in _METRICS:
         if metric == _REQUEST_METRIC:

@@ -293,9 +293,13 @@ class SimObserver:
 
     def _read_metrics(self, node: StoreNode | TidbServer) -> None:
         if isinstance(node, TidbServer):
-            kind, reduce, poll = SQL_METRICS_KIND, tidb_metrics.reduce_sql_metrics, Poll.SQL_METRICS
+            kind = SQL_METRICS_KIND
+            reduce = tidb_metrics.reduce_sql_metrics
+            poll = Poll.SQL_METRICS
         else:
-            kind, reduce, poll = "metrics", tikv_metrics.reduce_metrics, Poll.STORE_METRICS
+            kind = "metrics"
+            reduce = tikv_metrics.reduce_metrics
+            poll = Poll.STORE_METRICS
 
         def handle_outcome(outcome: Outcome) -> None:
             if outcome.get("status") == 200:

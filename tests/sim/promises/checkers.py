@@ -164,7 +164,7 @@ def _is_real(statement: Statement, history: History) -> bool:
 def check_failures_are_named(history: History, _setup: Setup) -> Iterator[str]:
     """Every server that has failed is named in an open incident, however many have."""
     failures = [cause for cause in history.causes if cause.kind in COMPLETE_FAILURES]
-    blind_at: dict[str, float] = {}  # While no server responds, none can be told from the console's own link.
+    blind_at: dict[str, float] = {}  # While no server responds, the console's link may be the cause.
     for frame in history.frames:
         if frame.is_blind:
             blind_at[frame.user] = frame.at

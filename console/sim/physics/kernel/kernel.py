@@ -158,7 +158,8 @@ class SimKernel(SimTimeline):
         if self._depth == 0:
             self.update_counters()
         self._depth += 1
-        was_settled, self._is_settled = self._is_settled, False
+        was_settled = self._is_settled
+        self._is_settled = False
         for results in self._caches:
             results.clear()
         try:
