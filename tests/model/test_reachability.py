@@ -15,13 +15,13 @@ from console.extras.watch.alerts.alert import Phase
 from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister
 from console.impact.cluster_status import build_cluster_status
-from console.model.cluster import Cluster, Instance, SourceHealth
+from console.model.cluster import Cluster, Instance, Probe, SourceHealth
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
 from console.model.health.component_health import Condition, list_failing, list_unconfirmed
 from console.model.health.quorum import build_quorums
 from console.model.health.reachability import Reachability, evaluate_reachability
-from console.model.observation import DOCKER, Observation
+from console.model.observation import DOCKER, Observation, Reach
 from console.model.placement import Placement
 from console.model.reads import READER
 from console.model.view import Mode, View
@@ -124,6 +124,15 @@ def test_cut_link_is_never_an_outage(seed: int) -> None:
     assert_nothing_is_down(clusters)
     assert {tuple(list_reasons(each, ())) for each in clusters if 19 < each.t < 26} == {(UNREACHABLE,)}
     assert evaluate_level(clusters[-1], ()) is Level.GREEN
+
+
+def test_heartbeat_of_the_first_listing_does_not_vouch_for_a_store() -> None:
+    """PD's clock is not yet known, so the newest heartbeat seems to be as new as each listing."""
+    row = {"id": 1, "addr": "tikv1:20160", "state": "Up", "last_heartbeat": 10**12}
+    observations = [Observation(t, "pd0", "stores", {"status": 200, "body": [row]}) for t in (2.5, 3.0)]
+    probe = Probe(Reach.SILENT, at=3.0, misses=2, down_since=0.3)
+
+    assert evaluate_reachability(fold_all(observations), "tikv1", probe) is Reachability.UNDECIDED
 
 
 def test_closed_tunnel_is_not_an_outage() -> None:

@@ -128,7 +128,7 @@ def _consult_heartbeats(cluster: Cluster, pd: PdStore, silent_since: float, now:
         return Reachability.DOWN
     if now - pd.at > MAX_REPORT_AGE_S:
         return None
-    if pd.beat_after is not None and pd.beat_after < silent_since:  # the heartbeat may predate the silence
+    if pd.beat_after is None or pd.beat_after < silent_since:  # the heartbeat may predate the silence
         return Reachability.UNDECIDED
     return Reachability.SEEN_BY_PD if pd.beat_at > silent_since + MAX_REPORT_ERROR_S else Reachability.UNDECIDED
 
