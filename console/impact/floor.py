@@ -12,7 +12,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Sequence
 from operator import attrgetter
-from statistics import fmean
+from statistics import fmean, median
 
 from console.model.cluster import Outage, OutageState, TrafficSample, Workload
 from console.model.impact_periods import Source
@@ -71,6 +71,7 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
     if state.current is not None and not state.current.is_confirmed and began - state.t > HOLD_S:
         state = replace(state, current=None)  # Unmeasured time does not count toward `OUTAGE_S`.
     state, failed_logins = _discount_health_checks(replace(state, t=interval.t), interval)
+    health_checks = interval.sessions.failed_logins - failed_logins
     outage = state.current
     if outage is None:
         usual_logins_per_s = state.healthy_failed_logins / max(1.0, state.healthy_s)
@@ -84,11 +85,13 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
         attempts += interval.sessions.waiting * interval.seconds
 
     if (attempts or state.current) and (continued := _continue_outage(outage, interval, attempts, source)):
+        if state.healthy_s < MIN_BASELINE_S:  # A session that starts in an outage has no better time to learn them.
+            state = _learn_health_checks(state, interval, health_checks)
         return replace(state, current=continued)
     if outage.is_confirmed:
         earlier = (*state.earlier, replace(outage, is_ongoing=False))
         state = replace(state, earlier=earlier[-MIN_BASELINE_INTERVALS:])
-    return _learn_background(replace(state, current=None), interval, interval.sessions.failed_logins - failed_logins)
+    return _learn_sessions(_learn_health_checks(replace(state, current=None), interval, health_checks), interval)
 
 
 def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, source: Source) -> Outage | None:
@@ -127,7 +130,8 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
 def _discount_health_checks(state: OutageState, interval: TrafficSample) -> tuple[OutageState, float]:
     """Return the new state, and the failed logins beyond those that a proxy's health checks can explain."""
     max_per_s = MAX_HEALTH_CHECKS_PER_S
-    if state.served and state.healthy_s >= MIN_BASELINE_S:  # A rare check may not have been seen, so count one more.
+    has_seen_client = bool(state.served) or state.current is not None
+    if has_seen_client and state.healthy_s >= MIN_BASELINE_S:  # A rare check may have been missed, so count one more.
         max_per_s = ERROR_RATE_RATIO * (state.healthy_failed_logins + 1) / state.healthy_s
     tolerated = state.tolerated_logins + max_per_s * interval.seconds - interval.sessions.failed_logins
     return replace(state, tolerated_logins=min(max(0.0, tolerated), max_per_s * OUTAGE_S + 1)), max(0.0, -tolerated)
@@ -135,7 +139,7 @@ def _discount_health_checks(state: OutageState, interval: TrafficSample) -> tupl
 
 def _find_first_attempt(served: Sequence[TrafficSample], t: float) -> float:
     """Return `t`, unless new errors came with the last successes, and clients may have backed off since then."""
-    if len(served) < MIN_BASELINE_INTERVALS or t - served[-1].t >= OUTAGE_S:
+    if len(served) <= 1 or t - served[-1].t >= OUTAGE_S:
         return t
     has_new_errors = served[-1].errors > ERROR_RATE_RATIO * fmean(each.errors for each in served[:-1])
     return min(t, served[-1].t) if has_new_errors else t
@@ -151,10 +155,11 @@ def _find_min_waiting(state: OutageState, t: float) -> float:
     has_just_stopped = len(served) == MIN_BASELINE_INTERVALS and t - served[-1].t <= HOLD_S
     if not has_just_stopped or not _has_client(served, t):
         return state.standing_sessions + MIN_HUNG_SESSIONS - 0.5
-    busy = fmean(each.sessions.in_flight for each in served) - state.standing_sessions
+    busy = median(each.sessions.in_flight for each in served) - state.standing_sessions
     connected = fmean(each.sessions.connected for each in served) or MIN_HUNG_SESSIONS
     rise = min(MIN_HUNG_SESSIONS, 1 + busy / 2) - 0.5  # A busier client leaves more doubt about the standing sessions.
-    return max(state.standing_sessions + rise, min(MIN_HUNG_SESSIONS, connected) - 0.5)
+    standing_waiters = min(state.standing_sessions, median(each.sessions.waiting for each in served))
+    return max(standing_waiters + rise, min(MIN_HUNG_SESSIONS, connected) - 0.5)
 
 
 def _has_client(served: Sequence[TrafficSample], t: float) -> bool:
@@ -162,17 +167,16 @@ def _has_client(served: Sequence[TrafficSample], t: float) -> bool:
     return sum(each.count for each in served) > MIN_CLIENT_OPS * max(HOLD_S, t - served[0].t + served[0].seconds)
 
 
-def _learn_background(state: OutageState, interval: TrafficSample, health_checks: float) -> OutageState:
+def _learn_sessions(state: OutageState, interval: TrafficSample) -> OutageState:
     served = state.served
     standing_sessions = min(state.standing_sessions, interval.sessions.in_flight)
     if interval.count:
         served = (*served, interval)[-MIN_BASELINE_INTERVALS:]
         if len(served) > 1 and _has_client(served, interval.t):  # A hang may have begun in the only one.
-            standing_sessions = fmean(each.sessions.unfinished for each in served)
-    return replace(
-        state,
-        served=served,
-        standing_sessions=standing_sessions,
-        healthy_s=state.healthy_s + interval.seconds,
-        healthy_failed_logins=state.healthy_failed_logins + health_checks,
-    )
+            standing_sessions = median(each.sessions.unfinished for each in served)
+    return replace(state, served=served, standing_sessions=standing_sessions)
+
+
+def _learn_health_checks(state: OutageState, interval: TrafficSample, count: float) -> OutageState:
+    healthy_s = state.healthy_s + interval.seconds
+    return replace(state, healthy_s=healthy_s, healthy_failed_logins=state.healthy_failed_logins + count)

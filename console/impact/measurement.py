@@ -203,6 +203,8 @@ def _remove_overlaps(periods: Iterable[ImpactPeriod], earlier: Sequence[ImpactPe
         previous = next(same_type, None)
         if previous is None or previous.ended <= period.began:
             kept.append(period)
+        elif previous.is_ongoing and period.is_ongoing and previous in kept:  # Both sources report the same impact.
+            kept[kept.index(previous)] = replace(previous, ended=max(previous.ended, period.ended))
         elif previous.ended < period.ended:
             kept.append(replace(period, began=previous.ended))
     return kept

@@ -124,7 +124,10 @@ def check_impact_figures(history: History, _setup: Setup) -> Iterator[str]:
             continue
         if is_watched and not _has_lost_tidb(history, min(times), max(times)):
             shown = sum(each.errors for each in last.periods if each.type == "failing")
-            if abs(shown - len(times)) > max(1, ERROR_TOLERANCE * len(times)):
+            # A TiDB server that is lost takes the errors since its last scrape with it.
+            scraped = [t for t in times if not _has_lost_tidb(history, t, t + SCRAPE_S)]
+            tolerance = max(1, ERROR_TOLERANCE * len(times))
+            if not len(scraped) - tolerance <= shown <= len(times) + tolerance:
                 yield f"{last.user} was told of {shown} errors, but there were {len(times)}"
 
 
@@ -136,8 +139,13 @@ def _measure_low_time(history: History, outage: _Outage) -> float:
     """Return the duration of an outage, with the adjacent time in which the app got almost nothing either."""
     abandoned = {each.ended for each in history.app_requests if each.is_abandoned}
     successes = [t for t in _list_successes(history) if t not in abandoned]
-    before = sorted(min(QUIET_S, outage.last_success - t) for t in successes if t < outage.last_success)
-    after = [min(QUIET_S, t - outage.ended) for t in successes if t > outage.ended]
+
+    def measure_distance(t: float, edge: float) -> float:
+        is_waiting = any(each.began + STALL_TOLERANCE_S < t < each.ended for each in history.app_requests)
+        return abs(t - edge) if is_waiting else min(QUIET_S, abs(t - edge))
+
+    before = [measure_distance(t, outage.last_success) for t in reversed(successes) if t < outage.last_success]
+    after = [measure_distance(t, outage.ended) for t in successes if t > outage.ended]
     low_s = [
         max((distance_s for count, distance_s in enumerate(side) if count <= LOW_RATE * distance_s), default=0.0)
         for side in (before, after)

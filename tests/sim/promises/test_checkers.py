@@ -151,6 +151,10 @@ def test_same_seed_gives_the_same_history() -> None:
         pytest.param((600582, 601055, 701671), id="servers have just returned"),
         pytest.param((600786, 600878), id="an inject call outlasts its revert"),
         pytest.param((601141, 601503, 701874), id="a stall distorts the counters"),
+        pytest.param((800615, 800694), id="a store is cut off just before the console starts"),
+        pytest.param((800419, 801675), id="an outage begins before there is a baseline"),
+        pytest.param((801288, 801600), id="batch jobs run during a hang"),
+        pytest.param((800245, 801991), id="TiDB is lost during an outage"),
     ],
 )
 def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:
