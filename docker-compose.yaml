@@ -13,7 +13,7 @@ x-labels: &labels
   chaos-console.data: "${LAB_DATA:-raw}"  # "raw" lets the built-in workload replace go-ycsb.
 
 x-pd: &pd
-  image: "${PD_IMAGE:-pingcap/pd:v8.5.5}"
+  image: "${PD_IMAGE:-pingcap/pd:v8.5.8}"
   # All members share an alias because old go-ycsb builds accept only one address.
   networks: { lab: { aliases: ["${LAB_DATA:-}pds"] } }
   labels: *labels
@@ -51,7 +51,7 @@ x-tikv-toml: &tikv-toml |
   max-thread-count = 2
 
 x-tikv: &tikv
-  image: "${TIKV_IMAGE:-pingcap/tikv:v8.5.5}"
+  image: "${TIKV_IMAGE:-pingcap/tikv:v8.5.8}"
   networks: [lab]
   labels: *labels
   restart: "no"
@@ -162,7 +162,7 @@ services:
         exec /go-ycsb run tikv -P /workloads/workloada $$COMMON -p operationcount=2000000000 -p target=$$TARGET
 
   tidb0:
-    image: "${TIDB_IMAGE:-pingcap/tidb:v8.5.5}"
+    image: "${TIDB_IMAGE:-pingcap/tidb:v8.5.8}"
     profiles: [tidb]
     networks: [lab]
     labels: *labels

@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        version: [v8.5.5, v7.5.7]
+        version: [v8.5, v7.5]  # each at its newest patch release
     env:
       VERSION: ${{ matrix.version }}
       TIUP_MIRRORS: https://tiup-mirrors.pingcap.com
@@ -27,6 +27,13 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends haproxy
+      # Three idle stores use about 6 GB, and the runner of a private repository has 8 GB.
+      - name: Add swap
+        run: |
+          sudo fallocate --length 6G "$RUNNER_TEMP/swap"
+          sudo chmod 600 "$RUNNER_TEMP/swap"
+          sudo mkswap "$RUNNER_TEMP/swap"
+          sudo swapon "$RUNNER_TEMP/swap"
       - name: Install TiUP
         run: |
           mkdir -p ~/.tiup/bin

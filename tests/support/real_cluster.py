@@ -22,7 +22,7 @@ TIMEOUT_S = 120.0
 STOP_GRACE_S = 30.0
 MEMORY_LIMIT_BYTES = 6 * 2**30  # data segment limit per server
 STORE_CONFIG = """
-memory-usage-limit = "1500MB"
+memory-usage-limit = "3GB"
 [storage]
 reserve-space = "0MB"
 reserve-raft-space = "0MB"

@@ -33,7 +33,7 @@ from .images import provide_helper, pull_missing
 from .lab import ADDRESS_LABEL, DockerLab
 
 LOG = logging.getLogger(__name__)
-DEFAULT_TAG = "v8.5.5"  # matches the bundled lab
+DEFAULT_TAG = "v8.5.8"  # matches the bundled lab
 ENGINE_DEADLINE_S = 20.0  # the engine responds slowly while it starts or removes a whole lab
 MEMBER_MEMORY_BYTES = 1 << 30
 OPEN_FILES = 20_000
