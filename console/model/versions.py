@@ -11,6 +11,9 @@ from typing import NamedTuple
 from .component import Role
 
 _VERSION_PATTERN = re.compile(r"v?(\d{1,4})\.(\d{1,4})\.(\d{1,4})\b")
+# These previews of 9.0 predate the features that were added in later patches of 8.5.
+_EARLY_PREVIEW = re.compile(r"v?9\.0\.0-(alpha|beta\.1)\b")
+_EARLY_PREVIEW_BASE = (8, 5, 1)
 
 
 class Feature(NamedTuple):
@@ -21,7 +24,7 @@ class Feature(NamedTuple):
 
     def is_missing_in(self, version: str | None) -> bool:
         """Return whether the version is known and predates the feature."""
-        release = parse_version(version)
+        release = _EARLY_PREVIEW_BASE if _EARLY_PREVIEW.match(version or "") else parse_version(version)
         return release is not None and release < self.since
 
 

@@ -10,6 +10,7 @@ from console.faults.lab import Lab
 from console.faults.pd import admin, slow_store_eviction
 from console.faults.version_check import check_versions
 from console.model.platform import PlatformError
+from console.model.versions import GRACEFUL_SHUTDOWN, VOLATILE_SETTINGS
 from console.observe.tidb_metrics import count_store_requests
 from console.tikv.pd_client import PdResponse
 from console.tikv.pd_responses import reduce_election
@@ -116,6 +117,15 @@ async def test_doctor_states_what_a_version_lacks(lab: Lab, monkeypatch: pytest.
     assert tikv.ok is None
     assert "7.5.7: slow-store evictions are inferred" in pd.message
     assert "do not move leaders" in tikv.message
+
+
+@pytest.mark.parametrize(
+    ("version", "is_missing"),
+    [("9.0.0-beta.1", True), ("v9.0.0-alpha", True), ("9.0.0-beta.2.pre", False), ("9.0.0", False)],
+)
+def test_early_previews_lack_the_features_of_later_patches(version: str, is_missing: bool) -> None:
+    assert GRACEFUL_SHUTDOWN.is_missing_in(version) == is_missing
+    assert not VOLATILE_SETTINGS.is_missing_in(version)
 
 
 @pytest.mark.parametrize("status", [200, 503], ids=["current", "unknown"])
