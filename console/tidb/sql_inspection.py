@@ -51,7 +51,11 @@ SUM(executions), SUM(latency) / 1e9 FROM (SELECT digest, MIN(LEFT(digest_text, {
 MIN(summary_begin_time) AS opened, MIN(first_seen) AS first_run, MAX(last_seen) AS last_run,
 SUM(exec_count) AS executions, SUM(sum_latency) AS latency FROM information_schema.cluster_statements_summary
 WHERE digest IN ({", ".join(["%s"] * MAX_ROWS)}) GROUP BY digest, plan_digest) AS plans GROUP BY 1 LIMIT {MAX_ROWS}"""
-_LONG_HISTORY = _HISTORY.replace("cluster_statements_summary", "cluster_statements_summary_history")
+# With persistent summaries, every TiDB server reads days of log files unless the query bounds this column.
+_LONG_HISTORY = _HISTORY.replace(
+    "cluster_statements_summary\nWHERE",
+    "cluster_statements_summary_history\nWHERE summary_end_time >= NOW() - INTERVAL 1 HOUR AND",
+)
 _DDL_JOBS = f"""{_SELECT} job_type, CONCAT_WS('.', NULLIF(db_name, ''), NULLIF(table_name, '')), state,
 TIMESTAMPDIFF(SECOND, create_time, NOW()) FROM information_schema.ddl_jobs LIMIT {MAX_ROWS}"""
 _DIGEST = re.compile(r"[0-9a-f]{64}")
@@ -88,8 +92,10 @@ async def _list_statements(session: SqlSession) -> tuple[RunningStatements, ...]
     query = _HISTORY
     before = await _read_histories(session, query, digests)
     if all(history.window_s < MIN_SUMMARY_WINDOW_S for _, history in before.values()):
-        query = _LONG_HISTORY
-        before = await _read_histories(session, query, digests)
+        longer = await _read_histories(session, _LONG_HISTORY, digests)
+        if longer:  # The time bound can exclude every row if a server reports its times in another zone.
+            query = _LONG_HISTORY
+            before = longer
     began = clock()
     await asyncio.sleep(RATE_INTERVAL_S if before else 0)
     after = await _read_histories(session, query, list(before))

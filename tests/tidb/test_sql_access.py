@@ -120,6 +120,7 @@ async def test_slow_store_keeps_the_statements(monkeypatch: pytest.MonkeyPatch) 
 @pytest.mark.parametrize(("window_s", "expected_s"), [(119, 1900), (120, 120)])
 async def test_earlier_summaries_are_read_only_early_in_a_window(monkeypatch, window_s: int, expected_s: int) -> None:
     async def execute(query: str, *values: str) -> list[tuple]:
+        assert "summary_history" not in query or "summary_end_time >=" in query
         if "statements_summary" in query:
             return [(DIGEST, "select ?", 1900 if "summary_history" in query else window_s, 5, 5, 40, 80.0)]
         return [(DIGEST, "app", 4, 9)] if "digest, user" in query else []
