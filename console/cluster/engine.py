@@ -317,6 +317,7 @@ def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
         members=members,
         sql_servers=drop(cluster.sql_servers),
         probes=drop(cluster.probes),
+        paths=drop(cluster.paths),
         sources=sources,
     )
 

@@ -11,6 +11,7 @@ from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, 
 from console.model.cluster import (
     BUSY_MEMORY_S,
     BUSY_PRESSURE,
+    PATH_KIND,
     REGION_LIST_KIND,
     SQL_METRICS_KIND,
     SQL_SERVERS_KIND,
@@ -46,7 +47,7 @@ from console.util.structs import replace
 
 from . import application, builtin_load, engine, load_tool, pd, pd_stores, reads, servers, sql_evidence, workload
 from .fallback_throughput import add_check_interval, add_sql_intervals
-from .probes import add_probe_response
+from .probes import add_probe_response, fold_path
 from .servers import add_store
 
 SICK_LAG_MS = 200.0  # higher lag means that the console is stalled (docs/facts/diagnosis.md 3.1)
@@ -187,6 +188,7 @@ _FOLDERS_BY_KIND: dict[str, _Folder] = {
     "status": _fold_probe,
     "tcp": _fold_probe,
     "direct": _fold_probe,
+    PATH_KIND: fold_path,
     "metrics": servers.fold_metrics,
     SQL_METRICS_KIND: servers.fold_sql_metrics,
     SQL_SERVERS_KIND: servers.fold_sql_servers,

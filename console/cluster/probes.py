@@ -42,6 +42,15 @@ def add_probe_response(cluster: Cluster, obs: Observation, endpoint: str, respon
     return record_contact(cluster, obs.t, response.reach)
 
 
+def fold_path(cluster: Cluster, obs: Observation) -> Cluster:
+    """Apply a `path` observation. It says nothing about the process, so it does not count as a response."""
+    if obs.src not in cluster.probes or not isinstance(obs.data, dict):
+        return cluster
+    response = HttpResponse.parse({**obs.data, "status": 200, "rtt_ms": obs.data.get("path_ms")})
+    path = update_probe(cluster.paths.get(obs.src, NEVER_PROBED), obs.t, response)
+    return replace(cluster, paths={**cluster.paths, obs.src: path})
+
+
 def record_contact(cluster: Cluster, t: float, reach: Reach) -> Cluster:
     """Update `Cluster.contact` with the outcome of a request to any server."""
     if cluster.sparse:  # most responses are omitted
@@ -93,6 +102,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
             missed_at=probe.missed_at,
             resent=resent,
             path_ms=path_ms,
+            is_loopback=response.is_loopback,
             disturbed_at=disturbed_at,
         )
     return Probe(
@@ -108,6 +118,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
         missed_at=t,
         resent=resent,
         path_ms=path_ms,
+        is_loopback=probe.is_loopback,
         disturbed_at=disturbed_at,
     )
 

@@ -35,6 +35,7 @@ def add_sample(evidence: SqlEvidence, server: str, before: StoreMetrics | None, 
     if not all(map(is_in_counter_range, (*before.values.values(), *after.values.values()))):
         return evidence
     increases = {name: max(0.0, value - before.values.get(name, 0.0)) for name, value in after.values.items()}
+    mpp_queries = after.values.get(SqlMetric.TIFLASH_IN_FLIGHT, 0.0) - after.values.get(SqlMetric.TIFLASH_LEAKED, 0.0)
     sample = SqlSample(
         t=after.at,
         server=server,
@@ -43,7 +44,7 @@ def add_sample(evidence: SqlEvidence, server: str, before: StoreMetrics | None, 
         in_flight=max(0.0, after.values.get(SqlMetric.IN_FLIGHT, 0.0) - after.values.get(SqlMetric.DDL_IN_FLIGHT, 0.0)),
         connections=after.values.get(SqlMetric.CONNECTIONS, 0.0),
         cores=after.values.get(SqlMetric.CORES, 0.0),
-        uses_tiflash=bool(after.values.get(SqlMetric.TIFLASH_IN_FLIGHT) or increases.get(SqlMetric.TIFLASH_SECONDS)),
+        uses_tiflash=mpp_queries > 0 or bool(increases.get(SqlMetric.TIFLASH_SECONDS)),
     )
     if SqlMetric.IN_FLIGHT not in after.values:
         sample = replace(sample, in_flight=_estimate_in_flight(sample))

@@ -42,7 +42,7 @@ _KEPT_FIELDS = ("name", "id", "labels", "service", "role", "exit_code", "image",
 _RUNNING_STATES = ("running", "paused")
 LOG = logging.getLogger(__name__)
 TICK_S = 0.25
-PROBE_KINDS = ("status", "ping", "direct")
+PROBE_KINDS = ("status", "ping", "direct", "path")
 IDLE_TICK_S = 0.5  # detector interval while there are no findings or urgent observations
 # After this long without observations, findings no longer change. The longest detector timeout is three minutes.
 MAX_DETECTOR_WAIT_S = 200.0

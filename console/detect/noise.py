@@ -170,8 +170,8 @@ class Noise:
     def _may_be_lost_on_link(self, name: str) -> bool:
         """Return whether the console's link can explain a short silence. A direct address is not behind that link."""
         cluster = self._cluster
-        silent = cluster.get_path_probe(name)
-        if silent is not cluster.get_port_probe(name) or silent.down_since is None:
+        silent = cluster.get_port_probe(name)
+        if cluster.get_probe(name, "direct").path_ms is not None or silent.down_since is None:
             return False
         others = (probe for other, probe in list_published_probes(cluster) if other != name)
         since = silent.down_since - RETRYING_S
@@ -194,8 +194,10 @@ class Noise:
 
     def _is_distorted_by_host(self, signal: Signal, name: str) -> bool:
         if signal in _NETWORK_SIGNALS:
-            # Without TCP path statistics, delays are the only network signal, so they must still be used.
-            return self._cluster.get_path_probe(name).path_ms is not None
+            # Without statistics for the whole path, delays are the only network signal, so they must still be used.
+            cluster = self._cluster
+            is_own_port = cluster.traits.has_own_ports and cluster.get_port_probe(name).path_ms is not None
+            return is_own_port or cluster.is_path_measured(name)
         return signal in _SLOWED_BY_HOST
 
     @cached_property

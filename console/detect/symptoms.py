@@ -54,7 +54,7 @@ class Signal(Enum):
     PORT = auto()  # refused or closed connections
     TIMEOUT = auto()  # probe timeouts
     DELAY = auto()  # probe response times
-    PATH = auto()  # TCP statistics from the console's host
+    PATH = auto()  # round-trip times and packet loss, as the kernel measures them
     METRICS = auto()  # store metrics
     WAITS = auto()  # wait times from store metrics
     LINKS = auto()  # store-to-store probe durations
@@ -239,10 +239,13 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         template="{it} [responds|responded] in {value}ms (baseline {baseline}ms)"),
     Symptom.RESENDS: _direct(
         Signal.PATH, _KERNEL_COUNTED, indicates=Kind.PATH, side_effect_of=Kind.OUTAGE,
-        template="packets to {it} [are|were] retransmitted"),
+        template="packets to {it} [are|were] lost or retransmitted"),
     Symptom.FAR: _direct(
         Signal.PATH, _KERNEL_COUNTED, indicates=Kind.PATH, side_effect_of=Kind.OUTAGE,
         template="the RTT to {it} [is|was] {value}ms"),
+    Symptom.RPC_LATENCY: _direct(
+        Signal.DELAY, _SAMPLED, indicates=Kind.PATH, side_effect_of=Kind.OUTAGE | Kind.CPU | Kind.MEMORY,
+        template="TiDB's network latency to {it} [is|was] {value}ms (baseline {baseline}ms)"),
     Symptom.PEERS_SLOW: _direct(
         Signal.LINKS, _SAMPLED, indicates=Kind.PATH, side_effect_of=_WORK_KINDS | _RAFT_KINDS,
         template="{its} links to the other stores [are|were] slow"),

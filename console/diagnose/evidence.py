@@ -301,7 +301,7 @@ def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
         signals.update((Signal.PORT, Signal.TIMEOUT))
     if not is_member and port.baseline_rtt_ms is not None:
         signals.add(Signal.DELAY)
-    if cluster.get_probe(name, "direct").path_ms is not None:
+    if cluster.is_path_measured(name):
         signals.add(Signal.PATH)
     if store and store.metrics and "append_n" in store.metrics.rates:  # not just CPU time
         signals.update((Signal.METRICS, Signal.WAITS))

@@ -25,6 +25,7 @@ from .reads import OwnReads
 from .sql_evidence import SqlEvidence
 from .vocabulary import ClientErrorKind
 
+PATH_KIND = "path"
 REGION_LIST_KIND = "region-list"  # observation kind
 SQL_SERVERS_KIND = "sql-servers"
 SQL_METRICS_KIND = "sql-metrics"
@@ -94,6 +95,7 @@ class Probe(Struct, frozen=True):
     missed_at: float | None = None  # time of the latest failure
     resent: int = 0  # TCP retransmissions in this session; 0 if the OS does not report them
     path_ms: float | None = None  # minimum TCP round-trip time of the latest connection (network latency only)
+    is_loopback: bool = False  # `resent` and `path_ms` may describe only the connection to a local proxy
     disturbed_at: float | None = None  # when TCP last retransmitted, or its round-trip time jumped
 
     @property
@@ -494,6 +496,7 @@ class Cluster(Struct, frozen=True):
     # its instance address if reachable, and `tcp`, an idle connection that is reset when the process dies. PD members
     # also have `stores`, `members`, `health`, `leader` and `etcd`.
     probes: Mapping[str, Mapping[str, Probe]] = EMPTY_MAPPING
+    paths: Mapping[str, Probe] = EMPTY_MAPPING  # `resent` and `path_ms` by server, as measured inside the cluster
     regions: Regions = Regions()
     region_list: RegionList = RegionList()  # fetched around incidents and while it is displayed
     workload: Workload = Workload()
@@ -542,9 +545,16 @@ class Cluster(Struct, frozen=True):
         return probes.get("status") or probes.get("ping", NEVER_PROBED)
 
     def get_path_probe(self, name: str) -> Probe:
-        """Return the probe with the best TCP statistics. A published port may belong to a proxy."""
+        """Return the best source of a server's network statistics. A published port may belong to a proxy."""
         direct = self.get_probe(name, "direct")
-        return self.get_port_probe(name) if direct.path_ms is None else direct
+        if direct.path_ms is not None:
+            return direct
+        return self.paths.get(name) or self.get_port_probe(name)
+
+    def is_path_measured(self, name: str) -> bool:
+        """Return whether a server's round-trip time is known to cover the network, and not just the hop to a proxy."""
+        probe = self.get_path_probe(name)
+        return probe.path_ms is not None and probe is not self.get_port_probe(name)
 
     @property
     def is_tool_down(self) -> bool:

@@ -166,6 +166,7 @@ class HttpResponse(Struct, frozen=True):
     rtt_ms: float | None = None
     resent: int = 0  # TCP retransmissions during this request
     path_ms: float | None = None  # minimum TCP round-trip time of the connection
+    is_loopback: bool = False  # the connection ends on this host
 
     @staticmethod
     def parse(data: Any) -> HttpResponse:
@@ -189,7 +190,7 @@ class HttpResponse(Struct, frozen=True):
         if status in NOT_FORWARDED_STATUSES:
             return HttpResponse(Reach.UNKNOWN, detail=str(body or "a proxy did not forward the request")[:200])
         if 200 <= status < 300:
-            return HttpResponse(Reach.OK, status, body, rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)
+            return HttpResponse(Reach.OK, status, body, "", rtt_ms, resent, path_ms, data.get("loopback") is True)
         return HttpResponse(
             Reach.ERROR, status, body, detail=str(body)[:200], rtt_ms=rtt_ms, resent=resent, path_ms=path_ms
         )

@@ -73,6 +73,7 @@ class Traits(Struct, frozen=True):
     controller: str = "the platform"  # what executes faults and reverts, for error messages
     source: str = PLATFORM  # source name in recordings
     is_proxied: bool = False  # all requests to components go through one proxy
+    has_own_ports: bool = False  # probes connect to the server itself, never to a port forwarder
     shows_networks: bool = False  # a partition is visible as a detached network
     shows_usage: bool = False  # reports CPU, memory and network usage per component
     commands: Mapping[Action, str] = field(default_factory=dict)

@@ -24,6 +24,7 @@ SCRAPE_JITTER = 0.4  # how late a scrape may finish, as a fraction of the interv
 MIN_SUSTAINED_SAMPLES = 3
 MIN_SUSTAINED_S = 2.5  # from the first of these samples to the last
 LATENCY_LIMITS = ("0.008", "0.032", "0.128", "0.512", "2.048")  # the histogram buckets that are read, in seconds
+FAST_NETWORK_LIMIT = "0.0128"
 MAX_ITEMS = 16
 MAX_PROBLEM_LENGTH = 400
 Text = Annotated[str, Meta(max_length=400)]
@@ -50,7 +51,8 @@ class SqlMetric(StrEnum):
     LOCK_WAITS = "sql_lock_waits"  # rises about once per second for each statement that waits for a lock
     IN_FLIGHT = "sql_in_flight"
     DDL_IN_FLIGHT = "sql_ddl_in_flight"  # sessions that wait for their DDL job
-    TIFLASH_IN_FLIGHT = "sql_tiflash_in_flight"  # running MPP queries
+    TIFLASH_IN_FLIGHT = "sql_tiflash_in_flight"  # running MPP queries, and leaked ones
+    TIFLASH_LEAKED = "sql_tiflash_leaked"  # those that TiDB has cleaned up without lowering the gauge
     TIFLASH_SECONDS = "sql_tiflash_s"  # only until a result stream opens, so it shows use, but not the whole wait
     CONNECTIONS = "sql_connections"
     FAILED_LOGINS = "sql_failed_logins"
@@ -67,6 +69,9 @@ class SqlMetric(StrEnum):
     BACKOFF_SECONDS = "sql_backoff_s/"  # by reason
     READ_SECONDS = "sql_read_s/"  # by store ID
     WRITE_SECONDS = "sql_write_s/"
+    NETWORK_COUNT = "sql_net_n/"  # by store ID; the network time of a request excludes the time in TiKV
+    NETWORK_SECONDS = "sql_net_s/"
+    NETWORK_FAST = "sql_net_fast_n/"  # requests with a network time of at most `FAST_NETWORK_LIMIT`
     CPU_SECONDS = "sql_cpu_s"
     CORES = "sql_cores"
 

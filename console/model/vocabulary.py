@@ -86,9 +86,10 @@ class Symptom(StrEnum):
     LONG_TAIL = "long-tail"  # some responses are much slower than the rest
     ALL_LATE = "all-late"  # all components are slow at the same time, which points to their host
     PATCHY = "patchy", Trait.DELAY  # some requests fail, while others succeed without delay
-    RESENDS = "resends"  # the console's host retransmitted packets
+    RESENDS = "resends"  # packets were retransmitted, or pings were lost
     FAR = "far"  # the network round-trip time has increased
     QUEUED = "queued"  # the network round-trip time is high and varies
+    RPC_LATENCY = "rpc-latency", Trait.DELAY  # no request from TiDB crosses the network quickly
     # Store metrics
     DISK_WAITS = "disk-waits", Trait.DELAY
     COMMIT_WAITS = "commit-waits", Trait.DELAY

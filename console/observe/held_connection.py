@@ -107,7 +107,8 @@ class HeldConnection:
         if info is None or info.path_ms is None:
             return response
         self._expire_if_path_changed(response["rtt_ms"], info.path_ms)
-        return response | {"resent": info.resent, "path_ms": info.path_ms}
+        response |= {"resent": info.resent, "path_ms": info.path_ms}
+        return response | {"loopback": True} if info.is_loopback else response
 
     def _expire_if_path_changed(self, rtt_ms: float, path_ms: float) -> None:
         self._fastest_ms = min(self._fastest_ms, rtt_ms)

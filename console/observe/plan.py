@@ -134,6 +134,10 @@ class Sources:
             self._tasks.start("sql servers", self._list_sql_servers())
         self.directory.changed.set()
 
+    def build_sink(self) -> SourceSink:
+        """Return a sink for a source that the session runs separately."""
+        return SourceSink(self.directory, self._clock, self._emit, self._pace)
+
     def set_operator_idle(self, idle: bool) -> None:
         """Set whether the user is idle, in which case a healthy cluster is polled less often."""
         self._pace.set_operator_idle(idle)

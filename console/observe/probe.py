@@ -111,7 +111,7 @@ class Connection:
             return None
         resent = total.resent - self._total_resent
         self._total_resent = total.resent
-        return TcpInfo(resent, total.path_ms)
+        return TcpInfo(resent, total.path_ms, total.is_loopback)
 
     async def _read_response(self, connection: HttpConnection, deadline: float) -> dict[str, Any]:
         head = await connection.read_head(deadline - time.perf_counter())

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
+import ipaddress
 import re
 import socket
 import struct
@@ -28,6 +30,7 @@ class TcpInfo(Struct, frozen=True):
 
     resent: int = 0  # retransmitted segments
     path_ms: float | None = None  # minimum round-trip time of the network path
+    is_loopback: bool = False
 
 
 def read_tcp_info(transport: asyncio.Transport) -> TcpInfo | None:
@@ -39,7 +42,8 @@ def read_tcp_info(transport: asyncio.Transport) -> TcpInfo | None:
     if option is None or transport.is_closing():
         return None
     sock = transport.get_extra_info("socket")
-    if sock is None:
+    peer = transport.get_extra_info("peername")
+    if sock is None or not peer:
         return None
     with contextlib.suppress(OSError, ValueError):
         raw = sock.getsockopt(socket.IPPROTO_TCP, option, _STRUCT_BYTES)
@@ -47,8 +51,14 @@ def read_tcp_info(transport: asyncio.Transport) -> TcpInfo | None:
             return None
         (resent,) = struct.unpack_from("=I", raw, _RESENT_OFFSET)
         (min_rtt_us,) = struct.unpack_from("=I", raw, _MIN_RTT_OFFSET)
-        return TcpInfo(resent, round(min_rtt_us / 1000, 3) if min_rtt_us < 0xFFFFFFFF else None)
+        path_ms = round(min_rtt_us / 1000, 3) if min_rtt_us < 0xFFFFFFFF else None
+        return TcpInfo(resent, path_ms, _is_loopback(peer[0]))
     return None
+
+
+@functools.lru_cache(maxsize=1024)
+def _is_loopback(address: str) -> bool:
+    return ipaddress.ip_address(address).is_loopback
 
 
 def parse_simulated_path(header: str) -> TcpInfo | None:

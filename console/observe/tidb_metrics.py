@@ -8,10 +8,10 @@ from collections import Counter
 from collections.abc import Iterator
 
 from console.model.error_codes import OTHER_CODE
-from console.model.sql_evidence import LATENCY_LIMITS, SqlMetric
+from console.model.sql_evidence import FAST_NETWORK_LIMIT, LATENCY_LIMITS, SqlMetric
 from console.util.finite_number import is_in_counter_range, parse_int
 
-MAX_VALUES = 500  # Each error code and resource group adds one, and each store two.
+MAX_VALUES = 1000  # Each error code and resource group adds one, and each store five.
 MAX_LABEL_LENGTH = 64
 _QUERIES = "tidb_server_query_total"
 _DURATION_COUNT = "tidb_server_handle_query_duration_seconds_count"
@@ -22,6 +22,12 @@ _THROTTLING = "resource_manager_client_request_success_sum"
 _BACKOFF = "tidb_tikvclient_backoff_seconds_sum"
 _REQUEST_SECONDS = "tidb_tikvclient_request_seconds_sum"
 _REQUESTS_BY_SOURCE = "tidb_tikvclient_request_counter"
+_NETWORK_LATENCY = "tidb_tikvclient_rpc_net_latency_seconds"
+_NETWORK_PREFIX_BY_SERIES = {
+    f"{_NETWORK_LATENCY}_count": SqlMetric.NETWORK_COUNT,
+    f"{_NETWORK_LATENCY}_sum": SqlMetric.NETWORK_SECONDS,
+    f"{_NETWORK_LATENCY}_bucket": SqlMetric.NETWORK_FAST,
+}
 _STARTED = "started "  # by statement type
 _STATEMENT_TYPES = ("Select", "Insert", "Replace", "Update", "Delete", "Commit")
 # By series and `type` label. An empty type matches any.
@@ -33,6 +39,7 @@ _METRIC_BY_SERIES: dict[tuple[str, str], str] = {
     ("tidb_server_tokens", ""): SqlMetric.IN_FLIGHT,
     ("tidb_ddl_waiting_jobs", ""): SqlMetric.DDL_IN_FLIGHT,
     ("tidb_executor_mpp_coordinator_stats", "active"): SqlMetric.TIFLASH_IN_FLIGHT,
+    ("tidb_executor_mpp_coordinator_stats", "overTime"): SqlMetric.TIFLASH_LEAKED,
     (_REQUEST_SECONDS, "BatchCop"): SqlMetric.TIFLASH_SECONDS,
     (_REQUEST_SECONDS, "DispatchMPPTask"): SqlMetric.TIFLASH_SECONDS,
     (_REQUEST_SECONDS, "EstablishMPPConnection"): SqlMetric.TIFLASH_SECONDS,
@@ -68,7 +75,10 @@ def _compile_lines(*series: str) -> re.Pattern[str]:
 
 
 _USED_BUCKETS = rf'{_DURATION_BUCKET}(?=[^\n]*le="(?:{"|".join(map(re.escape, LATENCY_LIMITS))})")'
-_USED_LINES = _compile_lines(*sorted({series for series, _ in _METRIC_BY_SERIES}), _ERRORS, _THROTTLING, _USED_BUCKETS)
+_USED_NETWORK_SERIES = rf'{_NETWORK_LATENCY}_(?:count|sum|bucket(?=[^\n]*le="{re.escape(FAST_NETWORK_LIMIT)}"))'
+_USED_LINES = _compile_lines(
+    *sorted({series for series, _ in _METRIC_BY_SERIES}), _ERRORS, _THROTTLING, _USED_BUCKETS, _USED_NETWORK_SERIES
+)
 _STORE_REQUEST_LINES = _compile_lines("tidb_tikvclient_request_seconds_count", _REQUESTS_BY_SOURCE)
 
 
@@ -135,6 +145,8 @@ def _list_metrics(series: str, labels: dict[str, str]) -> Iterator[str]:
         yield metric
         if labels.get("result") == "Error":
             yield SqlMetric.ERRORS
+    elif series in _NETWORK_PREFIX_BY_SERIES:
+        yield _NETWORK_PREFIX_BY_SERIES[series] + labels.get("store", "")[:MAX_LABEL_LENGTH]
     elif series == _BACKOFF:
         yield SqlMetric.BACKOFF_SECONDS + (type_label[:MAX_LABEL_LENGTH] or "other")
     elif series == _REQUEST_SECONDS and type_label in _PREFIX_BY_REQUEST:

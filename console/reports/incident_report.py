@@ -18,7 +18,7 @@ from console.model.ticket import WHOLE_CLUSTER
 from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
 
-_PROBE_KINDS = ("status", "direct", "tcp", "ping", "metrics", "sql-metrics")
+_PROBE_KINDS = ("status", "direct", "path", "tcp", "ping", "metrics", "sql-metrics")
 MAX_RECOVERY_S = 120.0  # how long after an incident to look for client recovery
 SAME_INCIDENT_S = 30.0  # maximum difference between the start times in a ticket and in the recording
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 
 from console.diagnose.signatures import load_tables
+from console.faults.network_watch import NetworkWatch
 from console.model.fault import Revert
 from console.model.platform import PlatformError
 
@@ -31,6 +32,8 @@ def start_background_tasks(parts: SessionParts) -> None:
         parts.tasks.start("signatures", asyncio.to_thread(load_tables))  # The files may be gone by the first incident.
         if parts.resources.actor is not None:
             parts.tasks.start("preload", preload_reverts(parts.resources.actor.lab))
+        if parts.resources.actor is not None and not parts.resources.read_only:
+            parts.tasks.start("network", parts.resources.actor.lab.measure_network(_build_network_watch(parts)))
     if parts.resources.actor is not None and not parts.resources.embedded:
         parts.tasks.start("load of others", parts.builtin_load.hear_others())
     if parts.resources.owns_injections and parts.resources.actor is not None:
@@ -45,6 +48,15 @@ def start_background_tasks(parts: SessionParts) -> None:
         parts.tasks.start("repositories", parts.repositories.run())
         parts.tasks.start("unsent alerts", parts.unsent_alerts.run())
         parts.tasks.start("watch log", WatchLog(parts.resources, parts.lookups.tickets.lab).run())
+
+
+def _build_network_watch(parts: SessionParts) -> NetworkWatch:
+    pipeline = parts.resources.pipeline
+    return NetworkWatch(
+        sink=parts.sources.build_sink(),
+        get_cluster=lambda: pipeline.cluster,
+        list_findings=lambda: pipeline.detection.active_findings,
+    )
 
 
 async def _repeat_preflight(parts: SessionParts) -> None:

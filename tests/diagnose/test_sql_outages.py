@@ -86,6 +86,7 @@ def diagnose_change(
         pytest.param(HUNG | {"sql_timestamps": 0}, "unknown on pd", id="no timestamps from PD"),
         pytest.param(HUNG, "unknown on tidb", id="TiDB by elimination"),
         pytest.param(HUNG | {"sql_tiflash_in_flight": 8}, "unknown on cluster", id="MPP queries are running"),
+        pytest.param(HUNG | {"sql_tiflash_in_flight": 1, "sql_tiflash_leaked": 1}, "unknown on tidb", id="MPP leak"),
         pytest.param(HUNG | {"sql_tiflash_s": 0.01}, "unknown on cluster", id="TiFlash receives requests"),
         pytest.param(failing(9012, percent=5), "sql-errors on stores", id="TiFlash timeout"),
         pytest.param(failing(DUPLICATE_KEY, percent=30), "sql-errors on tidb", id="routine error replaces a part"),

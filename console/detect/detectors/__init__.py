@@ -14,6 +14,7 @@ from .pd_members import PdLeaderDetector, PdMemberDetector
 from .pd_stores import PdPeersDetector, PdStoreDetector
 from .ports import IntermittentDetector, PortDetector
 from .round_trips import RoundTripDetector
+from .rpc_latency import RpcLatencyDetector
 from .slow_score import SlowScoreDetector
 from .snapshots import SnapshotDetector
 from .sql import SqlEndpointDetector, SqlTrafficDetector
@@ -26,7 +27,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, HotStoreDetector, ForeignLoadDetector),
     *(OwnReadsDetector, SnapshotDetector, SlowHoldDetector, ViolationDetector),
-    *(SqlTrafficDetector, SqlEndpointDetector),
+    *(SqlTrafficDetector, SqlEndpointDetector, RpcLatencyDetector),
 )
 # These detectors do not scan every store, so they run on every tick regardless of cluster size.
 PROMPT_DETECTORS = (

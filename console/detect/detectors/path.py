@@ -49,9 +49,10 @@ class _Path:
 
 
 class PathDetector(Detector):
-    """Detects packet loss, latency and queueing on probe connections, if the OS provides TCP statistics.
+    """Detects packet loss, latency and queueing from the TCP statistics of probes, or from inside the cluster.
 
-    Loss or delay that most other servers share is on the console's own link, so it is not reported.
+    Loss or delay that most other servers share is on the link that the measurements have in common, so it is not
+    reported.
     """
 
     raises = (Symptom.RESENDS, Symptom.FAR, Symptom.QUEUED)
@@ -65,16 +66,19 @@ class PathDetector(Detector):
         """Evaluate the new probe result of each server."""
         for name in cluster.probes:
             probe = cluster.get_path_probe(name)
-            if probe.path_ms is None or not self._samples.take(name, probe.at):
+            has_statistics = probe.path_ms is not None or name in cluster.paths
+            if not has_statistics or not self._samples.take(name, probe.at):
                 continue
             path = self._paths[name]
-            is_direct = probe is not cluster.get_port_probe(name)
+            is_direct = probe is cluster.get_probe(name, "direct")
             _count_resends(name, path, probe, ledger)
             path.is_responding = not probe.lost
             if not probe.reach.answered:
                 continue
             if len(path.resends) >= MIN_RESENT:
                 self._report_loss(name, is_direct, ledger)
+            if probe.path_ms is None:
+                continue
             path.answered_at = probe.at
             path.shortest_ms = min(path.shortest_ms, probe.path_ms)
             path.excess_ms = (probe.rtt_ms or 0.0) - path.usual_ms

@@ -125,7 +125,7 @@ def _evaluate_delay(name: str, target: _Target, common_ms: float, cluster: Clust
         and common_ms * ROUND_TRIP.ratio < series.level
     ):
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
-        is_strong = cluster.get_probe(name, "direct").path_ms is None
+        is_strong = not cluster.is_path_measured(name)
         ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, is_strong=is_strong)
     if ledger.find(Symptom.DELAYED, name):  # the constant delay explains these slow responses
         target.late.clear()

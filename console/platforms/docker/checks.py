@@ -83,7 +83,8 @@ async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:
     except PlatformError as error:
         return [DoctorCheck("fault helper", ok=False, message=str(error))]
     if features is None:
-        reason = f"{helper.IMAGE_MISSING.reason}: no network, disk or stress faults"
+        effects = "no network, disk or stress faults, and behind a proxy no diagnosis of latency or packet loss"
+        reason = f"{helper.IMAGE_MISSING.reason}: {effects}"
         return [DoctorCheck("fault helper", None, reason, helper.IMAGE_MISSING.remedy)]
     usable = ", ".join(features.supported)
     lines = [DoctorCheck("fault helper", ok=True, message=f"{helper.HELPER_IMAGE} can use {usable or 'nothing'}")]

@@ -44,6 +44,7 @@ TRAITS = Traits(
     title="host",
     controller="the host",
     noun="process",
+    has_own_ports=True,
     shows_usage=True,
     commands={Action.SHOW_USAGE: "top -b -n 1{place}"},
     place="  # on {host}",

@@ -7,9 +7,10 @@ missing from the engine, the faults that need it are reported as unavailable.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Any, NotRequired
 
 from msgspec import Struct
@@ -63,6 +64,7 @@ class HelperSpec(Struct, frozen=True):
     sees_control_groups: bool = False  # use the host's cgroup namespace, required to move processes on cgroup v2
     sees_processes_of: str = ""  # the container whose PID namespace to join
     shell_image: str = ""  # if set, run the command in this image's shell instead of the helper image
+    is_script: bool = False  # the command is Python source and its arguments; the container is removed when it exits
     memory_bytes: int = _MEMORY_BYTES
 
 
@@ -102,6 +104,10 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
     config: dict[str, Any] = {"HostConfig": host_config, "Labels": labels, "StopSignal": "SIGTERM"}
     if spec.shell_image:
         config["Entrypoint"] = ["/bin/sh", "-c"]
+    if spec.is_script:
+        config["Entrypoint"] = ["python3", "-c"]
+        host_config["AutoRemove"] = True
+        host_config["LogConfig"]["Config"]["max-size"] = "1m"  # a followed log loses lines when it is rotated
     return config
 
 
@@ -137,15 +143,24 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
     Args:
         injection: The ID to label the helper with.
     """
-    engine = lab.engine
     name = build_helper_name(injection, f"once-{time.monotonic_ns() % 10**9}")
     labels = build_labels(lab, injection, ONE_SHOT_TIMEOUT_S * lab.timeout_factor, held=False)
+    async with run_container(lab, name, command, spec, labels):
+        return await _wait_for_output(lab, name)
+
+
+@contextlib.asynccontextmanager
+async def run_container(
+    lab: DockerLab, name: str, command: Sequence[str], spec: HelperSpec, labels: dict[str, str]
+) -> AsyncIterator[None]:
+    """Start a helper, and remove it when the block ends, even on cancellation."""
+    engine = lab.engine
     image = spec.shell_image or HELPER_IMAGE
     create_task = asyncio.create_task(engine.create(name, image, list(command), _build_container_config(spec, labels)))
     try:
         await asyncio.shield(create_task)  # on cancellation, the cleanup below waits for this task
         await engine.start(name)
-        return await _wait_for_output(lab, name)
+        yield
     finally:
         await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, create_task)))
 

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import random
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
@@ -233,7 +233,7 @@ class KubeApi:
 
     @contextlib.asynccontextmanager
     async def connect(
-        self, path: str, parameters: Mapping[str, str], protocol: str
+        self, path: str, parameters: Mapping[str, Sequence[str]], protocol: str
     ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
         """Yield a WebSocket to a pod through the API server. Raises PlatformError."""
         from .websocket import NoUpgradeError, WebSockets

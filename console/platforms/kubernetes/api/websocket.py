@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import aiohttp
@@ -53,7 +53,7 @@ class WebSockets:
 
     @contextlib.asynccontextmanager
     async def connect(
-        self, path: str, parameters: Mapping[str, str], protocol: str, credentials: Credentials
+        self, path: str, parameters: Mapping[str, Sequence[str]], protocol: str, credentials: Credentials
     ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
         """Yield a WebSocket. Raises NoUpgradeError, HttpError and OSError."""
         try:

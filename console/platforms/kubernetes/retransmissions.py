@@ -1,0 +1,112 @@
+"""Finds packet loss from the TCP counters of the pods, because no probe through the API server can see it.
+
+The counters are read with `cat` in each pod, and only while there are symptoms. Only fast retransmissions count: they
+need later packets to arrive, so neither a partition nor a busy process causes them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Mapping
+from http import HTTPStatus
+from typing import NamedTuple
+
+from console.boundary import caps
+from console.faults.network_watch import NetworkWatch
+from console.model.platform import PlatformError
+from console.model.vocabulary import Symptom
+from console.observe.instance_facts import InstanceFacts
+from console.util.finite_number import parse_int
+
+from .api.pod_tunnel import TUNNEL_PROTOCOL
+from .namespace import KubePods
+from .pods import get_container_name
+
+LOG = logging.getLogger(__name__)
+COMMAND = ("cat", "/proc/net/snmp", "/proc/net/netstat")
+STDOUT_CHANNEL = b"\x01"
+PERIOD_S = 2.0
+DEADLINE_S = 5.0
+SAMPLING_S = 60.0  # after each new symptom
+MAX_PODS = 12
+MIN_LOST_SHARE = 0.005
+MIN_LEAD = 1.5  # Peers retransmit to a lossy server too, but that is only a part of their traffic.
+
+
+class Counters(NamedTuple):
+    sent: int
+    retransmitted: int
+
+
+async def watch_retransmissions(pods: KubePods, watch: NetworkWatch) -> None:
+    """Report the server that loses packets, until canceled or until the API server denies `pods/exec`."""
+    before: dict[str, Counters] = {}
+    while True:
+        await watch.sink.clock.sleep(PERIOD_S)
+        servers = _choose_servers(watch)
+        results = await asyncio.gather(*(_read_counters(pods, each) for each in servers), return_exceptions=True)
+        after = {}
+        for server, result in zip(servers, results, strict=True):
+            if isinstance(result, Counters):
+                after[server.service] = result
+            elif isinstance(result, PlatformError) and result.status == HTTPStatus.FORBIDDEN:
+                LOG.warning("packet loss cannot be diagnosed: %s", result)
+                return
+            else:
+                LOG.info("failed to read the TCP counters of %s: %r", server.service, result)
+        for name, lost_packets in attribute_loss(before, after).items():
+            watch.report(name, lost_packets)
+        before = after
+
+
+def _choose_servers(watch: NetworkWatch) -> list[InstanceFacts]:
+    """Return the servers to sample now, those with symptoms first."""
+    findings = watch.list_findings()
+    since = watch.sink.clock.now() - SAMPLING_S
+    if not any(each.symptom is Symptom.RESENDS or (each.is_strong and each.seen > since) for each in findings):
+        return []
+    suspects = {finding.component for finding in findings}
+    servers = filter(watch.is_behind_proxy, watch.list_servers())
+    return sorted(servers, key=lambda server: server.service not in suspects)[:MAX_PODS]
+
+
+def attribute_loss(before: Mapping[str, Counters], after: Mapping[str, Counters]) -> dict[str, int]:
+    """Return each server's new retransmissions, or 0 unless it retransmits a larger share than all others."""
+    increases = {
+        name: Counters(counters.sent - before[name].sent, counters.retransmitted - before[name].retransmitted)
+        for name, counters in after.items()
+        if name in before and counters.sent > before[name].sent
+    }
+    shares = {name: increase.retransmitted / increase.sent for name, increase in increases.items()}
+    lost_packets = {}
+    for name, share in shares.items():
+        other_shares = [other_share for other, other_share in shares.items() if other != name]
+        stands_out = bool(other_shares) and share >= max(MIN_LOST_SHARE, MIN_LEAD * max(other_shares))
+        lost_packets[name] = increases[name].retransmitted if stands_out else 0
+    return lost_packets
+
+
+def parse_counters(text: str) -> Counters | None:
+    """Parse the kernel's tables, in which a line of names precedes each line of values."""
+    lines = text.splitlines()
+    values: dict[str, str] = {}
+    for names, numbers in zip(lines[::2], lines[1::2], strict=False):
+        table, *columns = names.split() or [""]
+        values.update(zip((table + column for column in columns), numbers.split()[1:], strict=False))
+    sent = parse_int(values.get("Tcp:OutSegs"))
+    retransmitted = parse_int(values.get("TcpExt:TCPFastRetrans"))
+    return None if sent is None or retransmitted is None else Counters(sent, retransmitted)
+
+
+async def _read_counters(pods: KubePods, server: InstanceFacts) -> Counters | None:
+    path = f"{pods.path}/{server.name}/exec"
+    container = get_container_name(pods.get_manifest(server.id))
+    query = {"command": COMMAND, "container": container, "stdout": "true"}
+    output = b""
+    async with asyncio.timeout(DEADLINE_S), pods.api.connect(path, query, TUNNEL_PROTOCOL) as socket:
+        async for message in socket:
+            if isinstance(message.data, bytes) and message.data.startswith(STDOUT_CHANNEL):
+                output += message.data[1:]
+                caps.COMMAND_OUTPUT.check_size(len(output))
+    return parse_counters(output.decode("ascii", "replace"))

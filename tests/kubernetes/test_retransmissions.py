@@ -1,0 +1,48 @@
+"""Test finding the pod that loses packets from the kernel's TCP counters."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from console.platforms.kubernetes.retransmissions import COMMAND, Counters, attribute_loss, parse_counters
+
+SERVERS = ("tikv0", "tikv1", "tikv2")
+
+
+def test_counters_are_read_by_name() -> None:
+    text = "Tcp: InSegs OutSegs RetransSegs\nTcp: 7 900 30\nTcpExt: TCPFastRetrans TCPTimeouts\nTcpExt: 12 4\n"
+
+    assert parse_counters(text) == Counters(sent=900, retransmitted=12)
+
+
+@pytest.mark.skipif(not Path(COMMAND[1]).exists(), reason="requires Linux")
+def test_tables_of_this_kernel_are_understood() -> None:
+    assert parse_counters("".join(Path(path).read_text() for path in COMMAND[1:])) is not None
+
+
+@pytest.mark.parametrize(
+    "text", ["", "\n\n", "cat: not found", "Tcp: OutSegs\nTcp: 9\nTcpExt: TCPFastRetrans\nTcpExt: x"]
+)
+def test_other_output_is_unknown(text: str) -> None:
+    assert parse_counters(text) is None
+
+
+@pytest.mark.parametrize(
+    ("retransmitted", "lost"),
+    [
+        pytest.param((20, 90, 25), (0, 90, 0), id="one store and its peers"),
+        pytest.param((80, 90, 85), (0, 0, 0), id="the whole network"),
+        pytest.param((0, 2, 0), (0, 0, 0), id="background"),
+    ],
+)
+def test_loss_is_attributed_to_the_server_that_stands_out(retransmitted: tuple, lost: tuple) -> None:
+    before = dict.fromkeys(SERVERS, Counters(5000, 40))
+    after = {name: Counters(6000, 40 + count) for name, count in zip(SERVERS, retransmitted, strict=True)}
+
+    assert attribute_loss(before, after) == dict(zip(SERVERS, lost, strict=True))
+
+
+def test_replaced_pod_has_no_result() -> None:
+    assert attribute_loss({"tikv0": Counters(5000, 0)}, {"tikv0": Counters(10, 5), "tikv1": Counters(10, 5)}) == {}
