@@ -13,7 +13,6 @@ from tests.faults.environment import DEADLINE_S
 from tests.faults.fixtures import Sessions
 
 from .docker_environment import DockerEnv
-from .test_live_path import open_steady_session
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]
 BASELINE_S = 8.0
@@ -23,7 +22,7 @@ async def test_pings_diagnose_latency_and_loss_and_leave_nothing_behind(lab_env:
     if reason := lab_env.cannot.get("latency") or lab_env.cannot.get("loss"):
         pytest.skip(reason)
     with mock.patch.object(DirectProbe, "request_directly", mock.AsyncMock()):
-        session = await open_steady_session(lab_env, sessions)
+        session = await sessions()
 
         def has_baseline() -> bool:
             path = session.view().cluster.paths.get("tikv1")
