@@ -13,7 +13,6 @@ from typing import Any, ClassVar, Protocol
 
 from msgspec import Struct, to_builtins
 
-from console.faults.network_watch import NetworkWatch
 from console.model.component import Role
 from console.model.crash import LoggedEnd
 from console.model.observation import PLATFORM, PROXY_FORBIDS
@@ -168,10 +167,6 @@ class Lab(SharedRequests, ABC):
     async def observe(self, sink: SourceSink) -> None:
         """Emit instance states and events, and record instance addresses, until canceled."""
         await poll_instances(self.list_reachable, sink)
-
-    async def measure_network(self, watch: NetworkWatch) -> None:
-        """Report packet loss and latency from inside the cluster until canceled, if probes cannot measure them."""
-        del watch
 
     async def take_snapshot(self) -> dict[str, Any]:
         """Return the state of all instances and helpers, limited to the fields that a revert may change."""

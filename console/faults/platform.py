@@ -31,6 +31,7 @@ from console.util.safe_output import clean_line
 
 from .kind import FaultKind, LabT
 from .lab import Lab
+from .network_watch import NetworkWatch
 from .scratch.host import ScratchHost
 
 NOT_OFFERED = "this platform does not support it"
@@ -171,6 +172,9 @@ class Platform(ABC, Generic[LabT]):
             ]
         finally:
             await lab.disconnect()
+
+    async def measure_network(self, lab: LabT, watch: NetworkWatch) -> None:
+        """Report packet loss and latency from inside the cluster until canceled, if probes cannot measure them."""
 
     async def find_orphans(self, lab: LabT, live_ids: Collection[str], instances: Collection[str]) -> Sweep:
         """Return all resources tagged by the console that belong to no injection in `live_ids`.

@@ -7,6 +7,7 @@ import contextlib
 
 from console.diagnose.signatures import load_tables
 from console.faults.network_watch import NetworkWatch
+from console.faults.platform import get_platform
 from console.model.fault import Revert
 from console.model.platform import PlatformError
 
@@ -33,7 +34,8 @@ def start_background_tasks(parts: SessionParts) -> None:
         if parts.resources.actor is not None:
             parts.tasks.start("preload", preload_reverts(parts.resources.actor.lab))
         if parts.resources.actor is not None and not parts.resources.read_only:
-            parts.tasks.start("network", parts.resources.actor.lab.measure_network(_build_network_watch(parts)))
+            lab = parts.resources.actor.lab
+            parts.tasks.start("network", get_platform(lab).measure_network(lab, _build_network_watch(parts)))
     if parts.resources.actor is not None and not parts.resources.embedded:
         parts.tasks.start("load of others", parts.builtin_load.hear_others())
     if parts.resources.owns_injections and parts.resources.actor is not None:

@@ -11,7 +11,6 @@ from datetime import datetime
 from typing import Any
 
 from console.faults.lab import Lab, Machine, build_tls
-from console.faults.network_watch import NetworkWatch
 from console.faults.scratch.record import ScratchRecord, read_record
 from console.model.crash import LoggedEnd
 from console.model.observation import name_engine_source
@@ -164,13 +163,6 @@ class DockerLab(Lab):
 
     async def observe(self, sink: SourceSink) -> None:
         await DockerSource(self.compose, sink.directory, sink.clock, sink.emit, sink.pace).run()
-
-    async def measure_network(self, watch: NetworkWatch) -> None:
-        from .ping import PingSource  # it imports this module
-
-        async with asyncio.TaskGroup() as group:
-            for host in self.hosts:
-                group.create_task(PingSource(self.at_host(host), watch).run())
 
     async def describe_instance(self, container: str) -> tuple[InstanceFacts, dict[str, Any]]:
         inspection = await self.compose.inspect_raw(container)

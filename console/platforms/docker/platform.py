@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
 from console.faults.kind import FaultKind
+from console.faults.network_watch import NetworkWatch
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
@@ -34,6 +35,7 @@ from .faults.scale_out import ContainerScaleOut
 from .faults.shaping import SHAPING_KINDS
 from .faults.syncs import SYNC_KINDS
 from .lab import DockerLab
+from .ping import PingSource
 from .scratch_host import DockerScratchHost
 
 _ENGINE_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
@@ -116,6 +118,11 @@ class DockerPlatform(Platform[DockerLab]):
 
     async def sweep_helpers(self, lab: DockerLab, live_ids: Collection[str]) -> Sweep:
         return await _request_hosts(lab, lambda here: orphans.sweep_helpers(here, live_ids))
+
+    async def measure_network(self, lab: DockerLab, watch: NetworkWatch) -> None:
+        async with asyncio.TaskGroup() as group:
+            for host in lab.hosts:
+                group.create_task(PingSource(lab.at_host(host), watch).run())
 
     async def find_orphans(self, lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> Sweep:
         async def look(host_lab: DockerLab) -> Sweep:

@@ -8,7 +8,6 @@ from http import HTTPStatus
 from typing import Any, ClassVar
 
 from console.faults.lab import Lab, ProcessControl, build_tls
-from console.faults.network_watch import NetworkWatch
 from console.model.crash import LoggedEnd
 from console.model.platform import PlatformError
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
@@ -20,7 +19,6 @@ from console.tikv.tls import NO_TLS
 from .faults.chaos_objects import list_objects
 from .namespace import KubePods
 from .pods import parse_pod, to_kube_label
-from .retransmissions import watch_retransmissions
 from .source import PodSource
 
 _NO_PORT_FORWARD = "missing permission for pods/portforward; `doctor --kube` prints the rule"
@@ -63,9 +61,6 @@ class KubeLab(Lab):
 
     async def observe(self, sink: SourceSink) -> None:
         await PodSource(self.pods, sink).run()
-
-    async def measure_network(self, watch: NetworkWatch) -> None:
-        await watch_retransmissions(self.pods, watch)
 
     async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
         try:

@@ -11,6 +11,7 @@ from console.faults.builtin_load import NEEDS_BUILTIN_LOAD
 from console.faults.cluster_choice import build_choice_error, list_clusters
 from console.faults.kind import NOT_IN_SCRATCH, FaultKind, InjectionSpec
 from console.faults.lab import Lab
+from console.faults.network_watch import NetworkWatch
 from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction, StoreUndo
 from console.faults.pd.placement import PLACEMENT_KINDS, LabelUndo, MissingLabel
 from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
@@ -33,6 +34,7 @@ from .faults.clock_skew import PodClockSkew
 from .faults.pod_end import PodEnd
 from .lab import KubeLab
 from .namespace import KubePods, parse_kube_address
+from .retransmissions import watch_retransmissions
 
 
 class PodEviction(Eviction):
@@ -140,6 +142,9 @@ class KubePlatform(Platform[KubeLab]):
                 await lab.disconnect()
         except PlatformError as error:
             return [DoctorCheck("kubernetes", ok=False, message=str(error))]
+
+    async def measure_network(self, lab: KubeLab, watch: NetworkWatch) -> None:
+        await watch_retransmissions(lab.pods, watch)
 
     async def sweep_helpers(self, lab: KubeLab, live_ids: Collection[str]) -> Sweep:
         swept: Sweep = []
