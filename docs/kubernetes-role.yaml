@@ -6,8 +6,8 @@ rules:
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, delete]}
 - {apiGroups: [""], resources: [pods/log], verbs: [get]}
 - {apiGroups: [""], resources: [pods/proxy], verbs: [get, create, delete]}  # monitoring; create also reads and writes fault markers
-# For the built-in workload, read probes and consistency check. With cluster TLS, it replaces pods/proxy:
-# - {apiGroups: [""], resources: [pods/portforward], verbs: [get, create]}
+# Replaces pods/proxy with cluster TLS, or if the API server cannot reach pods. The built-in clients also need it.
+- {apiGroups: [""], resources: [pods/portforward], verbs: [get, create]}
 - {apiGroups: [""], resources: [namespaces], verbs: [get]}  # reads the allow label
 - apiGroups: [chaos-mesh.org]
   resources: [podchaos, networkchaos, iochaos, stresschaos, dnschaos, timechaos]

@@ -16,7 +16,15 @@ from console.model.store_return import SERVING_STATES
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import AddressBook, find_component_at, replace_shared_names
 from console.tikv.pd_client import PdClient
-from console.tikv.pd_responses import ResponseError, find_superseded, reduce_flow, reduce_labels, reduce_stores
+from console.tikv.pd_responses import (
+    ResponseError,
+    build_sql_servers_query,
+    find_superseded,
+    read_sql_addresses,
+    reduce_flow,
+    reduce_labels,
+    reduce_stores,
+)
 from console.tikv.placement_rules import list_layouts, parse_location_labels, parse_ranges, parse_replication_config
 from console.util.structs import replace
 
@@ -124,6 +132,14 @@ class PdQueries:
             urls = row.get("client_urls") or [""]
             names[_find_member_component(name, str(urls[0]), members)] = name
         return names
+
+    async def list_sql_addresses(self) -> list[str]:
+        """Return the addresses of the TiDB servers that hold a lease. Raises PlatformError if PD does not respond."""
+        query = {**build_sql_servers_query(), "serializable": True}  # works without a PD quorum
+        response = await self._lab.pd.request_any("POST", "/v3/kv/range", query, api="")
+        if not response.decided:
+            raise PlatformError(f"failed to list the TiDB servers: {response.failure}", retryable=True)
+        return read_sql_addresses(response.body)
 
     async def find_store_id(self, component: str) -> int:
         """Return a component's store ID. Raises PlatformError if PD has no such store."""

@@ -281,6 +281,14 @@ def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
     return servers
 
 
+def read_sql_addresses(body: Any) -> list[str]:
+    """Return the addresses of the TiDB servers that hold a lease, or nothing if the response is malformed."""
+    try:
+        return [row["addr"] for row in reduce_sql_servers(body) if row["alive"]]
+    except ValueError:
+        return []
+
+
 def reduce_rules(body: Any) -> dict[str, Any]:
     """Reduce `/config/rules` to `{replicas}`, the number of replicas required for every region.
 

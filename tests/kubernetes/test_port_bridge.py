@@ -50,7 +50,7 @@ async def test_probe_result_is_unknown_if_request_is_not_forwarded(
     url: str, server: SimServer, kube: KubeServer
 ) -> None:
     assert await read_reach(url) is Reach.OK
-    kube.denied.add("get pods/proxy")
+    kube.denied.update({"get pods/proxy", "get pods/portforward"})
     assert await read_reach(url) is Reach.UNKNOWN
     kube.is_busy = True  # responds with HTTP 429
     assert await read_reach(url) is Reach.UNKNOWN

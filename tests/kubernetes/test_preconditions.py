@@ -55,10 +55,10 @@ async def test_complete_setup_passes_all_preconditions(lab: KubeLab) -> None:
     "permission", [*NEEDED_PERMISSIONS, *PROXY_PERMISSIONS], ids=lambda r: f"{r.verb} {r.resource}"
 )
 async def test_missing_permission_is_reported_with_rbac_rule(
-    lab: KubeLab, server: SimServer, kube: KubeServer, permission: Permission
+    lab: KubeLab, kube: KubeServer, permission: Permission
 ) -> None:
-    server.call(lambda _: kube.denied.add(f"{permission.verb} {permission.resource}"))
-    (missing,) = [check for check in await check_all(lab) if check.ok is False]
+    kube.denied.update({f"{permission.verb} {permission.resource}", "get pods/portforward"})  # so there is no fallback
+    (missing,) = [check for check in await check_all(lab) if check.ok is False and check.name == "rights"]
     assert permission.purpose in missing.message
     assert f"resources: [{permission.resource}], verbs: [{permission.verb}]" in missing.remedy
 
@@ -165,7 +165,7 @@ async def test_namespace_filter_is_reported_with_fix(lab: KubeLab, monkeypatch: 
 async def test_ticdc_is_probed_on_its_pod_port(
     lab: KubeLab, monkeypatch: pytest.MonkeyPatch, ports: list[object], expected: int
 ) -> None:
-    async def open_same_port(path: str, port: int, addresses: object) -> int:
+    async def open_same_port(path: str, port: int, addresses: object, health_path: str) -> int:
         """Use the pod's port number locally, so that the URL shows which port was chosen."""
         return port
 

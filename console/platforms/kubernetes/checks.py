@@ -27,6 +27,7 @@ from .faults.chaos_kinds import CHAOS_KINDS, ChaosFault
 from .faults.chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND
 from .faults.clock_skew import PodClockSkew
 from .lab import KubeLab
+from .route_checks import check_routes
 
 REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 DAEMON_NAMESPACE = "chaos-mesh"
@@ -77,9 +78,10 @@ PROXY_PERMISSIONS = (
 )
 # Older API servers require `get`, and newer ones also require `create`.
 TUNNEL_PERMISSIONS = tuple(Permission(v, "pods/portforward", "cannot query PD or stores") for v in ("get", "create"))
-# Optional without TLS, where only the console's built-in clients need port-forwarding.
+# Optional without TLS. If the pod proxy is blocked, the route check fails without them.
 CLIENT_PERMISSIONS = tuple(
-    Permission(p.verb, p.resource, "no built-in workload, consistency check or read probes") for p in TUNNEL_PERMISSIONS
+    Permission(p.verb, p.resource, "no built-in workload, consistency check, read probes or fallback route")
+    for p in TUNNEL_PERMISSIONS
 )
 _OPTIONAL_PERMISSIONS = (*WITHDRAWAL_PERMISSIONS, *CLIENT_PERMISSIONS)
 
@@ -92,15 +94,17 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
 
     permissions = _list_permissions(lab)
     missing = await _list_missing_permissions(lab, permissions)
-    if missing:
-        checks += _describe_permissions(missing)
-    else:
-        checks.append(DoctorCheck(_RBAC_CHECK, ok=True, message=f"all {len(permissions)} required permissions granted"))
     cannot_read_pods = any(permission.resource == "pods" and permission.verb != "delete" for permission in missing)
     if cannot_read_pods:
-        return checks
+        return checks + _describe_permissions(missing)
 
     pods = await lab.list_instances()
+    route_checks = await check_routes(lab.pods, pods)
+    if (pd_route := lab.pods.bridge.routes.get(Role.PD.traits.port)) and pd_route.is_forwarded:
+        permissions = tuple(each for each in permissions if each not in PROXY_PERMISSIONS)
+        missing = [each for each in missing if each in permissions]
+    granted = DoctorCheck(_RBAC_CHECK, ok=True, message=f"all {len(permissions)} required permissions granted")
+    checks += _describe_permissions(missing) or [granted]
     counts = Counter(pod.role for pod in pods)
     pods_text = f"{counts[Role.PD]} PD members, {counts[Role.STORE]} stores and {counts[Role.LOAD]} load clients"
     if not counts[Role.PD] or not counts[Role.STORE]:
@@ -109,6 +113,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     return [
         *checks,
         DoctorCheck("pods", ok=True, message=pods_text),
+        *route_checks,
         _check_consent(lab),
         _check_zones(pods),
         *await check_versions(lab),
@@ -119,7 +124,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
 
 
 def _list_permissions(lab: KubeLab) -> tuple[Permission, ...]:
-    """Return the permissions to check. Pods are reached through the API server's proxy, or through tunnels with TLS."""
+    """Return the permissions to check. With TLS, the pod proxy is never used."""
     if lab.pods.bridge.tls.context is None:
         return (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *PROXY_PERMISSIONS, *CLIENT_PERMISSIONS)
     return (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *TUNNEL_PERMISSIONS)

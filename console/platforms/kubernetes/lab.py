@@ -10,9 +10,11 @@ from typing import Any, ClassVar
 from console.faults.lab import Lab, ProcessControl, build_tls
 from console.model.crash import LoggedEnd
 from console.model.platform import PlatformError
+from console.model.store_return import SERVING_STATES
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.observe.instance_source import SourceSink
 from console.settings import Settings
+from console.tikv.address import AddressBook
 from console.tikv.crash_log import read_logged_end
 from console.tikv.tls import NO_TLS
 
@@ -36,12 +38,24 @@ class KubeLab(Lab):
     def __init__(self, lab_id: str, pods: KubePods) -> None:
         super().__init__(lab_id, pods.address, pods.cluster or pods.namespace, NO_TLS)  # the bridge handles TLS
         self.pods = pods
+        pods.bridge.is_reporting = self._is_reporting
 
     @staticmethod
     def create(pods: KubePods, settings: Settings) -> KubeLab:
         """Create a lab for these pods, with the TLS settings applied. Raises TlsError."""
         pods.bridge.tls = build_tls(settings)
         return KubeLab(f"{pods.api.access.server}/{pods.namespace}/{pods.cluster}", pods)
+
+    async def _is_reporting(self, pod_path: str) -> bool:
+        """Return whether PD lists a pod as a store that is up, or as a TiDB server that holds its lease."""
+        name = pod_path.rpartition("/")[2]
+        try:
+            if store := await self.pd_queries.find_store(name):
+                return store["state"] in SERVING_STATES
+            book = AddressBook(await self.pd_queries.list_recent_instances())
+            return name in map(book.find_component, await self.pd_queries.list_sql_addresses())
+        except PlatformError:
+            return False
 
     async def list_instances(self) -> list[InstanceFacts]:
         return await self.pods.list_instances()

@@ -118,6 +118,7 @@ class KubePods:
             if not facts.published or not facts.zone:
                 cluster_pods[key] = await self._open_ports_and_add_zone(facts, listed_manifests[key])
         self._facts_cache = cluster_pods
+        self.bridge.running_pods = {f"{self.path}/{facts.name}" for facts in cluster_pods.values() if facts.running}
         return sorted(cluster_pods.values(), key=lambda facts: natural_sort_key(facts.service))
 
     def _parse_cluster_pods(self, manifests: Mapping[_CacheKey, Mapping[str, Any]]) -> dict[_CacheKey, InstanceFacts]:
@@ -148,7 +149,8 @@ class KubePods:
         if facts.host:  # an unscheduled pod has no open ports
             pod_port = find_pod_port(pod, facts.role)
             for port in list_ports(facts.role):
-                ports[port] = ("127.0.0.1", await self.bridge.open(path, pod_port, facts.addresses))
+                local_port = await self.bridge.open(path, pod_port, facts.addresses, facts.role.traits.path)
+                ports[port] = ("127.0.0.1", local_port)
         zone = facts.zone or str(self._labels_by_node.get(facts.host, {}).get(ZONE_LABEL, ""))
         return replace(facts, published=ports, zone=zone)
 

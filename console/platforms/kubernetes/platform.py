@@ -114,6 +114,7 @@ class KubePlatform(Platform[KubeLab]):
         try:
             lab = KubeLab.create(pods, selector.settings)
             await _require_one_cluster(lab)
+            await pods.bridge.settle_routes()
             lab.is_simulated = SIMULATED_API in str(
                 read_mapping(await pods.api.request("GET", "/version")).get("gitVersion")
             )

@@ -15,6 +15,7 @@ from console.observe.supervised_source import supervise
 
 from .api.client import TOO_MANY_REQUESTS, read_refusal_body, wait_as_asked
 from .api.failures import read_status_message
+from .api.pod_routes import describe_routes
 from .namespace import KubePods
 
 WATCH_S = 60  # server-side watch timeout, after which the watch is reopened
@@ -75,6 +76,7 @@ class PodSource:
 
     async def _check_server(self) -> None:
         while True:
+            self._publisher.publish_notes(describe_routes(self._pods.bridge.routes.values()))
             try:
                 await self._pods.api.request("GET", "/version", deadline_s=CHECK_PERIOD_S)
                 self._health.report_ok()

@@ -13,7 +13,7 @@ from console.model.component import Role
 from console.model.health.health_problems import TOMBSTONE_STATE
 from console.tikv.address import PD_API
 from console.tikv.pd_client import PdClient, PdResponse, read_cluster_id
-from console.tikv.pd_responses import ResponseError, build_sql_servers_query, reduce_sql_servers
+from console.tikv.pd_responses import build_sql_servers_query, read_sql_addresses
 from console.tikv.tls import SPEAKS_TLS
 from console.util.safe_output import clean_line
 
@@ -141,8 +141,8 @@ async def list_sql_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set
     """Return the addresses of the TiDB servers that hold a lease in PD."""
     body = await _request_first(pd, members, "/v3/kv/range", build_sql_servers_query())
     try:
-        return {complete_address(row["addr"], "", 0) for row in reduce_sql_servers(body) if row["alive"]}
-    except (ResponseError, ValueError):
+        return {complete_address(address, "", 0) for address in read_sql_addresses(body)}
+    except ValueError:
         return set()
 
 

@@ -1,4 +1,4 @@
-"""HTTPS and raw TCP connections to a pod's port through an API server port-forward.
+"""HTTP, HTTPS and raw TCP connections to a pod's port through an API server port-forward.
 
 Each WebSocket message starts with a channel number: 0 for data, 1 for errors. The first message on each channel holds
 the port number.
@@ -16,6 +16,7 @@ from console.boundary.http_parser import DisconnectedError, MalformedResponseErr
 from console.boundary.http_request import encode_request
 from console.boundary.signed_request import is_foreign_user
 from console.model.platform import PlatformError
+from console.tikv.address import get_health_headers
 
 from .client import KubeApi
 
@@ -33,21 +34,21 @@ _CLOSED_BY_SERVER = 1000  # the WebSocket close code for a normal closure
 
 
 class PodTunnel:
-    """An HTTPS connection over a port-forward that handles requests sequentially. Canceling a call loses no data.
+    """An HTTP(S) connection over a port-forward that handles requests sequentially. Canceling a call loses no data.
 
     Methods raise ConnectionError if the pod closed the connection, PlatformError if the API server did, and
     ssl.SSLError for TLS failures. Always close a tunnel, because a store's status port blocks other clients while a
     handshake is pending.
 
-    TLS runs in memory. A background task, `_pump`, queues the encrypted bytes from the WebSocket in `_pieces`.
-    `_receive_piece` moves them into the TLS engine, and `_flush` sends what the engine has produced.
+    A background task, `_pump`, queues the bytes from the WebSocket in `_pieces`. `_receive_piece` moves them to
+    `_incoming`, and `_flush` sends `_outgoing`. With a `context`, TLS runs in memory on these two buffers.
     """
 
-    def __init__(self, api: KubeApi, pod_path: str, port: int, context: ssl.SSLContext, name: str) -> None:
+    def __init__(self, api: KubeApi, pod_path: str, port: int, context: ssl.SSLContext | None, name: str) -> None:
         self._host = f"{name}:{port}"
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name) if context else None
         self.has_unread_response = False  # whether a response is still pending or partly unread
         self._response = ResponseParser()
         self._is_reusable = True
@@ -65,8 +66,15 @@ class PodTunnel:
     def is_ready(self) -> bool:
         return self._close_reason is None and self._is_reusable
 
-    async def shake_hands(self) -> None:
-        """Wait for the port-forward, and do the TLS handshake."""
+    async def shake_hands(self, health_path: str = "/") -> None:
+        """Wait for the port-forward, and for the pod's TLS handshake or, without TLS, its response to a health check.
+
+        A port-forward also opens if the port is closed or hangs, so only a response shows that the tunnel works.
+        """
+        if self._tls is None:
+            await self._receive_piece()
+            await self.check_health(health_path)
+            return
         while True:
             await self._receive_piece()  # the first piece is the `_WAKE_UP` for the opened port-forward
             try:
@@ -77,9 +85,16 @@ class PodTunnel:
             finally:  # every outcome can have bytes to send: the next message, the last one, or an alert
                 await self._flush()
 
+    async def check_health(self, path: str) -> int:
+        """Request a health endpoint, and return the status code."""
+        response = await self.send_request("GET", path, get_health_headers(path), b"")
+        async for _ in self.read_body():
+            pass
+        return response.status_code
+
     async def send_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> ResponseParser:
         """Send a request, and return once the response headers have arrived."""
-        self._tls.write(encode_request(method, target, self._host, headers.items(), body))
+        (self._tls or self._outgoing).write(encode_request(method, target, self._host, headers.items(), body))
         self._response = ResponseParser(method)
         self._is_reusable = False
         self.has_unread_response = True
@@ -101,8 +116,10 @@ class PodTunnel:
 
     async def _parse_next_bytes(self) -> None:
         try:
-            if data := self._tls.read(PIECE_SIZE):
+            if data := (self._tls or self._incoming).read(PIECE_SIZE):
                 self._response.feed(data)
+            elif self._tls is None:
+                await self._receive_piece()
             else:
                 self._response.feed_eof()
         except ssl.SSLWantReadError:

@@ -1,8 +1,8 @@
 """Exposes pod ports as plain HTTP on the loopback interface, so that PD and store clients work as on Docker.
 
-Requests go through the API server's pod proxy. The proxy cannot present a client certificate, so for a cluster with TLS
-the bridge uses a persistent port-forward and performs the handshake itself. Connections from other local users are
-rejected, because the bridge uses the console's credentials.
+Requests go through the API server's pod proxy, or through persistent port-forwards if `pod_routes.py` finds the proxy
+blocked. The proxy cannot present a client certificate, so a cluster with TLS always uses port-forwards. Connections
+from other local users are rejected, because the bridge uses the console's credentials.
 
 If the API server itself fails, the bridge responds with `PROXY_FORBIDS` or `PROXY_UNREACHABLE`, so that callers do not
 mistake this for an unhealthy pod.
@@ -27,6 +27,7 @@ from console.tikv.tls import NO_TLS, PLAIN_TO_TLS
 
 from .client import FORBIDDEN_STATUS, TOO_MANY_REQUESTS, KubeApi, read_refusal_body
 from .failures import read_status_message
+from .pod_routes import Endpoint, PortRoute
 from .pod_tunnel import TUNNEL_PROTOCOL, forward_connection, is_tls_port
 from .tunnel_pool import NO_POD_STATUSES, TunnelPool
 
@@ -65,20 +66,25 @@ class PortBridge:
         self._http_ports: dict[tuple[str, int], _HttpPort] = {}  # by pod path and port
         self._tcp_listeners: dict[tuple[str, int], asyncio.Server] = {}
         self._forwarders: list[TunnelPool | _ProxyForwarder] = []
+        self._endpoints: dict[tuple[str, int], Endpoint] = {}
+        self.routes: dict[int, PortRoute] = {}  # by port; empty with TLS
+        self.running_pods: set[str] = set()  # paths; only these pods can show whether a route works
+        self.is_reporting: Callable[[str], Awaitable[bool]] = _is_never_reporting  # a lab replaces it to ask PD
 
-    async def open(self, pod_path: str, port: int, names: Iterable[str] = ()) -> int:
+    async def open(self, pod_path: str, port: int, names: Iterable[str] = (), health_path: str = "/") -> int:
         """Return a local HTTP port for a pod's port. The mapping is stable until `close`.
 
         Args:
             pod_path: The pod's API path, such as `/api/v1/namespaces/NS/pods/NAME`.
             names: The names that the pod's certificate may contain.
+            health_path: The request that tests a route to this port.
         """
         from aiohttp import web
 
         url = f"https://127.0.0.1:{port}{pod_path}"
         self.tls.add_names(url, names)
         if (pod_path, port) not in self._http_ports:
-            handle = partial(_handle_request, self._add_forwarder(pod_path, port, url))
+            handle = partial(_handle_request, self._add_forwarder(pod_path, port, url, health_path))
             server = web.Server(handle, access_log=None, handler_cancellation=True)
             listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
             if (pod_path, port) in self._http_ports:  # a concurrent call opened it in the meantime
@@ -99,17 +105,38 @@ class PortBridge:
             self._tcp_listeners[pod_path, port] = await asyncio.start_server(handle, "127.0.0.1", 0)
         return _get_port_number(self._tcp_listeners[pod_path, port])
 
-    def _add_forwarder(self, pod_path: str, port: int, url: str) -> Forward:
-        """Create the forwarder for a pod's port: the API server's proxy, or a pool of tunnels with TLS."""
-        if self.tls.context is None:
-            proxy = _ProxyForwarder(self._api, pod_path, port)
-            self._forwarders.append(proxy)
-            return proxy.forward
-        pool = TunnelPool(self._api, pod_path, port, self.tls, url)
+    def _add_forwarder(self, pod_path: str, port: int, url: str, health_path: str) -> Forward:
+        pool = TunnelPool(self._api, pod_path, port, self.tls, url, health_path)
+        self._endpoints[pod_path, port] = Endpoint(pod_path, port, health_path, pool)
         self._forwarders.append(pool)
-        return partial(_forward_through_tunnel, pool)
+        if self.tls.context is not None:
+            return partial(_forward_through_tunnel, pool)
+        route = self.routes.setdefault(port, PortRoute(self._api, port, self))
+        proxy = _ProxyForwarder(self._api, pod_path, route)
+        self._forwarders.append(proxy)
+
+        async def forward(request: web.BaseRequest, headers: Mapping[str, str], body: bytes) -> web.StreamResponse:
+            if not await route.settle(PROBE_TIMEOUT_S if _is_probe(request) else None):
+                raise PlatformError("the route to the pod is being checked", retryable=True)
+            if route.is_forwarded:
+                return await _forward_through_tunnel(pool, request, headers, body)
+            return await proxy.forward(request, headers, body)
+
+        return forward
+
+    def list_running(self, port: int = 0) -> list[Endpoint]:
+        """Return the endpoints of the running pods, by default on all ports."""
+        running = (each for each in self._endpoints.values() if each.pod_path in self.running_pods)
+        return [each for each in running if port in (0, each.port)]
+
+    async def settle_routes(self) -> None:
+        """Wait until every port has a route, so that the first requests do not spend their deadlines on that."""
+        await asyncio.gather(*(route.settle() for route in self.routes.values()))
 
     async def close(self) -> None:
+        self.running_pods = set()  # so that no further check starts
+        await asyncio.gather(*(route.close() for route in self.routes.values()))
+        self.routes = {}
         while self._http_ports:
             _, http_port = self._http_ports.popitem()
             await close_listener(http_port.listener)
@@ -127,6 +154,14 @@ class PortBridge:
 def _get_port_number(listener: asyncio.Server) -> int:
     _host, port = listener.sockets[0].getsockname()
     return int(port)
+
+
+async def _is_never_reporting(_pod_path: str) -> bool:
+    return False
+
+
+def _is_probe(request: web.BaseRequest) -> bool:
+    return request.headers.get("User-Agent") == PROBE_USER_AGENT
 
 
 async def _handle_request(forward: Forward, request: web.BaseRequest) -> web.StreamResponse:
@@ -158,10 +193,11 @@ class _ProxyForwarder:
     If a port resets connections and has never responded, it is checked for TLS.
     """
 
-    def __init__(self, api: KubeApi, pod_path: str, port: int) -> None:
+    def __init__(self, api: KubeApi, pod_path: str, route: PortRoute) -> None:
         self._api = api
         self._pod_path = pod_path
-        self._port = port
+        self._port = route.port
+        self._route = route
         self._tls_check: asyncio.Task[bool] | None = None
         self._next_tls_check_at = 0.0  # monotonic
         self._has_responded = False  # whether the port has served plain HTTP, which rules out TLS
@@ -171,11 +207,13 @@ class _ProxyForwarder:
         from aiohttp import web
 
         path = f"{self._pod_path}:{self._port}/proxy{request.path_qs}"
+        self._route.note_request()
         async with self._api.open(
             request.method, path, body or None, headers=headers, waits_for_login=False
         ) as response:
             if response.status_code < 400:
                 self._has_responded = True
+                self._route.note_response()
                 return await _stream_response(request, response.status_code, response.headers, response.aiter_raw())
             raw = await read_refusal_body(response)
         message = read_status_message(raw)
@@ -231,8 +269,7 @@ async def _forward_through_tunnel(
     pool: TunnelPool, request: web.BaseRequest, headers: Mapping[str, str], body: bytes
 ) -> web.StreamResponse:
     """Send a request through a tunnel. A GET is retried once, because an idle tunnel may have closed unnoticed."""
-    is_probe = request.headers.get("User-Agent") == PROBE_USER_AGENT
-    timeout_s = PROBE_TIMEOUT_S if is_probe else TIMEOUT_S
+    timeout_s = PROBE_TIMEOUT_S if _is_probe(request) else TIMEOUT_S
     may_repeat = request.method == "GET"
     while True:
         async with pool.lend_tunnel(f"{request.method} {request.raw_path}", timeout_s) as tunnel:

@@ -48,12 +48,13 @@ class TunnelPool:
     - Any other error: the request fails with that error.
     """
 
-    def __init__(self, api: KubeApi, pod_path: str, port: int, tls: TlsAccess, url: str) -> None:
+    def __init__(self, api: KubeApi, pod_path: str, port: int, tls: TlsAccess, url: str, health_path: str) -> None:
         self._api = api
         self._pod_path = pod_path
         self._port = port
         self._tls = tls
         self._url = url  # the key for the certificate names in `tls`
+        self._health_path = health_path
         self._idle: list[PodTunnel] = []  # longest idle first
         self._busy: dict[PodTunnel, str] = {}  # maps each tunnel to its request
         self._is_opening = False
@@ -149,11 +150,10 @@ class TunnelPool:
             self._wake_waiters()
 
     async def _connect(self, name: str) -> PodTunnel:
-        assert self._tls.context is not None
         tunnel = PodTunnel(self._api, self._pod_path, self._port, self._tls.context, name)
         try:
             async with asyncio.timeout(HANDSHAKE_DEADLINE_S):
-                await tunnel.shake_hands()
+                await tunnel.shake_hands(self._health_path)
         except BaseException as error:
             self._close_tunnel(tunnel)
             if isinstance(error, TimeoutError) and not tunnel.is_forwarded:

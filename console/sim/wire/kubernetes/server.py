@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from collections.abc import Awaitable, Callable
@@ -30,7 +31,7 @@ from .discovery import (
 )
 from .lists import TABLE_TYPE, KubeLists, KubeRefusalError, answer_value, build_status
 from .pod_objects import NAMESPACE, build_nodes, build_table
-from .pod_proxy import carry_bytes, pass_request
+from .pod_proxy import PROXY_TIMEOUT_S, carry_bytes, pass_request
 from .state import KubeState
 
 _PODS_PATTERN = rf"/api/v1/namespaces/{NAMESPACE}/pods"
@@ -52,6 +53,8 @@ class KubeServer:
         self.has_chaos_mesh = True
         self.processor = "amd64"  # CPU architecture of the nodes
         self.is_busy = False  # if true, new requests get 429 while open watches continue
+        self.proxy_blocks: set[str] = set()  # the pod names and port numbers that the pod proxy cannot reach
+        self.proxy_block_status = 0  # its immediate response for those; 0 means that it hangs until the dial timeout
         self.lists = KubeLists(self.state)
         self.namespace_labels = {"chaos-console/allow": "true"}
         routes: tuple[tuple[str, str, Handler], ...] = (
@@ -259,7 +262,14 @@ class KubeServer:
         """Proxy the request to the loopback port that serves the pod's port."""
         pod, port, path = parts
         url = f"http://127.0.0.1:{self._find_port(pod, port)}{path or '/'}?{request.query_string}"
+        is_blocked = not self.proxy_blocks.isdisjoint((pod, port))
+        if is_blocked and self.proxy_block_status:
+            message = f"error trying to reach service: read tcp {pod}:{port}: connection reset by peer"
+            raise KubeRefusalError(self.proxy_block_status, "ServiceUnavailable", message)
         try:
+            if is_blocked:
+                await asyncio.sleep(PROXY_TIMEOUT_S)
+                raise TimeoutError
             return await pass_request(wire_request, url)
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             reason = "i/o timeout" if isinstance(error, TimeoutError) else "connect: connection refused"
