@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from console.model.component import format_names
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Outcome, Preview, Revert
 from console.util.safe_output import clean_line
@@ -31,7 +32,7 @@ def print_preview(preview: Preview, as_json: bool) -> None:
         ("kind", preview.kind),
         ("targets", ", ".join(target.container_name for target in preview.targets)),
         ("domain", preview.domain),
-        ("not included", preview.describe_unlocated()),
+        ("not included", preview.describe_omissions()),
         ("mechanism", preview.mechanism),
         ("symptoms", preview.signature),
         ("clients", preview.client_impact),
@@ -56,7 +57,7 @@ def _preview_to_data(preview: Preview) -> dict[str, Any]:
         "kind": preview.kind,
         "targets": [target.container_name for target in preview.targets],
         "domain": preview.domain or None,
-        "unlocated": list(preview.unlocated),
+        "unlocated": [*preview.unlocated, *preview.left_out],
         "mechanism": preview.mechanism,
         "signature": preview.signature,
         "clients": preview.client_impact,
@@ -73,6 +74,8 @@ def _preview_to_data(preview: Preview) -> dict[str, Any]:
 
 def print_injections(injections: Sequence[Injection], as_json: bool) -> None:
     """Print injections that were just made. The JSON is a list only if there are several."""
+    if injections and injections[0].left_out:
+        click.echo(clean_line(f"not included: {format_names(injections[0].left_out)}: out of reach", 600), err=True)
     if not as_json:
         for injection in injections:
             click.echo(f"{injection.id}: {injection.kind} on {injection.component}, {_describe_end(injection)}")

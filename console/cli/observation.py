@@ -174,7 +174,7 @@ def build_unobserved_failure(session: Observer) -> CommandError:
     from console.model.health.cluster_level import describe_console_delay
 
     cluster = session.cluster
-    problems = []
+    problems = list(cluster.platform_notes)
     if unobserved_stores := _list_unobserved_stores(session):
         problems.append(f"no data yet from {', '.join(unobserved_stores[:_MAX_NAMED_STORES])}")
     failing_sources = [source for source in cluster.sources.values() if not source.ok and source.error]

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from console.model.application import NOT_VERIFIED
-from console.model.checks import CheckResult, CheckStatus, check_crashes, merge_results
+from console.model.checks import CheckResult, CheckStatus, check_crashes, check_reach, merge_results
 from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
 from console.model.election_advice import ElectionSettings
@@ -232,7 +232,7 @@ def _evaluate_status(
     state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult]
 ) -> tuple[Status, str]:
     """Return the status of a run and the reason for it."""
-    results = [*_check_damage(state, verdicts), _check_hypothesis(state, verdicts)]
+    results = [*_check_damage(state, verdicts), _check_hypothesis(state, verdicts), *check_reach(state.injections)]
     for gate in gates:
         if gate.mandatory:  # A failed gate invalidates the run, but does not disprove its hypothesis.
             status = CheckStatus.PASS if gate.passed else CheckStatus.UNKNOWN

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
+from functools import partial
 
 from msgspec import Struct
 
@@ -15,6 +16,7 @@ from console.model.platform import OpenError
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_API, PD_PORT, AddressBook
 from console.tikv.pd_client import read_cluster_id
+from console.tikv.pd_responses import build_sql_servers_query, read_sql_addresses
 from console.util.formatting import join_words
 from console.util.safe_output import clean_line
 
@@ -26,19 +28,20 @@ _ADDRESS_PATTERN = re.compile(r"[\w.-]{1,253}:\d{1,5}")
 class ListedCluster(Struct, frozen=True):
     """A cluster's PD members, and the names of all its components, including clients."""
 
+    id: str
     members: tuple[InstanceFacts, ...]
     components: frozenset[str]
 
 
-async def list_clusters(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
-    """Group the instances by cluster ID. Returns an empty list unless the PD members report more than one ID."""
+async def list_clusters(lab: Lab, instances: Sequence[InstanceFacts], min_count: int = 2) -> list[ListedCluster]:
+    """Group the instances by cluster ID. Returns an empty list unless the PD members report `min_count` IDs."""
     try:
-        return await _group_by_cluster(lab, instances)
+        return await _group_by_cluster(lab, instances, min_count)
     finally:
         await lab.pd.close()  # this lab may be replaced by a single-cluster lab
 
 
-async def _group_by_cluster(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
+async def _group_by_cluster(lab: Lab, instances: Sequence[InstanceFacts], min_count: int) -> list[ListedCluster]:
     urls = {}
     for member in select_active(instances, Role.PD):
         if url := lab.build_url(member, PD_PORT):
@@ -52,7 +55,7 @@ async def _group_by_cluster(lab: Lab, instances: Sequence[InstanceFacts]) -> lis
     for response in responses:
         if cluster_id := id_by_member[response.member]:
             response_by_id[cluster_id] = response
-    if len(response_by_id) < 2:
+    if len(response_by_id) < min_count:
         return []
 
     book = AddressBook(instances)
@@ -65,11 +68,14 @@ async def _group_by_cluster(lab: Lab, instances: Sequence[InstanceFacts]) -> lis
         names = responding | unresponsive
         members = tuple(each for each in instances if each.role is Role.PD and each.service in names)
 
-        stores = await lab.pd.request_member(response.member, urls[response.member], "GET", f"{PD_API}/stores")
+        request = partial(lab.pd.request_member, response.member, urls[response.member])
+        stores, sql_servers = await asyncio.gather(
+            request("GET", f"{PD_API}/stores"), request("POST", "/v3/kv/range", build_sql_servers_query())
+        )
         member_names = {member.service for member in members}
         client_names = _find_clients(book, instances, member_names)
-        store_names = _find_components(book, _list_store_addresses(stores.body))
-        clusters.append(ListedCluster(members, frozenset(member_names | store_names | client_names)))
+        server_names = _find_components(book, _list_store_addresses(stores.body) + read_sql_addresses(sql_servers.body))
+        clusters.append(ListedCluster(cluster_id, members, frozenset(member_names | server_names | client_names)))
     return sorted(clusters, key=lambda cluster: cluster.members[0].service)
 
 

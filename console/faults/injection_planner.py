@@ -17,6 +17,7 @@ from console.model.domains import DomainType
 from console.model.fault import (
     DOMAIN,
     FAR_SIDE,
+    LEFT_OUT,
     Effect,
     Injection,
     InjectionRequest,
@@ -48,6 +49,7 @@ from .guard import GuardInput
 from .guard_input_reader import ClusterReader, GuardInputReader
 from .kind import PREVIEW_ID, FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab_control import LabControl
+from .left_out import list_left_out
 from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
 from .markers import Marker
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
@@ -137,6 +139,7 @@ class InjectionPlanner:
             client_impact=predict_client_impact(guard_input, effect) if is_predictable else "",
             domain=guard_input.domain,
             unlocated=_list_unlocated(guard_input),
+            left_out=await self._list_left_out(kind, request, guard_input),
             needs_confirmation=is_over_limit and refusal_if_confirmed is None,
             faulted=confirmed.alongside,
             refusal_if_confirmed=refusal_if_confirmed,
@@ -151,6 +154,12 @@ class InjectionPlanner:
         if kind is not None and PLACE_PATTERN.fullmatch(request.selector.strip()):
             return kind.get_domain_variant()
         return kind
+
+    async def _list_left_out(
+        self, kind: FaultKind[Any, Any], request: InjectionRequest, guard_input: GuardInput
+    ) -> tuple[str, ...]:
+        peer_roles = kind.list_peer_roles(_build_injection_spec(PREVIEW_ID, guard_input))
+        return await list_left_out(self._lab, guard_input, peer_roles, request.servers)
 
     async def _predict_effect(self, guard_input: GuardInput) -> Effect:
         """Predict the fault's effect. If any target is not expected to be affected, return the prediction for it.
@@ -200,8 +209,10 @@ class InjectionPlanner:
             return refusal
         try:
             settings_undo = await self._plan_settings_undo(guard_input)
+            left_out = await self._list_left_out(kind, request, guard_input)
+            shared_undo = {**settings_undo, LEFT_OUT: list(left_out)} if left_out else settings_undo
             planned_targets = [
-                await self._plan_target(kind, guard_input, target, settings_undo) for target in guard_input.targets
+                await self._plan_target(kind, guard_input, target, shared_undo) for target in guard_input.targets
             ]
         except PlatformError as error:
             return _refuse_failed_plan(error)
@@ -256,12 +267,12 @@ class InjectionPlanner:
             self._control.registry.put(closed_injection)
 
     async def _plan_target(
-        self, kind: FaultKind[Any, Any], guard_input: GuardInput, target: InstanceFacts, settings_undo: SettingsUndo
+        self, kind: FaultKind[Any, Any], guard_input: GuardInput, target: InstanceFacts, shared_undo: Mapping[str, Any]
     ) -> _PlannedTarget:
         """Create an injection ID and a revert plan for one target. Raises PlatformError."""
         injection_spec = _build_injection_spec(self._lab.create_id(), guard_input)
         fault_undo = await kind.plan(self._lab.at_host(target.host), target, injection_spec)
-        undo = {**fault_undo, **settings_undo}
+        undo = {**fault_undo, **shared_undo}
         if kind.slows_store and target.role is not Role.PD:
             undo.update(await plan_release(self._lab))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Collection, Coroutine, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, ClassVar, Generic, NotRequired, cast
 
@@ -257,6 +257,12 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
         """Return the symptoms to expect on these targets, given the current cluster state."""
         return describe_symptoms(self.spec, cluster, targets)
+
+    def list_peer_roles(self, spec: InjectionSpec) -> Collection[Role]:
+        """Return the roles of the servers that the fault cuts off by address, which requires knowing each of them."""
+        if self.spec.kind in (FaultType.ISOLATE_PEERS, FaultType.ONE_WAY):
+            return {target.role for target in spec.targets}
+        return _ROLES_BY_CUT.get(self.spec.kind, ())
 
     def describe_revert(self, undo: UndoT) -> str:
         """Return a one-line description of how the fault will be reverted."""

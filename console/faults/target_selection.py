@@ -34,7 +34,7 @@ from console.model.component import (
     natural_sort_key,
 )
 from console.model.domains import DomainType, describe_ambiguity, normalize_domain_name
-from console.model.locations import map_locations
+from console.model.locations import map_locations, map_zones
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.names import (
     ALL_BUT_PATTERN,
@@ -123,6 +123,7 @@ def select_targets(
     if match := PLACE_PATTERN.fullmatch(text):
         domain_type = DomainType(match["kind"])
         locations = map_locations(domain_type, instances, cluster)
+        _require_in_reach(domain_type, match["place"], locations, cluster)
         return _select_domain(domain_type, match["place"], eligible, locations, rng)
     if match := LABEL_PATTERN.fullmatch(text):
         return [each for each in eligible if each.labels.get(match["key"]) == match["value"]]
@@ -203,6 +204,12 @@ def find_selected_domain(selector: str, targets: Instances, instances: Instances
     domain_type = DomainType(match["kind"])
     name = map_locations(domain_type, instances, cluster).get(targets[0].service)
     return "" if name is None else f"{domain_type}:{name}"
+
+
+def _require_in_reach(domain_type: DomainType, name: str, locations: Mapping[str, str], cluster: Cluster) -> None:
+    zone = normalize_domain_name(domain_type, name)
+    if domain_type is DomainType.ZONE and zone not in locations.values() and zone in map_zones(cluster).values():
+        raise SelectorError(f"zone:{name}: out of reach: PD lists stores there, but the console cannot control them")
 
 
 def _select_domain(

@@ -6,12 +6,14 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
+from .component import format_names
 from .crash import Crash
 from .exit_codes import ExitCode
-from .fault import Outcome
+from .fault import Injection, Outcome
 from .labeled_enum import LabeledEnum
 
 CRASH_CHECK = "no-crashes"
+LOCATION_CHECK = "servers-located"
 
 
 class CheckStatus(LabeledEnum):
@@ -66,6 +68,16 @@ def check_rollback(rollback: Outcome, detail: str = "") -> CheckResult:
         return CheckResult(name, CheckStatus.PASS)
     explanation = f"The revert is {rollback.value}: {detail}." if detail else f"The revert is {rollback.value}."
     return CheckResult(name, CheckStatus.FAIL, explanation, "The fault may be active. Run `chaos-console revert`.")
+
+
+def check_reach(injections: Iterable[Injection]) -> list[CheckResult]:
+    """Return an unknown result if a fault left out servers, because it then tested less than it claims."""
+    left_out = dict.fromkeys(name for injection in injections for name in injection.left_out)
+    if not left_out:
+        return []
+    explanation = f"Servers that are out of reach were left out: {format_names(left_out)}."
+    next_step = "Test a cluster whose servers are all in one namespace, project or inventory."
+    return [CheckResult(LOCATION_CHECK, CheckStatus.UNKNOWN, explanation, next_step)]
 
 
 def check_crashes(crashes: Sequence[Crash] | None) -> CheckResult:

@@ -25,6 +25,7 @@ from .vocabulary import FaultType
 UNTIL_REVERTED: Final = "until_reverted"
 FAR_SIDE: Final = "far_side"  # a key of `undo`
 DOMAIN: Final = "domain"  # a key of `undo`
+LEFT_OUT: Final = "left_out"  # a key of `undo`
 STORE_OR_PD = (Role.STORE, Role.PD)
 ANY_SERVER = (*STORE_OR_PD, *PLAIN_ROLES)
 
@@ -312,6 +313,11 @@ class Injection(Struct, frozen=True):
         return tuple(self.undo.get(FAR_SIDE, ()))
 
     @property
+    def left_out(self) -> tuple[str, ...]:
+        """The servers that the fault may have had to affect, but that the platform cannot reach."""
+        return tuple(self.undo.get(LEFT_OUT, ()))
+
+    @property
     def domain(self) -> str:
         """The targeted host or zone, such as `zone:b`. Empty for other selectors."""
         return str(self.undo.get(DOMAIN, ""))
@@ -418,17 +424,17 @@ class Preview(Struct, frozen=True):
     effect: Effect = Effect()
     domain: str = ""  # the targeted host or zone, such as `zone:b`
     unlocated: tuple[str, ...] = ()  # servers that may be in that domain, but have no known location
+    left_out: tuple[str, ...] = ()  # see `Injection.left_out`
     needs_confirmation: bool = False  # the fault exceeds the blast radius limit; see `InjectionRequest.exceed_limit`
     faulted: tuple[str, ...] = ()  # the components that already count against the limit
     refusal_if_confirmed: Refusal | None = None  # why exceeding the limit would not help
     client_impact: str = ""  # what clients are expected to experience; empty if it cannot be predicted
 
-    def describe_unlocated(self) -> str:
-        """Return a warning about the servers that a host or zone fault may miss; empty if there are none."""
-        if not self.unlocated:
-            return ""
+    def describe_omissions(self) -> str:
+        """Return a warning about the servers that the fault may miss; empty if there are none."""
         domain_type = self.domain.partition(":")[0]
-        return f"{format_names(self.unlocated)}: {domain_type} unknown"
+        groups = ((self.unlocated, f"{domain_type} unknown"), (self.left_out, "out of reach"))
+        return "; ".join(f"{format_names(names)}: {reason}" for names, reason in groups if names)
 
 
 def suggest_target_list(fault: Fault, targets: Sequence[str]) -> str:

@@ -98,8 +98,11 @@ class AddressBook:
 
     def __init__(self, reachable: Iterable[Reachable]) -> None:
         self._components_by_address: dict[str, dict[str, None]] = {}  # each value is an ordered set
+        self._namespaces: dict[str, str] = {}  # by component
         for candidate in reachable:
             for address in candidate.addresses:
+                if address.endswith(".svc"):
+                    self._namespaces[candidate.service] = _read_namespace(address)
                 components = self._components_by_address.setdefault(address, {})
                 components[candidate.service] = None
 
@@ -107,7 +110,7 @@ class AddressBook:
         """Return the component at an address, or None if there is no unambiguous match.
 
         An unknown fully qualified host name is also matched by its first label, since pods are known by their short
-        names.
+        names, unless it is in another Kubernetes namespace.
         """
         host, port = split_address(address)
         if port is not None:
@@ -119,11 +122,19 @@ class AddressBook:
         if not host_matches and not is_ip_address(host):
             first_label, _, _ = host.partition(".")
             host_matches = self._components_by_address.get(first_label, {})
+            if namespace := _read_namespace(host):
+                host_matches = {n: None for n in host_matches if self._namespaces.get(n, namespace) == namespace}
         return next(iter(host_matches)) if len(host_matches) == 1 else None
 
     def resolve_component(self, address: str) -> str:
         """Return the component at an address, falling back to a name derived from the address."""
         return self.find_component(address) or name_by_address(address)
+
+
+def _read_namespace(host: str) -> str:
+    """Return the namespace in a Kubernetes DNS name such as `pod.service.NAMESPACE.svc`, or an empty string."""
+    name, separator, _ = f"{host}.".partition(".svc.")
+    return name.rpartition(".")[2] if separator else ""
 
 
 def find_component_at(address: str, reachable: Iterable[Reachable]) -> str | None:

@@ -98,7 +98,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     if cannot_read_pods:
         return checks + _describe_permissions(missing)
 
-    pods = await lab.list_instances()
+    pods = await lab.discover_instances()
     route_checks = await check_routes(lab.pods, pods)
     if (pd_route := lab.pods.bridge.routes.get(Role.PD.traits.port)) and pd_route.is_forwarded:
         permissions = tuple(each for each in permissions if each not in PROXY_PERMISSIONS)

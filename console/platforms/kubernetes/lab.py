@@ -7,6 +7,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, ClassVar
 
+from console.faults.cluster_choice import list_clusters
 from console.faults.lab import Lab, ProcessControl, build_tls
 from console.model.crash import LoggedEnd
 from console.model.platform import PlatformError
@@ -60,14 +61,34 @@ class KubeLab(Lab):
     async def list_instances(self) -> list[InstanceFacts]:
         return await self.pods.list_instances()
 
+    async def discover_instances(self) -> list[InstanceFacts]:
+        """List the instances, after asking each PD in the namespace about the pods that have no cluster ID label."""
+        instances = await self.list_instances()
+        if not self.pods.membership.has_unidentified_pods:
+            return instances
+        namespace = KubeLab(self.id, KubePods(self.pods.api))
+        namespace.pods.bridge.tls = self.pods.bridge.tls
+        try:
+            servers = await namespace.list_instances()
+            await namespace.pods.bridge.settle_routes()
+            for cluster in await list_clusters(namespace, servers, min_count=1):
+                self.pods.membership.identify(
+                    (each for each in servers if each.service in cluster.components), cluster.id
+                )
+        finally:
+            await namespace.close()
+            await namespace.pods.bridge.close()
+        return await self.list_instances()
+
     async def list_reachable(self) -> list[InstanceFacts]:
         return self.pods.watched or await self.list_instances()
 
     async def inspect_instance(self, container: str) -> InstanceFacts | None:
+        """Look in the whole namespace, so that a revert does not depend on PD to tell which cluster a pod is in."""
+        if self.pods.find_name(container) is None:
+            await self.list_instances()
         name = self.pods.find_name(container)
-        if name is None:
-            return await super().inspect_instance(container)
-        pod = await self.pods.find_pod(name)
+        pod = await self.pods.find_pod(name) if name else None
         return pod if pod is not None and pod.id == container else None
 
     def find_control(self, container: str) -> ProcessControl:

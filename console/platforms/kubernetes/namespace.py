@@ -18,6 +18,7 @@ from console.util.structs import replace
 from .api.client import KubeApi
 from .api.config import load_access
 from .api.port_bridge import PortBridge
+from .membership import Membership
 from .pods import ZONE_LABEL, find_pod_port, get_container_name, list_ports, parse_pod, to_kube_label
 
 LOG_LINE_LIMIT = 64_000
@@ -35,12 +36,13 @@ def parse_kube_address(address: str) -> tuple[str, str, str]:
 class KubePods:
     """The pods in a namespace that belong to one cluster.
 
-    If `cluster` is empty, this includes all PD members, stores and load generators in the namespace.
+    `Membership` decides which pods those are.
     """
 
     def __init__(self, api: KubeApi, cluster: str = "") -> None:
         self.api = api
         self.cluster = cluster
+        self.membership = Membership(cluster)
         self.namespace = api.access.namespace
         self.path = f"/api/v1/namespaces/{self.namespace}/pods"
         self.namespace_labels: dict[str, str] = {}  # only the console's allow and environment labels
@@ -49,7 +51,7 @@ class KubePods:
         self.watched: list[InstanceFacts] = []  # the cluster's pods while a watch is active, otherwise empty
         self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last response of `list_pods`
         self.bridge = PortBridge(api)
-        self._manifests: dict[str, Mapping[str, Any]] = {}  # the last listing, by UID
+        self._manifests: dict[str, Mapping[str, Any]] = {}  # the last listing of all clusters, by UID
         self._facts_cache: dict[_CacheKey, InstanceFacts] = {}  # parsed pods, by `_build_cache_key`
 
     @staticmethod
@@ -109,26 +111,28 @@ class KubePods:
         A local port is opened for each pod's health port.
         """
         listed_manifests = {self._build_cache_key(pod): pod for pod in pods}
-        cluster_pods = self._parse_cluster_pods(listed_manifests)
-        self._manifests = {facts.id: listed_manifests[key] for key, facts in cluster_pods.items()}
+        known_pods = self._parse_known_pods(listed_manifests)
+        self._manifests = {facts.id: listed_manifests[key] for key, facts in known_pods.items()}
+        member_ids = {facts.id for facts in self.membership.select_members(list(known_pods.values()))}
+        cluster_pods = {key: facts for key, facts in known_pods.items() if facts.id in member_ids}
         allow_files_for(len(cluster_pods))
         await self._read_missing_node_labels(cluster_pods.values())
 
         for key, facts in cluster_pods.items():
             if not facts.published or not facts.zone:
                 cluster_pods[key] = await self._open_ports_and_add_zone(facts, listed_manifests[key])
-        self._facts_cache = cluster_pods
+        self._facts_cache = known_pods | cluster_pods
         self.bridge.running_pods = {f"{self.path}/{facts.name}" for facts in cluster_pods.values() if facts.running}
         return sorted(cluster_pods.values(), key=lambda facts: natural_sort_key(facts.service))
 
-    def _parse_cluster_pods(self, manifests: Mapping[_CacheKey, Mapping[str, Any]]) -> dict[_CacheKey, InstanceFacts]:
-        """Return the facts of the pods that belong to this cluster. Unchanged pods are not parsed again."""
-        cluster_pods = {}
+    def _parse_known_pods(self, manifests: Mapping[_CacheKey, Mapping[str, Any]]) -> dict[_CacheKey, InstanceFacts]:
+        """Return the facts of the pods that have a known role. Unchanged pods are not parsed again."""
+        known_pods = {}
         for key, manifest in manifests.items():
             facts = self._facts_cache.get(key) or parse_pod(manifest, self.namespace_labels)
-            if facts.role is not Role.OTHER and self.cluster in ("", facts.project):
-                cluster_pods[key] = facts
-        return cluster_pods
+            if facts.role is not Role.OTHER:
+                known_pods[key] = facts
+        return known_pods
 
     async def _read_missing_node_labels(self, pods: Iterable[InstanceFacts]) -> None:
         """Cache the node labels of the pods that have no zone label of their own."""

@@ -173,13 +173,13 @@ class KubePlatform(Platform[KubeLab]):
 async def _require_one_cluster(lab: KubeLab) -> None:
     """Raise OpenError unless the lab's pods form exactly one cluster."""
     pods = lab.pods
-    instances = await lab.list_instances()
+    instances = await lab.discover_instances()
     if not any(c.role in VOTING_ROLES for c in instances):
         cluster_text = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
         raise OpenError(
             f"the namespace {pods.namespace!r} has no PD or TiKV pods{cluster_text} (context {pods.api.access.context})"
         )
-    # `project` is the cluster label of a pod, so PD pods with different values belong to different clusters.
+    # `project` is the cluster label of a pod, so PD pods with different values may belong to different clusters.
     if len({p.project for p in instances if p.role is Role.PD}) > 1 and (
         clusters := await list_clusters(lab, instances)
     ):

@@ -8,6 +8,7 @@ from typing import Any
 
 from console.boundary import caps, json_text
 from console.boundary.shapes import read_mapping
+from console.model.component import Role
 from console.model.observation import KUBE
 from console.model.platform import PlatformError
 from console.observe.instance_source import ListPublisher, SourceSink
@@ -23,6 +24,7 @@ WATCH_GRACE_S = 10.0  # a watch that exceeds its timeout by this much has silent
 CHECK_PERIOD_S = 5.0  # an idle watch does not show whether the server is still responding
 SETTLE_S = 0.1  # debounce, because one pod change produces several events
 GONE_STATUS = 410  # the resource version is too old
+_NO_PD = "no PD pod found: if PD is in another namespace or Kubernetes cluster, select it with --namespace or --kube"
 
 
 class OutdatedError(Exception):
@@ -76,7 +78,7 @@ class PodSource:
 
     async def _check_server(self) -> None:
         while True:
-            self._publisher.publish_notes(describe_routes(self._pods.bridge.routes.values()))
+            self._publish_notes()
             try:
                 await self._pods.api.request("GET", "/version", deadline_s=CHECK_PERIOD_S)
                 self._health.report_ok()
@@ -139,6 +141,13 @@ class PodSource:
             facts = await self._pods.record_listing(list(self._known_pods.values()))
             self._pods.watched = facts if self._is_watching else []
             self._publisher.publish(facts)
+            self._publish_notes()
+
+    def _publish_notes(self) -> None:
+        pods = self._publisher.last
+        lacks_pd = bool(pods) and not any(pod.role is Role.PD for pod in pods)
+        notes = describe_routes(self._pods.bridge.routes.values())
+        self._publisher.publish_notes([*notes, _NO_PD] if lacks_pd else notes)
 
 
 def _get_name(pod: Mapping[str, Any]) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.model.application import DataStatus, Verification
-from console.model.checks import CRASH_CHECK, CheckResult, CheckStatus, merge_results
+from console.model.checks import CRASH_CHECK, CheckResult, CheckStatus, check_reach, merge_results
 from console.trials.checks import check_lifecycle
 from console.trials.evidence import Evidence
 from console.util.structs import replace
@@ -34,6 +34,7 @@ def judge_trial(
         *_check_probe(uses_cluster=uses_cluster, are_stores_idle=are_stores_idle),
         *_check_data(trial.data),
         *check_lifecycle(evidence),
+        *check_reach(evidence.injections),
     )
     merged = merge_results(results)
     failures = [result for result in results if result.status is CheckStatus.FAIL]

@@ -6,7 +6,7 @@ import math
 
 from console.faults.process import PROBABLY_KILLED, STILL_LEADER
 from console.impact.thresholds import MIN_CLIENT_OPS
-from console.model.checks import CheckResult, CheckStatus, merge_results
+from console.model.checks import LOCATION_CHECK, CheckResult, CheckStatus, check_reach, merge_results
 from console.model.component import format_names
 from console.model.vocabulary import FaultType
 from console.trials.checks import check_lifecycle
@@ -113,12 +113,12 @@ def _excuse_slowdown(check: CheckResult, evidence: ScenarioEvidence) -> CheckRes
 
 def _check_setup(evidence: ScenarioEvidence) -> list[CheckResult]:
     """Return an unknown result for each thing that this setup cannot test, however often it is repeated."""
-    checks = []
-    if evidence.unlocated:
+    checks = check_reach(evidence.injections)
+    if evidence.unlocated and not checks:
         servers = format_names(evidence.unlocated)
         explanation = f"Servers with an unknown location were left out: {servers}."
         next_step = "Set the `zone` label of every PD, TiDB and TiProxy server, and run the scenario again."
-        checks.append(CheckResult("servers-located", CheckStatus.UNKNOWN, explanation, next_step))
+        checks.append(CheckResult(LOCATION_CHECK, CheckStatus.UNKNOWN, explanation, next_step))
     if _can_hang_connections(evidence) and not evidence.waits.is_observed:
         explanation = "The workload's SQL connections are not visible, so some of them may have hung."
         next_step = "Use the built-in workload, or run the tool directly on this Linux host against the --sql endpoint."

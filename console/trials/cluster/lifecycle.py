@@ -23,7 +23,7 @@ from console.util.data_folder import claim_path, make_private_folder
 from console.util.structs import replace
 
 from .document import add_report
-from .plan import PlannedScenario, UnknownLocationError, plan_test
+from .plan import PlannedScenario, UnknownLocationError, list_reach_warnings, plan_test
 from .results import DEFAULT_RTO_S, REPORTS_FOLDER, ClusterReport, ScenarioResult
 from .rows import build_row
 from .scenarios import Scenario
@@ -122,7 +122,7 @@ async def prepare_test(
         rto_s=rto_s,
         client_timeout_s=client_timeout_s,
         may_use_virtual_ip=bool(address) and not list_servers_beside(address, harness.session.cluster),
-        warnings=await list_warnings(harness),
+        warnings=[*list_reach_warnings(plan), *await list_warnings(harness)],
         servers=await list_servers(harness),
         workload=describe_workload(harness),
         record=str(harness.record_path or ""),

@@ -10,7 +10,8 @@ from msgspec import Struct
 from console.experiments.runs.harness import RunHarness
 from console.faults.lab import Lab
 from console.faults.single_points import list_servers_beside
-from console.model.component import Role
+from console.model.cluster import Cluster
+from console.model.component import Role, format_names
 from console.model.domains import Domain, describe_ambiguity, normalize_domain_name
 from console.model.fault import Refusal, TransientRefusal
 from console.model.health.quorum import Quorums, build_quorums
@@ -33,6 +34,8 @@ from .scenarios import (
     Scope,
     build_requests,
     estimate_duration_s,
+    is_in_reach,
+    list_all_targets,
     list_level,
     list_targets,
 )
@@ -55,6 +58,7 @@ class PlannedScenario(Struct, frozen=True):
     scenario: Scenario
     target: ScenarioTarget | None
     result: ScenarioResult | None = None
+    out_of_reach: tuple[str, ...] = ()  # The titles of the other targets that the platform cannot control.
 
     @property
     def estimate_s(self) -> float:
@@ -102,6 +106,17 @@ async def plan_test(
     return plan
 
 
+def list_reach_warnings(plan: Sequence[PlannedScenario]) -> list[str]:
+    """Return a warning that names the targets that the running scenarios cannot choose, if there are any."""
+    locations_first = sorted(plan, key=lambda each: each.scenario.scope not in DOMAIN_TYPE_BY_SCOPE)
+    titles = list(dict.fromkeys(title for each in locations_first for title in each.out_of_reach))
+    return [f"{_describe_out_of_reach(titles)}, and will be skipped"] if titles else []
+
+
+def _describe_out_of_reach(titles: Sequence[str]) -> str:
+    return f"{format_names(titles)} {'is' if len(titles) == 1 else 'are'} out of reach"
+
+
 async def _read_placement(lab: Lab) -> Placement:
     """Raises PlatformError if PD does not respond, because a plan from the defaults would miss sites and rules."""
     placement = await lab.pd_queries.read_placement()
@@ -143,7 +158,7 @@ async def _plan_locations(
         return [widest]
     for variant in variants:
         excluded = set(variant.excluded)
-        for target in list_targets(variant, harness.session.cluster):
+        for target in list_all_targets(variant, harness.session.cluster):
             if await _find_design_failure(harness, variant, [target], quorums, duration_s):
                 excluded.add(target.title)
         if len(excluded) < len(variant.domains):
@@ -160,7 +175,7 @@ async def _plan_scenario(
     harness: RunHarness, scenario: Scenario, quorums: Quorums, duration_s: float
 ) -> PlannedScenario:
     cluster = harness.session.cluster
-    targets = list_targets(scenario, cluster)
+    targets = list_all_targets(scenario, cluster)
     if not targets:
         return _decide(scenario, None, ScenarioVerdict.SKIP, f"Not applicable: {ABSENCE_BY_SCOPE[scenario.scope]}.")
 
@@ -169,14 +184,29 @@ async def _plan_scenario(
     if failure := await _find_design_failure(harness, scenario, groups, quorums, duration_s):
         return failure
 
+    out_of_reach = tuple(
+        sorted(_name_fully(each, cluster) for each in targets if not is_in_reach(each.servers, cluster))
+    )
+    targets = [target for target in targets if is_in_reach(target.servers, cluster)]
+    if not targets:
+        next_step = "Run the test from the namespace, project or inventory that has those servers."
+        explanation = f"Not run: {_describe_out_of_reach(out_of_reach)}."
+        return _decide(scenario, None, ScenarioVerdict.SKIP, explanation, next_step, is_untestable=True)
+
     refusal = await _preview(harness, scenario, targets[0], duration_s)
     if refusal is None or refusal.code is RefusalCode.QUORUM:  # Lagging replicas may catch up before the run.
-        return PlannedScenario(scenario, targets[0])
+        return PlannedScenario(scenario, targets[0], out_of_reach=out_of_reach)
     if refusal.code in _UNSUPPORTED_CODES:
         explanation = f"Not run: {refusal.reason}."
         next_step = "Run `chaos-console doctor` to see what this fault requires."
         return _decide(scenario, None, ScenarioVerdict.SKIP, explanation, next_step, is_untestable=True)
     raise RefusedError(f"{refusal.code}: {refusal.reason}")
+
+
+def _name_fully(target: ScenarioTarget, cluster: Cluster) -> str:
+    """Return a target's title, or a store's address. A store without an instance has only a guessed name."""
+    store = cluster.stores.get(target.title)
+    return store.pd.address if store and store.pd else target.title
 
 
 def _split_restart(scenario: Scenario, targets: list[ScenarioTarget]) -> list[ScenarioTarget]:

@@ -104,11 +104,23 @@ def get_selectable_name(name: str) -> str:
 def list_targets(
     scenario: Scenario, cluster: Cluster, rates: Mapping[str, float] = EMPTY_MAPPING
 ) -> list[ScenarioTarget]:
-    """Return every possible target, starting with the one that the workload depends on most.
+    """Return the targets that a fault can reach, starting with the one that the workload depends on most.
 
     Args:
         rates: The client requests per second of each server.
     """
+    return [target for target in list_all_targets(scenario, cluster, rates) if is_in_reach(target.servers, cluster)]
+
+
+def is_in_reach(servers: Iterable[str], cluster: Cluster) -> bool:
+    """Return whether the platform can control any of these servers. PD may list others, such as remote stores."""
+    return any(name in cluster.instances for name in servers)
+
+
+def list_all_targets(
+    scenario: Scenario, cluster: Cluster, rates: Mapping[str, float] = EMPTY_MAPPING
+) -> list[ScenarioTarget]:
+    """Do the same as `list_targets`, but include the targets that are out of reach."""
     if scenario.scope is Scope.EVERY_SERVER:
         servers = tuple(_list_all_servers(cluster))
         return [ScenarioTarget(f"{len(servers)} servers", "all", servers)] if servers else []
@@ -126,7 +138,7 @@ def list_targets(
             if domain.title not in scenario.excluded
         ]
 
-    names = _list_servers(cluster, _ROLE_BY_SCOPE[scenario.scope])
+    names = list_components(cluster, _ROLE_BY_SCOPE[scenario.scope])
     if scenario.scope is Scope.PD_LEADER:
         names = [name for name in names if name == cluster.leader]
     if scenario.scope is Scope.TIDB:  # Sampling noise must not break a tie, or a rerun would test another server.

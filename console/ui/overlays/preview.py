@@ -171,7 +171,7 @@ class PreviewForm(Overlay):
         expiry = f"automatically after {format_value(preview.expires_s)}s"
         sections = (
             ("targets", targets, "t"),
-            ("not included", preview.describe_unlocated(), "warn"),
+            ("not included", preview.describe_omissions(), "warn"),
             ("limit", limit, "warn"),
             ("mechanism", preview.mechanism, "t"),
             ("symptoms", preview.signature, "t"),

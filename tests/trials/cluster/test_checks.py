@@ -13,6 +13,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
+from console.model.fault import LEFT_OUT, Injection, Outcome, Revert
 from console.model.load_tool import ToolDowntime, ToolFailure
 from console.model.platform import load_traits
 from console.reports.result_page import build_page
@@ -63,6 +64,15 @@ def test_zone_with_unlocated_servers_is_not_a_plain_pass() -> None:
     assert judgment.verdict == "INCONCLUSIVE"
     assert judgment.is_untestable is True
     assert "pd0" in judgment.explanation
+
+
+@pytest.mark.parametrize(("left_out", "verdict"), [([], "PASS"), (["far:20160"], "INCONCLUSIVE")])
+def test_fault_that_left_out_servers_is_not_a_plain_pass(left_out, verdict) -> None:
+    injection = Injection("0a", "lab", "kill", (), undo={LEFT_OUT: left_out})
+    revert = Revert("0a", "kill", "", Outcome.COMPLETE, "")
+    judgment = judge(measure([0] * 5 + [100] * 25), injections=[injection], reverts=[revert])
+    assert (judgment.verdict, judgment.is_untestable) == (verdict, bool(left_out))
+    assert all(name in judgment.explanation for name in left_out)
 
 
 @pytest.mark.parametrize(

@@ -38,9 +38,12 @@ def plan_layout(monkeypatch):
     The cluster has three PD members, one store per entry of `labels`, and the servers in `others`. `name` selects the
     scenario, `location` is the one that the user asked for, and `sql` is the address that the test connects to.
     With `pd_labels`, the platform reports all labels, as TiUP does, and each PD member with labels has its own host.
+    The platform has no instance for the server `remote`.
     """
 
-    async def run(labels: list[str], *, name="zone-kill", others="", location="", sql="", pd_labels=None) -> tuple:
+    async def run(
+        labels: list[str], *, name="zone-kill", others="", location="", sql="", pd_labels=None, remote=""
+    ) -> tuple:
         stores = {}
         for number, text in enumerate(labels):
             store_labels = dict(label.split("=") for label in text.split())
@@ -54,7 +57,7 @@ def plan_layout(monkeypatch):
                 instances[server] = add_labels(instances[server], text)
             for number, text in enumerate(pd_labels):
                 instances[f"pd{number}"] = add_labels(replace(instances[f"pd{number}"], host=f"p{number}"), text)
-        cluster = Cluster(instances=instances)
+        cluster = Cluster(instances={name: each for name, each in instances.items() if name != remote})
 
         # The planner sees this cluster, and no safety rule refuses a fault.
         monkeypatch.setattr(plan, "build_quorums", lambda *_: build_quorums(cluster, placement, RegionPeers()))
@@ -68,7 +71,8 @@ def plan_layout(monkeypatch):
         scenarios = [each for each in SCENARIOS if each.name == name]
         rows = await plan.plan_test(harness, scenarios, duration_s=60, location=location)
         points = SinglePointSearch(cluster, placement, RegionPeers()).find_points()
-        steps = [f"{row.result.verdict if row.result else 'run'} {row.target.title}" for row in rows]
+        steps = [f"{row.result.verdict if row.result else 'run'} {row.target.title}" for row in rows if row.target]
+        steps += [row.result.explanation for row in rows if not row.target] + plan.list_reach_warnings(rows)
         return steps, {point.what for point in points}
 
     return run
@@ -84,6 +88,20 @@ def plan_layout(monkeypatch):
             ["run room x"],
             {"zone=city"},
             id="single zone falls back to rooms",
+        ),
+        pytest.param(
+            THREE_SITES,
+            {"remote": "tikv0"},
+            ["run dc north", "dc east is out of reach, and will be skipped"],
+            set(),
+            id="site out of reach",
+        ),
+        pytest.param(
+            THREE_SITES,
+            {"remote": "tikv0", "location": "east"},
+            ["Not run: dc east is out of reach."],
+            set(),
+            id="location out of reach",
         ),
         pytest.param(TWO_SITES, {}, ["FAIL dc east", "run dc west"], {"dc=east"}, id="one site holds the majority"),
         pytest.param(TWO_SITES, {"location": "West"}, ["run dc west"], {"dc=east"}, id="location by value"),

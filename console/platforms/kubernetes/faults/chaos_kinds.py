@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, ClassVar, NotRequired
 
 from console.faults.kind import (
@@ -17,7 +17,7 @@ from console.faults.kind import (
     check_running,
     list_cut_off,
 )
-from console.model.component import Role
+from console.model.component import SERVER_ROLES, Role
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
@@ -273,6 +273,11 @@ class PodCut(ChaosFault):
         if peers is None:
             return partition  # without a `target`, all traffic is blocked
         return {**partition, "target": {"mode": "all", "selector": select_pods(lab, peers)}}
+
+    def list_peer_roles(self, spec: InjectionSpec) -> Collection[Role]:
+        inside, _ = spec.split_by_domain()
+        is_location_cut = self.spec.kind == FaultType.PARTITION and len(inside) > 1
+        return SERVER_ROLES if is_location_cut else super().list_peer_roles(spec)
 
     def _list_blocked_peers(self, target: InstanceFacts, injection: InjectionSpec) -> list[InstanceFacts] | None:
         """Return the pods to partition the target from, or None for all traffic."""
