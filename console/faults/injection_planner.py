@@ -55,6 +55,7 @@ from .markers import Marker
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .platform import get_platform
+from .store_directories import describe_separate_logs
 from .store_status import read_reserve
 from .target_selection import SelectorError
 
@@ -115,9 +116,9 @@ class InjectionPlanner:
 
         revert_steps = _describe_revert_steps(kind, undos, targets)
         target_names = [target.service for target in targets]
+        mechanism = await self._describe_mechanism(kind, undos, targets) if undos else kind.spec.mechanism
         if undos:
             kind = kind.get_planned_variant(undos[0])
-        mechanism = kind.spec.mechanism
         if far_side := ", ".join(instance.service for instance in guard_input.far_side):
             mechanism += f": {far_side}"
         effect = await self._predict_effect(guard_input) if refusal is None else Effect()
@@ -154,6 +155,14 @@ class InjectionPlanner:
         if kind is not None and PLACE_PATTERN.fullmatch(request.selector.strip()):
             return kind.get_domain_variant()
         return kind
+
+    async def _describe_mechanism(
+        self, kind: FaultKind[Any, Any], undos: Sequence[Undo], targets: Sequence[InstanceFacts]
+    ) -> str:
+        parts = [kind.get_planned_variant(undo).spec.mechanism for undo in undos]
+        if kind.spec.kind in (FaultType.DISK_SLOW, FaultType.DISK_FULL) and not kind.follows_raft_log:
+            parts += await describe_separate_logs(self._lab, targets)
+        return "; ".join(dict.fromkeys(parts))
 
     async def _list_left_out(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, guard_input: GuardInput

@@ -196,6 +196,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
     spec: Fault
     interruptible: ClassVar[bool] = False  # applying is slow and may be canceled between steps
     slows_store: ClassVar[bool] = False  # PD may flag the store as slow; see `slow_store_eviction.py`
+    follows_raft_log: ClassVar[bool] = False  # a disk fault that finds the Raft log, wherever it is
     outlives_instance: ClassVar[bool] = False  # the fault outlives its instance, because PD stores it
     writes_to_cluster: ClassVar[bool] = False  # the fault changes PD state or records through an API
     is_platform_independent: ClassVar[bool] = False  # the fault uses only the `Lab` interface

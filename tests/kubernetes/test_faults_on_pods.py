@@ -47,7 +47,7 @@ async def inject(session: Session, kind: str, target: str = "tikv1") -> str:
 @pytest.mark.parametrize("kind", KINDS)
 async def test_fault_is_injected_and_reverted(session: Session, server: SimServer, kube: KubeServer, kind: str) -> None:
     injection = await inject(session, kind)
-    assert count_objects(server, kube) == 1
+    assert count_objects(server, kube) == (2 if kind == "loss" else 1)  # one for each direction
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.COMPLETE, result
     assert count_objects(server, kube) == 0

@@ -41,7 +41,7 @@ async def test_fault_from_released_journal_is_reverted(
             actor = Actor(lab, db, Policy("tester", "a console that has died"), clock=time.monotonic)
             injections = await actor.inject(build_same_request(lab, rows), read_monitored_cluster)
         assert isinstance(injections, tuple), injections
-        assert count_objects(server, kube) == 1  # the fault's Chaos Mesh object
+        assert count_objects(server, kube) == (2 if kind == "loss" else 1)  # the fault's Chaos Mesh objects
 
         # Revert it from the released rows alone. `revert_released` asserts that each revert completes.
         write_released_database(tmp_path / "released.db", rows, injections)

@@ -26,6 +26,7 @@ from console.tikv.command_line import read_flags
 from .faults.chaos_kinds import CHAOS_KINDS, ChaosFault
 from .faults.chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND
 from .faults.clock_skew import PodClockSkew
+from .faults.packet_loss import PodLoss
 from .lab import KubeLab
 from .route_checks import check_routes
 
@@ -57,7 +58,7 @@ def _build_chaos_permissions(resources: Iterable[str], verbs: Sequence[str], pur
     return tuple(permissions)
 
 
-CHAOS_MESH_FAULTS = (*CHAOS_KINDS, PodClockSkew())
+CHAOS_MESH_FAULTS = (*CHAOS_KINDS, PodLoss(), PodClockSkew())
 _CHAOS_RESOURCES = sorted({RESOURCE_BY_KIND[fault.object_kind] for fault in CHAOS_MESH_FAULTS})
 _CHAOS_VERBS = ("get", "list", "create", "patch", "delete")
 NEEDED_PERMISSIONS: tuple[Permission, ...] = (

@@ -31,6 +31,7 @@ from .checks import check_all
 from .faults import chaos_objects
 from .faults.chaos_kinds import CHAOS_KINDS, OPERATOR_2_LABEL
 from .faults.clock_skew import PodClockSkew
+from .faults.packet_loss import PodLoss
 from .faults.pod_end import PodEnd
 from .lab import KubeLab
 from .namespace import KubePods, parse_kube_address
@@ -82,6 +83,7 @@ SIMULATED_API = "-simulated"  # appears in the version that `chaos-console sim -
 KINDS: tuple[FaultKind[Any, Any], ...] = (
     PodEnd(),
     *CHAOS_KINDS,
+    PodLoss(),
     PodClockSkew(),
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,

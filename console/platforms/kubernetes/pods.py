@@ -170,14 +170,18 @@ def get_container_name(pod: Mapping[str, Any]) -> str:
     return str(container.get("name", ""))
 
 
-def find_data_mount(pod: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the main container's `volumeMounts` entry for its data volume, or an empty mapping."""
+def list_writable_mounts(pod: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the main container's `volumeMounts` entries that are not read-only."""
     containers = [read_mapping(each) for each in read_list(read_mapping(pod.get("spec")).get("containers"))]
     container = _find_by_name(containers, get_container_name(pod))
-    for mount in map(read_mapping, read_list(container.get("volumeMounts"))):
+    return [mount for mount in map(read_mapping, read_list(container.get("volumeMounts"))) if not mount.get("readOnly")]
+
+
+def find_data_mount(pod: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the main container's `volumeMounts` entry for its data volume, or an empty mapping."""
+    for mount in list_writable_mounts(pod):
         path = str(mount.get("mountPath"))
-        looks_like_data = "lib" in path or "data" in path
-        if looks_like_data and not mount.get("readOnly"):
+        if "lib" in path or "data" in path:
             return mount
     return {}
 

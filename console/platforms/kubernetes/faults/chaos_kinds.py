@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, NotRequired
 
 from console.faults.kind import (
@@ -24,12 +24,13 @@ from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
-from console.platforms.kubernetes.pods import find_data_mount, get_container_name
+from console.platforms.kubernetes.pods import get_container_name
 from console.util.structs import replace
 
 from ..lab import KubeLab
 from . import chaos_objects
 from .pod_end import check_ended, wait_until_ended
+from .volumes import choose_volume
 
 EXTRA_LIFETIME_S = 10  # Chaos Mesh ends a fault automatically this long after its injection expires
 AVAILABILITY_CACHE_S = 5.0  # several fault types share a resource type and are checked concurrently
@@ -48,6 +49,8 @@ _DATA_WARNING = "Chaos Mesh warns that its disk faults can corrupt data."
 
 class ChaosUndo(MarkedUndo):
     object: dict[str, Any]  # the manifest sent to the API server
+    inbound_object: NotRequired[dict[str, Any]]  # the second manifest of a loss in both directions
+    mechanism: NotRequired[str]  # replaces that of the fault type, if it depends on the target or the parameters
     offset: NotRequired[int]  # the clock skew in seconds
     lead: NotRequired[float]  # how many seconds the pod's clock was ahead before the skew
 
@@ -96,6 +99,14 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         raise NotImplementedError
 
     async def plan(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> ChaosUndo:
+        return await self._plan_object(lab, target, injection, self.build_manifest_spec(lab, target, injection))
+
+    def get_planned_variant(self, undo: Mapping[str, Any]) -> ChaosFault:
+        return type(self)(self.spec.with_mechanism(undo["mechanism"])) if "mechanism" in undo else self
+
+    async def _plan_object(
+        self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec, fields: Mapping[str, Any]
+    ) -> ChaosUndo:
         """Build the Chaos Mesh object, and validate it with a server-side dry run."""
         duration_s = injection.duration_s
         if self._has_duration_limit(target) and duration_s > MAX_PD_S:
@@ -103,11 +114,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
                 f"{duration_s:g}s is too long for a PD member: TiDB Operator replaces a member that is unhealthy "
                 f"for five minutes, so the maximum is {MAX_PD_S}s"
             )
-        manifest_spec = {
-            "mode": "all",
-            "selector": select_pods(lab, [target]),
-            **self.build_manifest_spec(lab, target, injection),
-        }
+        manifest_spec = {"mode": "all", "selector": select_pods(lab, [target]), **fields}
         if not self.spec.momentary:
             manifest_spec["duration"] = f"{int(duration_s) + EXTRA_LIFETIME_S}s"
         annotations = chaos_objects.build_annotations(lab, duration_s + EXTRA_LIFETIME_S)
@@ -340,9 +347,10 @@ class PodCpuStress(ChaosFault):
 
 
 class _DiskFault(ChaosFault):
-    """Base class for data volume faults, which route all I/O through a Chaos Mesh file system."""
+    """Base class for disk faults, which route all I/O of one volume through a Chaos Mesh file system."""
 
     object_kind: ClassVar[str] = "IOChaos"
+    follows_raft_log: ClassVar[bool] = True
     ends_with_process: ClassVar[bool] = True
 
     async def plan(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> ChaosUndo:
@@ -350,17 +358,17 @@ class _DiskFault(ChaosFault):
         architecture = node_labels.get(PROCESSOR_LABEL, "amd64")
         if architecture != "amd64":
             raise PlatformError(f"Chaos Mesh disk faults require amd64, and {target.host} is {architecture}")
-        return await super().plan(lab, target, injection)
+        volume = await choose_volume(lab, target)
+        container = get_container_name(lab.pods.get_manifest(target.id))
+        fields = {"containerNames": [container], "volumePath": volume.path, "percent": 100}
+        undo = await self._plan_object(lab, target, injection, fields | self.build_action(injection))
+        if volume.scope:
+            undo["mechanism"] = self.spec.mechanism.replace("the data volume", volume.scope)
+        return undo
 
     def build_action(self, injection: InjectionSpec) -> dict[str, Any]:
         """Return the IOChaos action and its parameters."""
         raise NotImplementedError
-
-    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
-        pod = lab.pods.get_manifest(target.id)
-        name = get_container_name(pod)
-        volume_fields = {"containerNames": [name], "volumePath": _find_data_path(pod, name), "percent": 100}
-        return {**volume_fields, **self.build_action(injection)}
 
 
 class PodDiskSlow(_DiskFault):
@@ -399,7 +407,7 @@ class PodDiskFull(_DiskFault):
 
     spec = replace(
         FAULTS[FaultType.DISK_FULL].with_mechanism(
-            "Chaos Mesh I/O fault: writes fail with ENOSPC",
+            "Chaos Mesh I/O fault: ENOSPC for writes to the data volume",
             signs="the process crashes at its first write; the kubelet restarts it, and that ends the fault",
             about="A failed write crashes it; no fill file is used. " + _DATA_WARNING,
         ),
@@ -408,16 +416,6 @@ class PodDiskFull(_DiskFault):
 
     def build_action(self, injection: InjectionSpec) -> dict[str, Any]:
         return {"action": "fault", "errno": _LINUX_ENOSPC, "methods": ["write", "create"]}
-
-
-def _find_data_path(pod: Any, container: str) -> str:
-    """Return the data volume's mount path. Raises PlatformError if there is none.
-
-    The path must be a mount point, or Chaos Mesh can never recover the object.
-    """
-    if mount := find_data_mount(pod):
-        return str(mount.get("mountPath"))
-    raise PlatformError(f"no data volume is mounted in the container {container}")
 
 
 class PodDnsFailure(ChaosFault):
@@ -450,7 +448,6 @@ CHAOS_KINDS: tuple[ChaosFault, ...] = (
     PodCut(FAULTS[FaultType.ISOLATE_CLIENTS].with_mechanism("Chaos Mesh partition, from the load generators")),
     PodCut(FAULTS[FaultType.ONE_WAY].with_mechanism("Chaos Mesh partition in one direction")),
     PodCut(FAULTS[FaultType.CUT_BETWEEN].with_mechanism("Chaos Mesh partition, from the far side")),
-    PodNetem(FAULTS[FaultType.LOSS].with_mechanism("Chaos Mesh netem: egress loss")),
     PodNetem(
         FAULTS[FaultType.LATENCY].with_mechanism(
             "Chaos Mesh netem: delay",

@@ -44,7 +44,7 @@ _DESIRED_STATE_LISTS = ("tcs", "iptables", "ipsets", "actions")
 _HALF_INJECTED = "Not Injected/Wait"
 # Maps injection error text to its usual cause. The underlying error appears only in the daemon's log.
 _CAUSE_BY_WORDS = {
-    "unable to set tcs": "the node's kernel may lack sch_netem or sch_tbf; load them with `modprobe`",
+    "unable to set tcs": "the node's kernel may lack sch_netem, sch_tbf, sch_prio or sch_sfq; use `modprobe`",
     "expected docker://": "chaos-daemon expects another container runtime; `doctor --kube` prints the setting",
     "toda": "its file system, toda, requires amd64 nodes with FUSE",
 }

@@ -62,6 +62,8 @@ class ChaosController:
             raise ChaosRefusalError('spec.mode: Unsupported value: supported values: "one", "all", "fixed"')
         if action == "container-kill" and not spec.get("containerNames"):
             raise ChaosRefusalError("the name of container is required on container-kill action")
+        if action == "netem" and spec.get("direction", "to") != "to" and not spec.get("target"):
+            raise ChaosRefusalError("`from` and `both` direction cannot be used when targets is empty in netem action")
         if chaos_object.get("kind") == "StressChaos" and not spec.get("stressors"):
             raise ChaosRefusalError("missing stressors")
         if chaos_object.get("kind") == "TimeChaos" and not re.search(r"\d", str(spec.get("timeOffset", ""))):
@@ -326,7 +328,7 @@ class ChaosController:
         raise ChaosRefusalError(f"not simulated: {json.dumps(spec)[:80]}")
 
     def _build_partition_args(self, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
-        direction = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
+        direction = _read_direction(spec)
         if not spec.get("target"):  # this also blocks the API server's proxy
             return ["drop", direction, "all"]
         peers = self._select_pods(spec["target"])
@@ -364,13 +366,17 @@ def _parse_rate_kbit(rate: str) -> int:
     return number
 
 
+def _read_direction(spec: dict[str, Any]) -> str:
+    return {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
+
+
 def _build_netem_args(spec: dict[str, Any]) -> Sequence[str]:
     if delay := spec.get("delay"):
         if "reorder" in delay:
             return ["netem", "delay", delay["latency"], "reorder", f"{delay['reorder']['reorder']}%"]
         return ["netem", "delay", delay["latency"], delay.get("jitter", "0ms")]
     if loss := spec.get("loss"):
-        return ["loss", "out", loss["loss"]]
+        return ["loss", _read_direction(spec), loss["loss"]]
     option = "duplicate" if "duplicate" in spec else "corrupt"
     if option not in spec:
         raise ChaosRefusalError(
