@@ -8,6 +8,8 @@ rules:
 - {apiGroups: [""], resources: [pods/proxy], verbs: [get, create, delete]}  # monitoring; create also reads and writes fault markers
 # Replaces pods/proxy with cluster TLS, or if the API server cannot reach pods. The built-in clients also need it.
 - {apiGroups: [""], resources: [pods/portforward], verbs: [get, create]}
+# Optional, to diagnose packet loss. The console only runs `cat` on TCP counters, but this grants a shell in every pod:
+# - {apiGroups: [""], resources: [pods/exec], verbs: [get, create]}
 - {apiGroups: [""], resources: [namespaces], verbs: [get]}  # reads the allow label
 - apiGroups: [chaos-mesh.org]
   resources: [podchaos, networkchaos, iochaos, stresschaos, dnschaos, timechaos]

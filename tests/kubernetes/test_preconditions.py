@@ -71,6 +71,13 @@ async def test_withdraw_permission_is_optional(lab: KubeLab, kube: KubeServer) -
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
 
 
+async def test_exec_permission_is_named_for_packet_loss(lab: KubeLab, kube: KubeServer) -> None:
+    kube.denied.update({"get pods/exec", "create pods/exec"})
+    (missing,) = [check for check in await check_all(lab) if check.name == "rights"]
+    assert missing.ok is None
+    assert missing.message == "packet loss cannot be diagnosed: missing permission to get, create pods/exec"
+
+
 async def test_port_forward_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
     """Without TLS, monitoring uses the API server's proxy, and only the built-in clients need port-forwards."""
     kube.denied.update({"get pods/portforward", "create pods/portforward"})

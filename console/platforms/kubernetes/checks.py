@@ -84,7 +84,8 @@ CLIENT_PERMISSIONS = tuple(
     Permission(p.verb, p.resource, "no built-in workload, consistency check, read probes or fallback route")
     for p in TUNNEL_PERMISSIONS
 )
-_OPTIONAL_PERMISSIONS = (*WITHDRAWAL_PERMISSIONS, *CLIENT_PERMISSIONS)
+EXEC_PERMISSIONS = tuple(Permission(v, "pods/exec", "packet loss cannot be diagnosed") for v in ("get", "create"))
+_OPTIONAL_PERMISSIONS = (*WITHDRAWAL_PERMISSIONS, *CLIENT_PERMISSIONS, *EXEC_PERMISSIONS)
 
 
 async def check_all(lab: KubeLab) -> list[DoctorCheck]:
@@ -126,9 +127,10 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
 
 def _list_permissions(lab: KubeLab) -> tuple[Permission, ...]:
     """Return the permissions to check. With TLS, the pod proxy is never used."""
+    permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *EXEC_PERMISSIONS)
     if lab.pods.bridge.tls.context is None:
-        return (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *PROXY_PERMISSIONS, *CLIENT_PERMISSIONS)
-    return (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *TUNNEL_PERMISSIONS)
+        return (*permissions, *PROXY_PERMISSIONS, *CLIENT_PERMISSIONS)
+    return (*permissions, *TUNNEL_PERMISSIONS)
 
 
 async def _list_missing_permissions(lab: KubeLab, permissions: Sequence[Permission]) -> list[Permission]:
